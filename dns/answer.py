@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from dns import wire
 from dns.search import find_name, is_kept_inside
 from dns.wire import NOERROR, NXDOMAIN, Query, Rejected
-from dns.zone import Alias, Aname, Network, Record, Zone
+from dns.zone import NAMESERVER_ADDRESS, Alias, Aname, Network, Record, Zone
 
 TTL = 1
 MAX_PLAIN_ADDRESSES = 25
@@ -79,12 +79,9 @@ def answer_query(
     return _Answer(query, zone, stream).decide(suffixes, networks)
 
 
-def fail(message: bytes, rcode: int) -> bytes:
-    """Return a whole reply with `rcode`, and with the question of `message` if it is readable."""
-    query = wire.parse_query(message)
-    if isinstance(query, Rejected):
-        return wire.encode_error(message, rcode)
-    return message[:2] + _fail(query, rcode).head
+def fail(query: Query, rcode: int) -> bytes:
+    """Return a whole reply without records."""
+    return query.id.to_bytes(2, "big") + _fail(query, rcode).head
 
 
 def _fail(query: Query, rcode: int) -> Reply:
@@ -193,12 +190,13 @@ class _Answer:
 
     def _reverse(self, address: str, networks: tuple[Network, ...]) -> Decision:
         name = self.zone.name_of(address)
-        if name is None:
-            parsed = ip_address(address)
-            # Names behind our addresses are never looked up outside, whether we know them or not.
-            if any(parsed in network for network in networks):
-                return self._empty(NXDOMAIN)
+        parsed = ip_address(address)
+        if address != NAMESERVER_ADDRESS and networks and not any(parsed in network for network in networks):
+            # Names of containers may lead to the address of a host, which has a name of its own outside.
             return Forward(self.query)
+        if name is None:
+            # Names behind our addresses are never looked up outside, whether we know them or not.
+            return self._empty(NXDOMAIN) if networks else Forward(self.query)
         if self.query.qtype != wire.PTR:
             return self._empty(NOERROR)
         owner = wire.encode_pointer(wire.HEADER_BYTES)

@@ -39,6 +39,9 @@ from dns.zone import NAMESERVER_ADDRESS, Change, Zone, diff_zones
 LISTEN = (f"{NAMESERVER_ADDRESS}:53",)
 """Where the DNS server listens by default."""
 ANSWER_TIMEOUT = 10.0
+"""For updates, which are work for the server."""
+STATUS_TIMEOUT = 3.0
+"""For everything else: a server that needs longer hangs, and containers wait for names."""
 START_TIMEOUT = 15.0
 STOP_TIMEOUT = 5.0
 RETRY_INTERVAL = 0.1
@@ -123,21 +126,22 @@ class ControlClient:
 
     async def status(self) -> StatusReply:
         """Return the server's status."""
-        response = await self._ask(Status())
+        response = await self._ask(Status(), STATUS_TIMEOUT)
         if not isinstance(response, StatusReply):
             raise ControlError(f"expected a status, the DNS server said {response}")
         return response
 
     async def stop(self) -> None:
         """Tell the server to stop, and wait until it closes the connection."""
-        _serial_of(await self._ask(Stop()))
+        _serial_of(await self._ask(Stop(), STATUS_TIMEOUT))
         with trio.move_on_after(STOP_TIMEOUT), suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
             await receive_exactly(self._stream, 1)
 
-    async def _ask(self, request: Request) -> Response:
+    async def _ask(self, request: Request, timeout: float | None = None) -> Response:
+        timeout = timeout or ANSWER_TIMEOUT
         async with self._turn:
             try:
-                with trio.fail_after(ANSWER_TIMEOUT):
+                with trio.fail_after(timeout):
                     await self._stream.send_all(encode_frame(request))
                     prefix = await receive_exactly(self._stream, LENGTH_BYTES)
                     body = await receive_exactly(self._stream, decode_length(prefix)) if prefix else b""
@@ -146,7 +150,9 @@ class ControlClient:
                 response = None
             except FrameError as odd:
                 raise ControlError(f"the DNS server and this daemon do not understand each other: {odd}") from odd
-            except (OSError, trio.ClosedResourceError, trio.TooSlowError) as failed:
+            except trio.TooSlowError:
+                raise ControlError(f"the DNS server did not answer within {timeout:.0f} s") from None
+            except (OSError, trio.ClosedResourceError) as failed:
                 raise ControlError(f"the DNS server did not answer: {failed!r}") from failed
         if response is None:
             raise ControlError("the DNS server closed the connection: it ended, or another publisher took over")
@@ -221,8 +227,8 @@ async def end_server(control: Path) -> None:
     with suppress(ControlError):
         async with await ControlClient.connect(control) as client:
             await client.stop()
-    if await _is_gone(control):
-        return
+        if await _is_gone(control):
+            return
     for how in (signal.SIGTERM, signal.SIGKILL):
         _signal_holder(control, how)
         if await _is_gone(control):

@@ -48,6 +48,11 @@ def rcode_of(message: bytes) -> int:
     return message[3] & wire.RCODE_MASK
 
 
+def is_failure(message: bytes) -> bool:
+    """Return whether a server says that it cannot answer; another one may."""
+    return rcode_of(message) in RETRIED_RCODES
+
+
 def is_truncated(message: bytes) -> bool:
     """Say whether the answer was truncated."""
     return bool(message[2] & 0x02)
@@ -58,7 +63,8 @@ def hand_on(query: Query, received: bytes, limit: int) -> bytes:
     if received[4:6] != b"\0\1":
         raise MalformedError("the answer does not repeat the question")
     end = wire.HEADER_BYTES + len(query.question)
-    flags = int.from_bytes(received[2:4], "big") | wire.RA
+    # We only pass it on: the other server may have authority for the name, we have none (RFC 1035 4.1.1).
+    flags = (int.from_bytes(received[2:4], "big") | wire.RA) & ~wire.AA
     if query.qtype == wire.AAAA and flags & wire.RCODE_MASK == wire.NXDOMAIN:
         # Some resolvers deny a whole name that has no IPv6 address, and clients then ignore the A answer too.
         flags &= ~wire.RCODE_MASK

@@ -54,7 +54,7 @@ class Listeners:
         label = f"{'udp' if kind == socket.SOCK_DGRAM else 'tcp'} {address[0]}:{address[1]}"
         while True:
             try:
-                bound = self._try_bind(kind, address)
+                bound = bind_socket(kind, address, any_free=self._bind_any_free)
             except OSError as refused:
                 if self.bound.get(label) != str(refused):
                     logger.warning("cannot listen on %s yet, trying again every second: %s", label, refused)
@@ -64,26 +64,6 @@ class Listeners:
                 self.bound[label] = ""
                 logger.info("listening on %s", label)
                 return bound
-
-    def _try_bind(self, kind: socket.SocketKind, address: Address) -> socket.socket:
-        sock = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
-        try:
-            sock.setblocking(False)
-            if self._bind_any_free:
-                # IP_FREEBIND (ip(7)) binds an address that no interface has yet; `socket` has no name for it before
-                # 3.13.
-                sock.setsockopt(socket.IPPROTO_IP, 15, 1)
-            if kind == socket.SOCK_DGRAM:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
-            else:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            sock.bind(address)
-            if kind == socket.SOCK_STREAM:
-                sock.listen(BACKLOG)
-        except OSError:
-            sock.close()
-            raise
-        return sock
 
     async def _run_datagrams(self, address: Address) -> None:
         with await self._bind(socket.SOCK_DGRAM, address) as sock:
@@ -124,10 +104,10 @@ class Listeners:
             self._send(sock, reply, asker)
         elif reply is not None:
             self._responder.claim_outside(asker[0])
-            nursery.start_soon(self._relay, sock, reply, message, asker)
+            nursery.start_soon(self._relay, sock, reply, asker)
 
-    async def _relay(self, sock: socket.socket, outside: Outside, message: bytes, asker: Any) -> None:
-        self._send(sock, await self._responder.ask_outside(outside, message, asker[0]), asker)
+    async def _relay(self, sock: socket.socket, outside: Outside, asker: Any) -> None:
+        self._send(sock, await self._responder.ask_outside(outside, asker[0]), asker)
 
     def _send(self, sock: socket.socket, reply: bytes, asker: Any) -> None:
         """Send a reply; drop it if the socket is full or the client unreachable, since clients ask again."""
@@ -181,11 +161,32 @@ class Listeners:
             return False
         if not isinstance(reply, bytes):
             self._responder.claim_outside(asker)
-            reply = await self._responder.ask_outside(reply, message, asker, stream=True)
+            reply = await self._responder.ask_outside(reply, asker, stream=True)
         with trio.fail_after(STREAM_IDLE_TIMEOUT):
             await stream.send_all(len(reply).to_bytes(2, "big") + reply)
         self._responder.counts["stream"] += 1
         return True
+
+
+def bind_socket(kind: socket.SocketKind, address: Address, *, any_free: bool) -> socket.socket:
+    """Return a non-blocking socket that listens on `address`; with `any_free`, no interface needs to have it yet."""
+    sock = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
+    try:
+        sock.setblocking(False)
+        if any_free:
+            # IP_FREEBIND (ip(7)); `socket` has no name for it before 3.13.
+            sock.setsockopt(socket.IPPROTO_IP, 15, 1)
+        if kind == socket.SOCK_DGRAM:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+        else:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind(address)
+        if kind == socket.SOCK_STREAM:
+            sock.listen(BACKLOG)
+    except OSError:
+        sock.close()
+        raise
+    return sock
 
 
 async def _receive(stream: trio.SocketStream, count: int) -> bytes:

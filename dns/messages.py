@@ -26,12 +26,12 @@ from dns.zone import (
     parse_networks,
 )
 
-VERSION = 2
+VERSION = 3
 TIMELESS = ("Status", "Stop", "Ack")
 """Accepted in any version: a daemon must be able to stop a server of another release."""
 
-KEPT = (1, "Full")
-"""Accepted in an older version: that release left it on disk."""
+KEPT: dict[tuple[int, str], list[Any]] = {(1, "Full"): [False, {}], (2, "Full"): [{}], (2, "Change"): [{}, []]}
+"""Accepted in older versions, which earlier releases left on disk; with values for the fields that came later."""
 
 MAX_FRAME_BYTES = 256 << 10
 """The size that one step of the server's loop can read; larger content is sent in parts."""
@@ -107,7 +107,7 @@ Message = Request | Response
 
 def parts_of(zone: Zone) -> Iterator[Update]:
     """Yield the messages that carry all of `zone`, each of limited size."""
-    first = replace(zone, names=FrozenMap(), reverse=FrozenMap(), scopes={})
+    first = replace(zone, names=FrozenMap(), reverse=FrozenMap(), scopes={}, resolvers={})
     yield Full(first, more=True)
     yield from diff_zones(first, zone, part=1)
 
@@ -148,10 +148,10 @@ def decode_body(body: bytes) -> Message:
             raise FrameError("expected a list that starts with a kind and a version")
     if kind not in _READERS:
         raise FrameError(f"expected a kind of message that is known here, got {kind[:40]!r}")
-    if version != VERSION and kind not in TIMELESS and (version, kind) != KEPT:
+    if version != VERSION and kind not in TIMELESS and (version, kind) not in KEPT:
         raise FrameError(f"version {version!r} of {kind} is unknown here, expected {VERSION}")
     try:
-        return _READERS[kind](fields)
+        return _READERS[kind](fields + KEPT.get((version, kind), []))
     except (ValueError, TypeError, IndexError, AttributeError) as wrong:
         raise FrameError(f"{kind}: {wrong}") from wrong
 
@@ -161,14 +161,16 @@ def _fields_of(message: Message) -> list[Any]:
         case Full(zone, more):
             scopes = {asker: list(suffixes) for asker, suffixes in zone.scopes.items()}
             parts = [list(zone.upstreams), list(zone.allow), list(zone.networks)]
-            return [zone.serial, zone.domain, _pack_names(zone.names), scopes, *parts, more]
+            resolvers = {asker: list(each) for asker, each in zone.resolvers.items()}
+            return [zone.serial, zone.domain, _pack_names(zone.names), scopes, *parts, more, resolvers]
         case Change():
             scopes = {asker: list(suffixes) for asker, suffixes in message.set_scopes.items()}
             lists = [
                 None if part is None else list(part) for part in (message.upstreams, message.allow, message.networks)
             ]
             dropped = [list(message.drop), scopes, list(message.drop_scopes)]
-            place = [message.part, message.more]
+            resolvers = {asker: list(each) for asker, each in message.set_resolvers.items()}
+            place = [message.part, message.more, resolvers, list(message.drop_resolvers)]
             return [message.from_serial, message.to_serial, _pack_names(message.set), *dropped, *lists, *place]
         case Ack(serial) | NeedFull(serial):
             return [serial]
@@ -196,7 +198,7 @@ def _pack_record(record: Record) -> list[str]:
 
 
 def _read_full(fields: list[Any]) -> Full:
-    serial, domain, names, scopes, upstreams, allow, networks, *more = fields
+    serial, domain, names, scopes, upstreams, allow, networks, more, resolvers = fields
     if not isinstance(domain, str) or not is_name(domain):
         raise ValueError(f"expected a domain name, got {domain!r:.80}")
     zone = make_zone(
@@ -205,16 +207,18 @@ def _read_full(fields: list[Any]) -> Full:
         domain=domain,
         scopes=_scopes(scopes),
         upstreams=_texts(upstreams),
+        resolvers=_scopes(resolvers),
         allow=_prefixes(allow),
         networks=_prefixes(networks),
     )
     if zone.skipped:
         raise ValueError(f"the name {zone.skipped[0]!r:.80} cannot be served with {names[zone.skipped[0]]!r:.80}")
-    return Full(zone, more == [True])
+    return Full(zone, more is True)
 
 
 def _read_change(fields: list[Any]) -> Change:
-    from_serial, to_serial, changed, drop, set_scopes, drop_scopes, upstreams, allow, networks, part, more = fields
+    from_serial, to_serial, changed, drop, set_scopes, drop_scopes, *settings = fields
+    upstreams, allow, networks, part, more, set_resolvers, drop_resolvers = settings
     return Change(
         from_serial=_serial(from_serial),
         to_serial=_serial(to_serial),
@@ -222,6 +226,8 @@ def _read_change(fields: list[Any]) -> Change:
         drop=_texts(drop),
         set_scopes=_scopes(set_scopes),
         drop_scopes=_texts(drop_scopes),
+        set_resolvers=_scopes(set_resolvers),
+        drop_resolvers=_texts(drop_resolvers),
         upstreams=None if upstreams is None else _texts(upstreams),
         allow=None if allow is None else _prefixes(allow),
         networks=None if networks is None else _prefixes(networks),

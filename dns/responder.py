@@ -11,7 +11,7 @@ from random import Random
 from dns import answer, foreign, wire
 from dns.answer import Chase, Forward, Reply
 from dns.ready import Ready, ReadyReplies, make_ready
-from dns.search import Askers
+from dns.search import Askers, is_unknown_outside
 from dns.upstream import Upstreams
 from dns.zone import Zone, parse_networks
 
@@ -34,6 +34,9 @@ class Responder:
         """Client → prepared replies by query bytes; the datagram listener looks here first."""
 
         self._upstreams = upstreams
+        self._chosen: dict[tuple[str, ...], Upstreams] = {}
+        """The resolvers that clients have chosen themselves."""
+
         self._rng = rng
         self._outside: Counter[str] = Counter()
         self._outside_total = 0
@@ -52,6 +55,8 @@ class Responder:
         self._ready = ReadyReplies(self._rng)
         self.tables = {}
         self._upstreams.use_servers(zone.upstreams)
+        wanted, known = set(zone.resolvers.values()), self._chosen
+        self._chosen = {texts: known.get(texts) or self._upstreams.with_servers(texts) for texts in wanted}
 
     def respond(self, message: bytes, asker: str, *, stream: bool = False) -> bytes | Outside | None:
         """Return the reply to `message`, or what must be looked up outside first, or None for no answer."""
@@ -73,10 +78,14 @@ class Responder:
         if decision is None:
             self.counts["ignored"] += 1
             return None
-        if not self._upstreams.servers or not self._may_go_outside(asker):
+        has_servers = bool(self._upstreams_of(asker).servers)
+        if not has_servers or not self._may_go_outside(asker):
             self.counts["unanswerable"] += 1
-            return answer.fail(message, wire.SERVFAIL)
+            return _give_up(decision, has_servers=has_servers)
         return decision
+
+    def _upstreams_of(self, asker: str) -> Upstreams:
+        return self._chosen.get(self._zone.resolvers.get(asker, ()), self._upstreams)
 
     def _keep(self, message: bytes, asker: str, suffixes: tuple[str, ...], reply: Reply) -> Ready:
         if asker not in self.tables:
@@ -93,26 +102,32 @@ class Responder:
         self._outside[asker] += 1
         self._outside_total += 1
 
-    async def ask_outside(self, outside: Outside, message: bytes, asker: str, *, stream: bool = False) -> bytes:
+    async def ask_outside(self, outside: Outside, asker: str, *, stream: bool = False) -> bytes:
         """Return the reply to a counted query, from the outside resolvers."""
         try:
-            reply = await self._ask_outside(outside, wire.STREAM_BYTES if stream else outside.query.payload)
+            reply = await self._ask_outside(
+                self._upstreams_of(asker), outside, wire.STREAM_BYTES if stream else outside.query.payload
+            )
         finally:
             self._outside_total -= 1
             self._outside[asker] -= 1
             if not self._outside[asker]:
                 del self._outside[asker]
         self.counts["forwarded" if reply else "unanswerable"] += 1
-        return reply or answer.fail(message, wire.SERVFAIL)
+        return reply or answer.fail(outside.query, wire.SERVFAIL)
 
-    async def _ask_outside(self, outside: Outside, limit: int) -> bytes | None:
+    async def _ask_outside(self, upstreams: Upstreams, outside: Outside, limit: int) -> bytes | None:
         query = outside.query
         try:
             if isinstance(outside, Chase):
-                received = await self._upstreams.ask(query, foreign.question_for(outside.target, query.qtype))
+                received = await upstreams.ask(query, foreign.question_for(outside.target, query.qtype))
+                if received is not None and foreign.is_failure(received):
+                    received = None
                 return foreign.answer_chase(outside, received, limit)
-            received = await self._upstreams.ask(query)
-            return None if received is None else foreign.hand_on(query, received, limit)
+            received = await upstreams.ask(query)
+            if received is None or not foreign.is_failure(received):
+                return None if received is None else foreign.hand_on(query, received, limit)
+            return answer.fail(query, wire.NXDOMAIN) if is_unknown_outside(query.name) else None
         except wire.MalformedError:
             return None
         except Exception:
@@ -123,3 +138,10 @@ class Responder:
         self.counts["failed"] += 1
         if self.counts["failed"] <= MAX_LOGGED_FAILURES:
             logger.exception("no reply to the message or question %s: please report this", message[:600].hex())
+
+
+def _give_up(outside: Outside, *, has_servers: bool) -> bytes:
+    """Return the reply to a query that cannot be forwarded now."""
+    query = outside.query
+    is_denied = not has_servers and isinstance(outside, Forward) and is_unknown_outside(query.name)
+    return answer.fail(query, wire.NXDOMAIN if is_denied else wire.SERVFAIL)

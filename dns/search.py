@@ -37,6 +37,15 @@ def is_kept_inside(zone: Zone, name: str) -> bool:
     return zone.is_ours(name) or ("." not in name and "_" in name)
 
 
+def is_unknown_outside(name: str) -> bool:
+    """Say whether no resolver outside can know `name` if one of them fails to answer it.
+
+    Resolvers of hosts have no server to ask for a single word or for `.local` (RFC 6762), and systemd-resolved then
+    reports a failure.  For musl that means to ask again for five seconds, and to leave its search list.
+    """
+    return "." not in name or name.endswith(".local")
+
+
 class Askers:
     """The clients that may query a zone, and their search lists."""
 

@@ -70,21 +70,32 @@ class Upstreams:
         self._servers = tuple(servers[:MAX_SERVERS])
         self._shunned_until = {server: at for server, at in self._shunned_until.items() if server in servers}
 
+    def with_servers(self, texts: Iterable[str]) -> "Upstreams":
+        """Return other resolvers for some clients."""
+        others = Upstreams(self._own, self._rng)
+        others.use_servers(texts)
+        return others
+
     @property
     def servers(self) -> tuple[Address, ...]:
         """The resolvers in use."""
         return self._servers
 
     async def ask(self, query: Query, question: bytes | None = None) -> bytes | None:
-        """Return the first useful answer to `query` (or to `question` instead), or None."""
+        """Return the first useful answer to `query` (or to `question` instead).
+
+        Without one, return the last failure that a server reported, or None if none answered.
+        """
+        failure = None
         now = trio.current_time()
         ordered = sorted(self._servers, key=lambda server: self._shunned_until.get(server, 0.0) > now)
         for server in ordered:
             sent = foreign.encode_question(query, self._rng.getrandbits(16), question)
             received = await self._try(server, sent)
-            if received is not None and foreign.rcode_of(received) not in foreign.RETRIED_RCODES:
+            if received is not None and not foreign.is_failure(received):
                 return received
-        return None
+            failure = received or failure
+        return failure
 
     async def _try(self, server: Address, sent: bytes) -> bytes | None:
         received = None

@@ -84,6 +84,9 @@ class Zone:
     upstreams: tuple[str, ...] = ()
     """Resolvers for names that are not ours: `address`, `address:port` or `[address]:port`."""
 
+    resolvers: Mapping[str, tuple[str, ...]] = field(default_factory=_no_scopes)
+    """Address of a client → the resolvers that it has chosen instead of `upstreams`."""
+
     allow: tuple[str, ...] = ()
     """Networks whose addresses may ask even without a search list."""
 
@@ -160,6 +163,9 @@ class Change:
     more: bool = False
     """Whether another part follows; the change takes effect with the last one."""
 
+    set_resolvers: Mapping[str, tuple[str, ...]] = field(default_factory=_no_scopes)
+    drop_resolvers: tuple[str, ...] = ()
+
 
 def make_zone(
     serial: int,
@@ -168,6 +174,7 @@ def make_zone(
     domain: str = DEFAULT_DOMAIN,
     scopes: Mapping[str, tuple[str, ...]] | None = None,
     upstreams: Iterable[str] = (),
+    resolvers: Mapping[str, tuple[str, ...]] | None = None,
     allow: Iterable[str] = (),
     networks: Iterable[str] = (),
 ) -> Zone:
@@ -189,6 +196,7 @@ def make_zone(
         domain=domain,
         scopes={asker: tuple(suffix.lower() for suffix in suffixes) for asker, suffixes in (scopes or {}).items()},
         upstreams=tuple(upstreams),
+        resolvers=dict(resolvers or {}),
         allow=tuple(allow),
         networks=tuple(networks),
         skipped=tuple(skipped),
@@ -205,7 +213,8 @@ class NextZone:
         self.parts = parts
         self._names = zone.names.mutate()
         self._reverse = zone.reverse.mutate()
-        self._scopes: dict[str, tuple[str, ...]] | None = None
+        self._clients: dict[str, dict[str, tuple[str, ...]]] = {}
+        """`scopes` and `resolvers`, if they change."""
 
     def add(self, change: Change) -> None:
         """Add the next part; raise GapError if it does not follow."""
@@ -219,11 +228,8 @@ class NextZone:
         for name, record in change.set.items():
             self._turn(name, record)
             self._names.set(name, record)
-        if change.set_scopes or change.drop_scopes:
-            self._scopes = dict(self._zone.scopes) if self._scopes is None else self._scopes
-            self._scopes |= change.set_scopes
-            for asker in change.drop_scopes:
-                self._scopes.pop(asker, None)
+        self._change_clients("scopes", change.set_scopes, change.drop_scopes)
+        self._change_clients("resolvers", change.set_resolvers, change.drop_resolvers)
         given = {"upstreams": change.upstreams, "allow": change.allow, "networks": change.networks}
         settings: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
         # The following parts start from the result of this one.
@@ -232,8 +238,16 @@ class NextZone:
 
     def finish(self) -> Zone:
         """Return the finished zone; the builder must not be used afterwards."""
-        scopes = self._zone.scopes if self._scopes is None else self._scopes
-        return replace(self._zone, names=self._names.finish(), reverse=self._reverse.finish(), scopes=scopes)
+        clients: dict[str, Any] = dict(self._clients)
+        return replace(self._zone, names=self._names.finish(), reverse=self._reverse.finish(), **clients)
+
+    def _change_clients(self, name: str, wanted: Mapping[str, tuple[str, ...]], dropped: Iterable[str]) -> None:
+        if not wanted and not dropped:
+            return
+        clients = self._clients.setdefault(name, dict(getattr(self._zone, name)))
+        clients |= wanted
+        for asker in dropped:
+            clients.pop(asker, None)
 
     def _turn(self, name: str, record: Record) -> None:
         """Update the reverse names for the new record of `name`."""
@@ -293,20 +307,24 @@ _Entry = tuple[str, str, Any]
 
 
 def _change_of(entries: Iterable[_Entry]) -> Change:
-    fields: dict[str, dict[str, Any]] = {"set": {}, "drop": {}, "set_scopes": {}, "drop_scopes": {}}
+    fields: dict[str, dict[str, Any]] = {}
     for kind, key, value in entries:
-        fields[kind][key] = value
-    drop, drop_scopes = tuple(fields["drop"]), tuple(fields["drop_scopes"])
-    return Change(0, 0, fields["set"], drop, fields["set_scopes"], drop_scopes)
+        fields.setdefault(kind, {})[key] = value
+    given: dict[str, Any] = {kind: tuple(each) if kind.startswith("drop") else each for kind, each in fields.items()}
+    return Change(0, 0, **given)
 
 
 def _entries(old: Zone, new: Zone) -> Iterator[_Entry]:
     for changed, dropped in new.names.changes_since(old.names):
         yield from (("set", name, record) for name, record in changed.items())
         yield from (("drop", name, ()) for name in dropped)
-    if old.scopes is not new.scopes:
-        yield from (("set_scopes", key, wanted) for key, wanted in new.scopes.items() if old.scopes.get(key) != wanted)
-        yield from (("drop_scopes", key, ()) for key in old.scopes if key not in new.scopes)
+    for kind, before, after in (
+        ("scopes", old.scopes, new.scopes),
+        ("resolvers", old.resolvers, new.resolvers),
+    ):
+        if before is not after:
+            yield from ((f"set_{kind}", key, wanted) for key, wanted in after.items() if before.get(key) != wanted)
+            yield from ((f"drop_{kind}", key, ()) for key in before if key not in after)
 
 
 def _size_of(value: Record) -> int:

@@ -195,6 +195,8 @@ def test_alias_of_a_name_outside_is_chased() -> None:
     assert str(read(reply_to(ask("db", "CNAME"), zone)).rr[0].rdata) == "db.example.com."
 
 
-def test_failure_repeats_the_question_when_it_can_be_read() -> None:
-    assert read(fail(ask("example.com"), wire.SERVFAIL)).questions
-    assert read(fail(ask("example.com")[:14], wire.SERVFAIL)).header.rcode == wire.SERVFAIL
+def test_failure_repeats_the_question() -> None:
+    query = wire.parse_query(ask("Web", edns=1232))
+    assert isinstance(query, wire.Query)
+    reply = read(fail(query, wire.SERVFAIL))
+    assert (reply.header.id, reply.header.rcode, str(reply.q.qname)) == (0x1234, wire.SERVFAIL, "Web.")

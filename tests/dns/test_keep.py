@@ -34,6 +34,10 @@ def test_large_zone_is_kept_in_pieces_and_not_read_without_one_of_them(tmp_path:
             load_zone(tmp_path / "zone")
 
 
+def test_file_of_release_0_2_0_is_read() -> None:
+    assert load_zone(Path(__file__).with_name("zone-of-0.2.0")) == make_shop(2)
+
+
 def test_file_of_the_first_release_is_read(tmp_path: Path) -> None:
     names = {"web.shop.rancher.internal": [WEB_1, WEB_2], "old.rancher.internal": ["CNAME", "example.com"]}
     scopes = {WEB_1: ["shop.rancher.internal"]}

@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from dns import listen as bounds
-from dns.listen import Listeners
+from dns.listen import Listeners, bind_socket
 from dns.responder import Responder
 from dns.upstream import Upstreams
 from dns.zone import make_zone
@@ -93,8 +93,7 @@ async def test_empty_or_broken_stream_message_ends_the_stream_only() -> None:
 
 
 async def test_address_that_no_interface_has_can_be_bound_beforehand() -> None:
-    listeners = Listeners(Responder(Upstreams([], Random(1)), Random(1)), [("192.0.2.77", 0)], bind_any_free=True)
-    with listeners._try_bind(socket.SOCK_DGRAM, ("192.0.2.77", 0)) as sock:
+    with bind_socket(socket.SOCK_DGRAM, ("192.0.2.77", 0), any_free=True) as sock:
         assert sock.getsockname()[0] == "192.0.2.77"
 
 

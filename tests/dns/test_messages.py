@@ -12,7 +12,8 @@ from tests.dns.questions import WEB_1, make_shop
 MESSAGES: list[Message] = [
     Full(make_shop(names={"x.rancher.internal": Alias("example.com"), "y.rancher.internal": ()})),
     Change(7, 9, {"a.rancher.internal": (WEB_1,)}, ("b",), {WEB_1: ("s",)}, ("10.42.1.1",), ("1.1.1.1",)),
-    Full(make_shop(names={}), more=True),
+    Full(make_shop(names={}, resolvers={WEB_1: ("192.0.2.53",)}), more=True),
+    Change(7, 9, set_resolvers={WEB_1: ("192.0.2.53",)}, drop_resolvers=("10.42.1.1",)),
     Change(7, 9, {"a.rancher.internal": Aname(("b.rancher.internal", "c.rancher.internal"))}, part=3, more=True),
     Status(),
     Stop(),
@@ -33,20 +34,26 @@ def test_message_survives_its_bytes(message: Message) -> None:
 @pytest.mark.parametrize(
     ("fields", "why"),
     [
-        (["Change", 2, 1, 2, {"UPPER": []}, [], {}, [], None, None, None, 0, False], "'UPPER' cannot be served"),
-        (["Change", 2, 1, 2, {"a": ["ANAME"]}, [], {}, [], None, None, None, 0, False], "cannot be served"),
-        (["Change", 2, 1, 2, {"a": ["ANAME", "B"]}, [], {}, [], None, None, None, 0, False], "cannot be served"),
-        (["Change", 2, 1, 2, {"a": ["300.1.1.1"]}, [], {}, [], None, None, None, 0, False], "cannot be served"),
-        (["Change", 2, 1, 2, {}, [], {"nobody": []}, [], None, None, None, 0, False], "expected an address"),
-        (["Change", 2, 0, 2, {}, [], {}, [], None, None, None, 0, False], "expected a serial"),
-        (["Full", 2, 1, "", {}, {}, [], [], [], False], "expected a domain"),
-        (["Full", 2, 1, "a", {}, {}, [], ["10.0.0.0/99"], [], False], "10.0.0.0/99"),
-        (["Full", 3, 1], "version 3 of Full is unknown"),
+        (
+            ["Change", 3, 1, 2, {"UPPER": []}, [], {}, [], None, None, None, 0, False, {}, []],
+            "'UPPER' cannot be served",
+        ),
+        (["Change", 3, 1, 2, {"a": ["ANAME"]}, [], {}, [], None, None, None, 0, False, {}, []], "cannot be served"),
+        (
+            ["Change", 3, 1, 2, {"a": ["ANAME", "B"]}, [], {}, [], None, None, None, 0, False, {}, []],
+            "cannot be served",
+        ),
+        (["Change", 3, 1, 2, {"a": ["300.1.1.1"]}, [], {}, [], None, None, None, 0, False, {}, []], "cannot be served"),
+        (["Change", 3, 1, 2, {}, [], {"nobody": []}, [], None, None, None, 0, False, {}, []], "expected an address"),
+        (["Change", 3, 0, 2, {}, [], {}, [], None, None, None, 0, False, {}, []], "expected a serial"),
+        (["Full", 3, 1, "", {}, {}, [], [], [], False, {}], "expected a domain"),
+        (["Full", 3, 1, "a", {}, {}, [], ["10.0.0.0/99"], [], False, {}], "10.0.0.0/99"),
+        (["Full", 4, 1], "version 4 of Full is unknown"),
         (["Change", 1, 1, 2, {}, [], {}, [], None, None, None], "version 1 of Change is unknown"),
         (["Nonsense", 1], "expected a kind"),
         ([["Full"], 1], "starts with a kind"),
         (["Full"], "starts with a kind"),
-        (["Full", 2, 1], "not enough values"),
+        (["Full", 3, 1], "not enough values"),
     ],
 )
 def test_frame_that_breaks_a_rule_is_refused_by_name(fields: list[object], why: str) -> None:

@@ -52,7 +52,7 @@ async def say_on(stream: trio.SocketStream, said: bytes | Message) -> Message:
 async def test_frame_that_breaks_a_rule_is_refused_and_the_zone_stays(tmp_path: Path) -> None:
     async with control_port(tmp_path / "s") as (_, responder):
         await say(tmp_path / "s", messages.encode_body(Full(make_shop(7))))
-        broken = msgpack.packb(["Change", 2, 7, 8, {"a" * 64: []}, [], {}, [], None, None, None, 0, False])
+        broken = msgpack.packb(["Change", 3, 7, 8, {"a" * 64: []}, [], {}, [], None, None, None, 0, False, {}, []])
         answer = await say(tmp_path / "s", broken)
         assert isinstance(answer, Refused)
         assert "cannot be served" in answer.why

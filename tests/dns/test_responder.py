@@ -35,7 +35,7 @@ def test_asker_of_another_scope_has_other_replies() -> None:
     responder = make_responder()
     assert addresses_in(reply_of(responder, ask("db.shop")))
     assert addresses_in(reply_of(responder, ask("web.shop"), "10.42.1.99"))
-    assert read(reply_of(responder, ask("db"), "10.42.1.99")).header.rcode == wire.SERVFAIL
+    assert read(reply_of(responder, ask("db"), "10.42.1.99")).header.rcode == wire.NXDOMAIN
     assert responder.tables[WEB_1] is not responder.tables["10.42.1.99"]
 
 
@@ -84,7 +84,7 @@ async def test_answered_question_frees_its_place() -> None:
             outside = responder.respond(ask("example.com"), WEB_1)
             assert isinstance(outside, Forward)
             responder.claim_outside(WEB_1)
-            reply = await responder.ask_outside(outside, ask("example.com"), WEB_1)
+            reply = await responder.ask_outside(outside, WEB_1)
             assert addresses_in(reply) == ["192.0.2.0"]
 
 
@@ -95,11 +95,71 @@ async def test_question_given_up_frees_its_place() -> None:
         assert isinstance(outside, Forward)
         responder.claim_outside(WEB_1)
         with trio.move_on_after(0.01):
-            await responder.ask_outside(outside, ask("example.com"), WEB_1)
+            await responder.ask_outside(outside, WEB_1)
     responder.use_zone(make_shop(upstreams=("192.0.2.53",)))
     for _ in range(bounds.MAX_OUTSIDE_PER_ASKER):
         assert isinstance(responder.respond(ask("example.com"), WEB_1), Forward)
         responder.claim_outside(WEB_1)
+
+
+async def ask_outside(responder: Responder, message: bytes) -> int:
+    """Return the response code to a question that is forwarded."""
+    outside = responder.respond(message, WEB_1)
+    assert isinstance(outside, Forward)
+    responder.claim_outside(WEB_1)
+    return int(read(await responder.ask_outside(outside, WEB_1)).header.rcode)
+
+
+@pytest.mark.parametrize("rcode", [wire.SERVFAIL, wire.REFUSED, wire.NOTIMP])
+@pytest.mark.parametrize("qtype", ["A", "AAAA"])
+async def test_word_that_no_resolver_can_look_up_is_denied_at_once(rcode: int, qtype: str) -> None:
+    """musl asks again for five seconds after a failure, and not after a denial."""
+    async with outside_resolver(lambda query: [answer(query, 0, rcode)]) as resolved:
+        responder = make_responder(resolved.server)
+        assert await ask_outside(responder, ask("gone", qtype)) == wire.NXDOMAIN
+        assert await ask_outside(responder, ask("printer.local", qtype)) == wire.NXDOMAIN
+        # This may be a passing trouble of the name's own servers.
+        assert await ask_outside(responder, ask("example.com", qtype)) == wire.SERVFAIL
+
+
+async def test_word_that_a_resolver_knows_is_answered_though_another_one_fails() -> None:
+    async with (
+        outside_resolver(lambda query: [answer(query, 0, wire.SERVFAIL)]) as failing,
+        outside_resolver() as office,
+    ):
+        assert await ask_outside(make_responder(failing.server, office.server), ask("intranet")) == wire.NOERROR
+
+
+async def test_container_with_a_resolver_of_its_own_asks_it_for_all_names_but_ours() -> None:
+    async with outside_resolver() as own, outside_resolver() as hosts:
+        responder = Responder(Upstreams([], Random(1)), Random(1))
+        responder.use_zone(make_shop(upstreams=(hosts.server,), resolvers={WEB_1: (own.server,)}))
+        assert addresses_in(reply_of(responder, ask("db")))
+        assert await ask_outside(responder, ask("example.com")) == wire.NOERROR
+        assert (len(own.asked), len(hosts.asked)) == (1, 0)
+        responder.use_zone(make_shop(8, upstreams=(hosts.server,)))
+        assert await ask_outside(responder, ask("example.com")) == wire.NOERROR
+        assert (len(own.asked), len(hosts.asked)) == (1, 1)
+
+
+async def test_answer_that_is_passed_on_has_no_authority() -> None:
+    def sure(query: bytes) -> list[bytes]:
+        said = answer(query)
+        return [said[:2] + bytes((said[2] | 0x04,)) + said[3:]]
+
+    async with outside_resolver(sure) as resolver:
+        responder = make_responder(resolver.server)
+        outside = responder.respond(ask("example.com"), WEB_1)
+        assert isinstance(outside, Forward)
+        responder.claim_outside(WEB_1)
+        reply = read(await responder.ask_outside(outside, WEB_1))
+    assert (reply.header.aa, len(reply.rr)) == (0, 1)
+
+
+async def test_word_is_denied_on_a_host_without_resolvers() -> None:
+    responder = make_responder()
+    assert read(reply_of(responder, ask("gone"))).header.rcode == wire.NXDOMAIN
+    assert read(reply_of(responder, ask("example.com"))).header.rcode == wire.SERVFAIL
 
 
 @pytest.mark.parametrize("cut", [20, 40, 45])
@@ -110,5 +170,5 @@ async def test_garbage_from_outside_is_a_failure(cut: int) -> None:
         outside = responder.respond(ask("example.com"), WEB_1)
         assert isinstance(outside, Forward)
         responder.claim_outside(WEB_1)
-        reply = await responder.ask_outside(outside, ask("example.com"), WEB_1)
+        reply = await responder.ask_outside(outside, WEB_1)
     assert read(reply).header.rcode == wire.SERVFAIL

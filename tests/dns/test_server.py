@@ -163,7 +163,7 @@ async def test_server_of_another_release_is_replaced_and_starts_with_the_kept_zo
 async def test_server_that_does_not_answer_is_ended_and_another_starts_with_the_kept_zone(
     options: ServerOptions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(control, "ANSWER_TIMEOUT", 0.3)
+    monkeypatch.setattr(control, "STATUS_TIMEOUT", 0.3)
     monkeypatch.setattr(control, "STOP_TIMEOUT", 0.3)
     async with running(options) as client:
         frozen = (await client.status()).pid
@@ -174,7 +174,7 @@ async def test_server_that_does_not_answer_is_ended_and_another_starts_with_the_
                 await trio.sleep(0.05)
         os.kill(frozen, signal.SIGSTOP)
         async with running(options) as other:
-            monkeypatch.setattr(control, "ANSWER_TIMEOUT", 10.0)
+            monkeypatch.setattr(control, "STATUS_TIMEOUT", 10.0)
             status = await other.status()
             assert status.pid != frozen
             assert status.serial == 3
