@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-VERSION = "0.2.0"
-FEATURE_LEVEL = 2
+VERSION = "0.3.0"
+FEATURE_LEVEL = 3
 """The feature level of this release; raised with each new command, field or frame: see node/features.py."""
 
 API_PORT = 8080
@@ -43,6 +43,10 @@ class Folders:
     @property
     def dns_socket(self) -> Path:
         return self.run / "dns.sock"
+
+    @property
+    def secrets(self) -> Path:
+        return self.run / "secrets"
 
 
 @dataclass(frozen=True, slots=True)

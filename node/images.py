@@ -1,7 +1,7 @@
-"""Finds the registry of an image name, and reads registry addresses that users enter.
+"""Checks names of images, finds their registry, and reads registry addresses that users enter.
 
-Pure.  Docker's rule (distribution/reference): the part before the first slash is a registry if it looks like a host;
-otherwise the image is on Docker Hub.
+Pure.  The grammar is that of the engines (distribution/reference): `[registry/]path[:tag][@digest]`.  The part before
+the first slash is a registry if it looks like a host; otherwise the image is on Docker Hub.
 """
 
 import re
@@ -12,6 +12,48 @@ _HUB_PATHS = frozenset({"", "v1", "v2"})
 """Paths in addresses of Docker Hub: `docker login` calls it `https://index.docker.io/v1/`."""
 MAX_ADDRESS = 255
 _ADDRESS = re.compile(r"(?:[a-z0-9](?:[a-z0-9._-]*[a-z0-9])?|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?\Z")
+
+MAX_PATH = 255
+_HOST = re.compile(
+    r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?(?:\.[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)*|\[[a-fA-F0-9:]+\])"
+    r"(?::[0-9]+)?\Z"
+)
+_PART = re.compile(r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*\Z")
+_TAG = re.compile(r"[a-zA-Z0-9_][a-zA-Z0-9_.-]{0,127}\Z")
+_DIGITS = {"sha256": 64, "sha384": 96, "sha512": 128}
+_HEX = re.compile(r"[a-f0-9]+\Z")
+
+
+def find_fault(image: str) -> str | None:
+    """Return why no engine accepts the name of an image, with what to write instead; None for a good name."""
+    if re.match(r"https?://", image, re.IGNORECASE):
+        return "an image is named without https://, such as quay.io/team/web:1"
+    name, at, digest = image.partition("@")
+    first, slash, rest = name.partition("/")
+    registry, path = (first, rest) if slash and is_registry(first) else ("", name)
+    path, colon, tag = path.partition(":")
+    if registry and not _HOST.match(registry):
+        return f"{registry[:80]!a} is no registry: write HOST or HOST:PORT before the first slash"
+    if registry != registry.lower() and "." not in registry and ":" not in registry:
+        # Older engines refuse it, newer ones look for a host of that name.
+        return f"names of images are lower case: {registry.lower()[:80]}/{rest[:80]}"
+    if path != path.lower() and _PART.match(path.lower().replace("/", "0")):
+        good = f"{registry}/{path.lower()}" if registry else path.lower()
+        return f"names of images are lower case: {good[:80]}{colon}{tag[:80]}"
+    if not all(_PART.match(part) for part in path.split("/")):
+        return "the name has lower-case letters and digits, with . _ __ or - between them, such as team/web-shop"
+    if len(path) > MAX_PATH:
+        return f"the name has at most {MAX_PATH} characters"
+    if colon and not _TAG.match(tag):
+        return "a tag has up to 128 letters, digits, _ . and -, and begins with none of the last two"
+    if at and not _is_digest(digest):
+        return "a digest is sha256: and 64 hexadecimal digits"
+    return None
+
+
+def _is_digest(text: str) -> bool:
+    algorithm, _, digits = text.partition(":")
+    return len(digits) == _DIGITS.get(algorithm) and _HEX.match(digits) is not None
 
 
 def registry_of(image: str) -> str:

@@ -3,7 +3,7 @@
 Each has an in-memory implementation, and one contract test that runs on both.
 """
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
@@ -11,8 +11,11 @@ from typing import Any, Literal, Protocol
 import msgspec
 
 from node.commands import AnyCommand
-from node.model import Done, LaunchConfig, PortBinding, State
+from node.model import Done, EngineHealth, LaunchConfig, PortBinding, SecretMount, State
 from protocol.ids import Index, NodeId, Term
+
+USES_LABEL = "io.corral.uses"
+"""The engine's ids of the containers whose volumes or network a container has."""
 
 
 class EngineVersion(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,12 +50,16 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     launch: LaunchConfig
     """The user's launch config, with the cluster's labels and without the settings that the cluster handles itself."""
     network: str = "bridge"
-    """`bridge`, `host`, `none`, or the name of the overlay's network."""
+    """`bridge`, `host`, `none`, the name of the overlay's network, or `container:` and the engine's id of another."""
+    volumes_from: tuple[str, ...] = ()
+    """The engine's ids of containers whose volumes it has as well."""
     address: str | None = None
     ports: tuple[PortBinding, ...] = ()
     """The ports of `launch`, with their public ports decided."""
     resolv_conf: str | None = None
-    """The contents of the container's /etc/resolv.conf, mounted read-only; None keeps Docker's own."""
+    """The contents of the container's own /etc/resolv.conf; None keeps Docker's."""
+    ignores_health: bool = False
+    """Whether the engine leaves out the HEALTHCHECK of the image."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +68,14 @@ class Login:
 
     username: str
     password: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class SecretFiles:
+    """The secrets of one container, in the order of its launch config."""
+
+    files: tuple[tuple[SecretMount, bytes], ...] = field(repr=False)
+    version: int
 
 
 class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,16 +88,49 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The container's name in the engine."""
     given_name: str = ""
     """The label io.rancher.container.name, from which `name` was derived."""
+    uses: str = ""
+    """The label USES_LABEL."""
     status: Literal["created", "running", "exited"]
+    address: str | None = None
+    """On Docker's own bridge, while it runs there."""
+    is_paused: bool = False
+    """Such a container has the status `running`."""
+    health: EngineHealth = ""
+    health_output: str = ""
+    """What the last check has written, if the container is unhealthy."""
     exit_code: int | None
     started: int | None
     """The latest start, in milliseconds since the epoch."""
     finished: int | None
+    out_of_memory: bool = False
+    """Whether the kernel has ended it because it used too much memory."""
+    secrets_version: int = 0
+    """That of its SecretFiles; 0 if it has none, as after a reboot."""
+    stop_timeout: int | None = None
+    """That of its launch config, once it has started: it counts also when the cluster has forgotten the container."""
+
+
+class ContainerNetwork(msgspec.Struct, frozen=True, kw_only=True):
+    """How a running container reaches others, and finds their addresses."""
+
+    pid: int
+    """A process in its network namespace."""
+    resolv_conf: str
 
 
 EngineErrorCode = Literal[
-    "unavailable", "image-missing", "name-taken", "port-taken", "address-taken", "not-found", "invalid", "failed"
+    "unavailable",
+    "image-missing",
+    "other-platform",
+    "name-taken",
+    "port-taken",
+    "address-taken",
+    "not-found",
+    "invalid",
+    "spoiled",
+    "failed",
 ]
+"""`spoiled`: the engine keeps remains of an earlier run, and can't start this container again."""
 
 
 class EngineError(Exception):
@@ -95,12 +143,15 @@ class EngineError(Exception):
 
 BOTH, OUT, ERR = 0, 1, 2
 """The source of a container's output; BOTH if a terminal has mixed them."""
+UNFINISHED = 4
+"""Added to the source of a part of a long line, if the next line of this source continues it."""
 
 
 class LogLine(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
     """One line of a container's log."""
 
     kind: int
+    """The source, and UNFINISHED if the line goes on."""
     at: str
     """RFC 3339 with nanoseconds, from the engine; empty if it gave none."""
     line: bytes
@@ -152,13 +203,25 @@ class Engine(Protocol):
 
     async def version(self) -> EngineVersion: ...
 
+    async def ping(self) -> None:
+        """Return once the engine answers; if it hangs, this does not return."""
+
+    async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
+        """Return which of these containers run, without the engine: also while it does not answer."""
+
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         """Return all containers with this cluster's label, in any status."""
 
     async def has_image(self, image: str) -> bool: ...
 
-    async def pull(self, image: str, login: Login | None = None) -> None:
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         """Pull an image; without a login, anonymously or with the host's own `docker login`."""
+
+    async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
+        """Provide the files of a container with secrets: before it is created, and before each start."""
+
+    async def drop_secrets(self, besides: Collection[str]) -> None:
+        """Delete the files of all containers, `besides` those with these uuids."""
 
     async def create(self, spec: ContainerSpec) -> str:
         """Create a container and return its id; error `name-taken` if the name is in use."""
@@ -180,11 +243,11 @@ class Engine(Protocol):
     async def remove_network(self, name: str) -> None: ...
 
     async def watch(self, wake: Callable[[], None]) -> None:
-        """Call `wake` at each event of the cluster's containers, and when the engine starts or stops."""
+        """Call `wake` at each event of images and of the cluster's containers, and when the engine starts or stops."""
 
 
 class StreamingEngine(Engine, Protocol):
-    """An engine that also streams logs, commands and stats.
+    """An engine that also streams logs, commands and stats, and knows the network of a container.
 
     When the block of a stream ends, its connection is closed and its command ends.
     """
@@ -199,6 +262,9 @@ class StreamingEngine(Engine, Protocol):
 
     def stats(self, external_id: str) -> AbstractAsyncContextManager[AsyncIterator[Mapping[str, Any]]]:
         """Read a container's stats about once a second, in the format of Docker's API."""
+
+    async def find_network(self, external_id: str) -> ContainerNetwork:
+        """Return how a running container reaches others; EngineError if it does not run."""
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         """Connect to the engine's socket, which gives root rights on this host."""
@@ -263,21 +329,16 @@ class Unavailable(Exception):
         self.retry_after = retry_after
 
 
-class RefusedError(Exception):
-    """The state refused the command, and nothing was changed.  The fields are those of node.model.Refused."""
-
-    def __init__(self, code: str, message: str, field: str | None = None) -> None:
-        super().__init__(message)
-        self.code = code
-        self.field = field
-
-
 class Replica(Protocol):
     """The local copy of the state, and the way to change it."""
 
     @property
     def state(self) -> State:
         """The state as applied on this node: an immutable value, replaced by each change."""
+
+    @property
+    def applied_index(self) -> Index:
+        """The last log entry that `state` includes."""
 
     @property
     def consensus(self) -> ConsensusView: ...

@@ -24,15 +24,35 @@ def certificate_purpose(uuid: str) -> str:
     return f"key of certificate {uuid}"
 
 
-def seal_secret(key: EnvironmentKey, text: str, purpose: str, rng: Random) -> SealedSecret:
+def token_purpose(token_id: str) -> str:
+    """Return the purpose of a join token's secret."""
+    return f"secret of join token {token_id}"
+
+
+def file_purpose(uuid: str) -> str:
+    """Return the purpose of a secret that containers get as a file."""
+    return f"value of secret {uuid}"
+
+
+def seal_secret(key: EnvironmentKey, text: str | bytes, purpose: str, rng: Random) -> SealedSecret:
     """Encrypt `text` with the environment's public key; `rng` must be the system's."""
-    return SealedSecret(key.id, _seal(key.public, text.encode(), purpose.encode(), rng))
+    return SealedSecret(key.id, seal_text(key.public, text, purpose, rng))
+
+
+def seal_text(public: bytes, text: str | bytes, purpose: str, rng: Random) -> bytes:
+    """Encrypt `text` with the public half of an environment's key."""
+    return _seal(public, text.encode() if isinstance(text, str) else text, purpose.encode(), rng)
+
+
+def open_bytes(private: bytes, secret: SealedSecret, purpose: str) -> bytes:
+    """Decrypt a secret with the environment's private key, or raise AuthenticityError."""
+    return open_sealed(private, secret.box, context=purpose.encode())
 
 
 def open_secret(private: bytes, secret: SealedSecret, purpose: str) -> str:
-    """Decrypt a secret with the environment's private key, or raise AuthenticityError."""
+    """As `open_bytes`, for a secret that is a text."""
     try:
-        return open_sealed(private, secret.box, context=purpose.encode()).decode()
+        return open_bytes(private, secret, purpose).decode()
     except UnicodeDecodeError:
         raise AuthenticityError("expected a text in this secret") from None
 
@@ -46,9 +66,14 @@ def draw_key(rng: Random) -> tuple[bytes, bytes]:
 def copy_key(private: bytes, host: Host, rng: Random) -> Mapping[str, bytes]:
     """Return an environment's key sealed to a host; empty if the host has no valid key of its own."""
     try:
-        return {host.seal_name: _seal(host.seal_key, private, _KEY_PURPOSE, rng)}
+        return {host.seal_name: seal_key_to(host.seal_key, private, rng)}
     except ValueError:
         return {}
+
+
+def seal_key_to(seal_key: bytes, private: bytes, rng: Random) -> bytes:
+    """Seal an environment's private key to a host, or raise ValueError if `seal_key` is none."""
+    return _seal(seal_key, private, _KEY_PURPOSE, rng)
 
 
 def open_copy(seal_private: bytes, copy: bytes) -> bytes:

@@ -46,9 +46,17 @@ class Kind(IntEnum):
     """The first and only request of a connection, which is a stream from then on: node.peers.stream_ends."""
     USAGE = 15
     """Ask a host how busy it is; node.plan.host.machine has the reply."""
+    LOOKUP = 16
+    """Ask a host to send a DNS question as one of its containers does; node.host.lookups has both messages."""
+    CLAIM = 17
+    """A node that starts asks whether it may be its host: protocol.claim."""
+    JOIN_SECRET = 18
+    """Ask a host with an environment's key for the secret of a join token."""
+    COMPARE_SECRET = 19
+    """Ask a host with an environment's key whether a secret has a certain value: node.host.secret_comparer."""
 
 
-SINCE: Mapping[Kind, int] = {}
+SINCE: Mapping[Kind, int] = {Kind.LOOKUP: 3, Kind.CLAIM: 3, Kind.JOIN_SECRET: 3, Kind.COMPARE_SECRET: 3}
 """The feature level that a kind needs, else 1: releases of level 1 close the connection at unknown kinds."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
 

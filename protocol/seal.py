@@ -33,8 +33,8 @@ BOX_SEAL_BYTES: Final = 1 + KEY_BYTES + NONCE_BYTES + TAG_BYTES
 """What sealing to a recipient adds to a plaintext."""
 MAX_KEYS: Final = 8
 """Keys in one keyring: the one in use, the next one, and a few on their way out."""
-MAX_BOX_BYTES: Final = 64 * 1024
-"""Longest plaintext of a box; boxes carry keys and small secrets."""
+MAX_BOX_BYTES: Final = 512 * 1024
+"""Longest plaintext of a box; boxes carry keys, passwords and small files."""
 
 _KEY_ID_LABEL: Final = b"corral gossip key id v1"
 _BOX_LABEL: Final = b"corral sealed box v1"

@@ -1,13 +1,36 @@
 """What all commands have in common."""
 
-from typing import ClassVar, Literal
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
 
+from node.features import Since
 from node.model import Table
 
 
-class Command(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag=True):
+class CommandType(msgspec.StructMeta):
+    """Gives each command the field `who`.
+
+    Command itself cannot have it: many commands inherit the fields of a second struct, and Python allows slots from one
+    base class only.
+    """
+
+    def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
+        if bases != (msgspec.Struct,):
+            namespace.setdefault("__annotations__", {})["who"] = Annotated[str, Since(3)]
+            namespace["who"] = ""
+        return super().__new__(cls, name, bases, namespace, **config)
+
+
+class Command(
+    msgspec.Struct,
+    frozen=True,
+    kw_only=True,
+    forbid_unknown_fields=True,
+    omit_defaults=True,
+    tag=True,
+    metaclass=CommandType,
+):
     """Base of all commands except Batch.  Its subclasses are the complete list."""
 
     BY: ClassVar[Literal["people", "host", "leader"]]
@@ -20,3 +43,7 @@ class Command(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     CHANGES: ClassVar[Table | None] = None
     """The table in which it changes fields of the row `id`.  The quotas derive the needed room from these two, unless
     node.plan.leader.quota_growth has a rule for the command."""
+
+    if TYPE_CHECKING:
+        who: str = ""
+        """Who asked for it, for the history of what it changes; empty: the cluster itself."""

@@ -1,10 +1,11 @@
 """Commands for containers: clients ask for them, the planner places them, agents report them."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.commands.command import Command
+from node.features import Since
 from node.model import ContainerConfig, ContainerStatus, PortBinding
 from protocol.ids import NodeId
 
@@ -18,23 +19,56 @@ class CreateContainer(Command, ContainerConfig, frozen=True, kw_only=True, forbi
     start: bool = True
 
 
+class Seat(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The address and ports of a sidekick on the host of its primary."""
+
+    address: str | None
+    ports: tuple[PortBinding, ...] = ()
+
+
 class Placement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """Where a container goes, and its address and ports there; `apply` refuses conflicts with other containers."""
 
     host_id: int
     address: str | None
     ports: tuple[PortBinding, ...] = ()
+    sidekicks: Annotated[tuple[Seat, ...], Since(3)] = ()
+    """Those of its service, in order."""
 
 
 class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: fill a service's slot with a new container, already placed."""
+    """Planner: fill a service's slot with a new container and its sidekicks, already placed."""
 
     BY = "leader"
 
     uuid: str
+    sidekicks: Annotated[tuple[str, ...], Since(3)] = ()
+    """The uuids of its sidekicks."""
     service_id: int
     number: int
     placement: Placement
+    replaces: Annotated[int | None, Since(3)] = None
+    """The container that has the slot and is to leave its host: both run until the new one has settled."""
+    why: str
+
+
+class MoveContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Have a service's container move to another host, with its sidekicks; None: it stays where it is."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+    host_id: int | None
+
+
+class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: a container has no other place.  On a drained host it waits for one; else it does not move."""
+
+    BY = "leader"
+    SINCE = 3
+
+    id: int
     why: str
 
 
@@ -64,6 +98,7 @@ class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields
     BY = "people"
 
     id: int
+    why: Annotated[str, Since(3)] = ""
 
 
 class UpdateContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -90,3 +125,24 @@ class ReportContainers(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
     node: NodeId
     observations: tuple[Observation, ...]
+
+
+class HealthVerdict(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What a host finds of a container that it checks."""
+
+    container_id: int
+    starts: int
+    """The start of the container that this is about."""
+    is_healthy: bool
+    why: str = ""
+    """Why not."""
+
+
+class ReportHealth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host reports the health of containers that it checks for the cluster, changes only."""
+
+    BY = "host"
+    SINCE = 3
+
+    node: NodeId
+    verdicts: tuple[HealthVerdict, ...]

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from node.commands.command import Command
 from node.features import Since
-from node.model import HostFacts
+from node.model import EngineTrouble, HostFacts
 from protocol.ids import NodeId
 
 
@@ -30,7 +30,7 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
 
 class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host reports changes of its address, ports or facts; None leaves a field as it is."""
+    """A host reports changes of its address, ports, facts or Docker; None leaves a field as it is."""
 
     BY = "host"
 
@@ -40,6 +40,19 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     api_port: int | None = None
     overlay_port: int | None = None
     facts: HostFacts | None = None
+    engine_trouble: Annotated[EngineTrouble | None, Since(3)] = None
+
+
+class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Record a start of a host's node; refused if it is from a copy of the data folder."""
+
+    BY = "leader"
+    SINCE = 3
+
+    node: NodeId
+    start: str
+    place: str
+    known: tuple[str, ...] = ()
 
 
 class UpdateHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -61,6 +74,27 @@ class SetHostState(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     id: int
     state: Literal["active", "inactive"]
+
+
+class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Deactivate a host and move its containers to other hosts; on a drained host only the deadline changes."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+    deadline_ms: int | None = None
+    """From now; then the containers that are still there stop.  None: no deadline, or the one that it has."""
+
+
+class StopDrainedHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: the deadline of a drain has passed, so the host stops what it still runs until it is activated."""
+
+    BY = "leader"
+    SINCE = 3
+
+    id: int
+    why: str
 
 
 class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,6 +1,9 @@
 """Commands for images that hosts pull before a container needs them."""
 
+from typing import Annotated
+
 from node.commands.command import Command
+from node.features import Since
 from node.model import PullTaskConfig
 from protocol.ids import NodeId
 
@@ -14,13 +17,15 @@ class CreatePullTask(Command, PullTaskConfig, frozen=True, kw_only=True, forbid_
 
 
 class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has finished its pull, or failed (`error`)."""
+    """A host has the image, or could not pull it (`error`)."""
 
     BY = "host"
 
     node: NodeId
     id: int
     error: str | None = None
+    warning: Annotated[str | None, Since(3)] = None
+    """Why the host could only keep the image that it had."""
 
 
 class GiveUpPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

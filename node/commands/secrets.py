@@ -1,16 +1,17 @@
-"""Commands for registries, logins, certificates, and the keys to which their secrets are sealed.
+"""Commands for registries, logins, certificates, secrets for containers, and the keys to which they are sealed.
 
 Secrets are sealed before they become part of a command; that needs only the environment's public key.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.commands.command import Command
+from node.features import Since
 from node.model import RegistryConfig, SealedSecret
 
-SecretTable = Literal["registry_credentials", "certificates"]
+SecretTable = Literal["registry_credentials", "certificates", "tokens", "secrets"]
 
 
 class CreateRegistry(Command, RegistryConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -93,6 +94,43 @@ class UpdateCertificate(Command, frozen=True, kw_only=True, forbid_unknown_field
     state: Literal["removed"] | None = None
 
 
+class CreateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Add a secret for containers."""
+
+    BY = "people"
+    SINCE = 3
+    MAKES = "secrets"
+
+    uuid: str
+    environment_id: int
+    name: str
+    secret: SealedSecret
+    description: str | None = None
+
+
+class UpdateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Change a secret; None leaves a field as it is.  A new value restarts the containers that have the old one."""
+
+    BY = "people"
+    SINCE = 3
+    CHANGES = "secrets"
+
+    id: int
+    description: str | None = None
+    secret: SealedSecret | None = None
+    same_as: int | None = None
+    """A version with this same value, as the sender has found: if that is still the latest, the value is not new."""
+
+
+class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Remove a secret that nothing uses."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+
+
 class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """A host makes its environment's first key, or a new one because a host has the key that should not."""
 
@@ -118,7 +156,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
-    table: SecretTable
+    table: Annotated[SecretTable, Since(3, ("tokens", "secrets"))]
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -4,7 +4,10 @@ from typing import Annotated
 
 from node.commands.command import Command
 from node.features import Since
-from node.model import ServiceChange, ServiceConfig, ServiceState, StackConfig, WantedLink
+from node.model import ServiceChange, ServiceConfig, ServiceHealth, ServiceState, StackConfig, WantedLink
+
+StackLinks = dict[str, tuple[tuple[str, str], ...]]
+"""All links of services, by their names: alias and target as in StackService, but an alias may have several targets."""
 
 
 class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -24,6 +27,7 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
 
     uuid: str
     services: Annotated[tuple[StackService, ...], Since(2)] = ()
+    links: Annotated[StackLinks, Since(3)] = {}
 
 
 class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -130,3 +134,4 @@ class SetServiceState(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     id: int
     state: ServiceState
     message: str | None = None
+    health: Annotated[ServiceHealth, Since(3)] = ""

@@ -1,8 +1,49 @@
 """How to run a container: one record, used by the API, the state and the engine."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
+
+from node.features import Since
+from node.model.health import HealthCheck
+
+CAPABILITIES = (
+    "ALL", "AUDIT_CONTROL", "AUDIT_READ", "AUDIT_WRITE", "BLOCK_SUSPEND", "BPF", "CHECKPOINT_RESTORE", "CHOWN",
+    "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "IPC_LOCK", "IPC_OWNER", "KILL", "LEASE", "LINUX_IMMUTABLE",
+    "MAC_ADMIN", "MAC_OVERRIDE", "MKNOD", "NET_ADMIN", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_RAW", "PERFMON",
+    "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYSLOG", "SYS_ADMIN", "SYS_BOOT", "SYS_CHROOT", "SYS_MODULE", "SYS_NICE",
+    "SYS_PACCT", "SYS_PTRACE", "SYS_RAWIO", "SYS_RESOURCE", "SYS_TIME", "SYS_TTY_CONFIG", "WAKE_ALARM",
+)  # fmt: skip
+
+
+class Ulimit(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A resource limit of a container's processes, such as `nofile`; -1 is no limit."""
+
+    name: str
+    soft: int
+    hard: int
+
+
+class VolumeOptions(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """How a host creates a named volume, as with `docker volume create`."""
+
+    driver: str | None = None
+    """None: the launch config's `volume_driver`."""
+    options: dict[str, str] = {}
+
+
+class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
+    """A secret of the environment as a read-only file in a container."""
+
+    name: str
+    target: str
+    """The absolute path of the file."""
+    uid: int = 0
+    gid: int = 0
+    mode: int = msgspec.field(default_factory=lambda: 0o444)
+    """Always written: msgspec knows a plain default by its identity, which differs between replicas for this number."""
 
 
 class LaunchConfig(
@@ -21,12 +62,20 @@ class LaunchConfig(
     expose: tuple[str, ...] = ()
     data_volumes: tuple[str, ...] = ()
     volume_driver: str | None = None
+    secrets: Annotated[tuple[SecretMount, ...], Since(3)] = ()
     tty: bool = False
     stdin_open: bool = False
     privileged: bool = False
     read_only: bool = False
     publish_all_ports: bool = False
-    network_mode: Literal["managed", "bridge", "host", "none"] = "managed"
+    data_volumes_from_launch_configs: Annotated[tuple[str, ...], Since(3)] = ()
+    """Containers of the same unit whose volumes it has: names of sidekicks; any other name is the service's own, and
+    means the primary."""
+    network_mode: Annotated[Literal["managed", "bridge", "host", "none", "container"], Since(3, ("container",))] = (
+        "managed"
+    )
+    network_launch_config: Annotated[str | None, Since(3)] = None
+    """With the mode `container`: the container of the same unit whose network it shares."""
     hostname: str | None = None
     domain_name: str | None = None
     user: str | None = None
@@ -42,6 +91,10 @@ class LaunchConfig(
     memory: int | None = None
     """Bytes."""
     memory_swap: int | None = None
+    memory_reservation: Annotated[int | None, Since(3)] = None
+    """Bytes that its host keeps for it: node.state.reservations."""
+    milli_cpu_reservation: Annotated[int | None, Since(3)] = None
+    """The same for processors, in thousandths of one."""
     cpu_shares: int | None = None
     cpu_set: str | None = None
     log_driver: str | None = None
@@ -49,10 +102,62 @@ class LaunchConfig(
     restart_policy: str | None = None
     """For stand-alone containers only: `no`, `always`, `on-failure[:n]`; the agent restarts containers of services."""
     requested_host_id: int | None = None
+    start_on_create: Annotated[bool, Since(3)] = True
+    """If not, new containers stay stopped until they are started by hand."""
+    health_check: Annotated[HealthCheck | None, Since(3)] = None
     registry_credential_id: int | None = None
     """The login to pull the image with; None: the newest that fits its registry."""
+    ulimits: Annotated[tuple[Ulimit, ...], Since(3)] = ()
+    tmpfs: Annotated[dict[str, str], Since(3)] = {}
+    """Path in the container → mount options, which may be empty."""
+    sysctls: Annotated[dict[str, str], Since(3)] = {}
+    storage_opt: Annotated[dict[str, str], Since(3)] = {}
+    shm_size: Annotated[int | None, Since(3)] = None
+    """Bytes."""
+    ipc_mode: Annotated[Literal["host", "private", "shareable", "none"] | None, Since(3)] = None
+    uts: Annotated[Literal["host"] | None, Since(3)] = None
+    userns_mode: Annotated[Literal["host"] | None, Since(3)] = None
+    cgroup_parent: Annotated[str | None, Since(3)] = None
+    runtime: Annotated[str | None, Since(3)] = None
+    stop_signal: Annotated[str | None, Since(3)] = None
+    stop_timeout: Annotated[int | None, Since(3)] = None
+    """Seconds between the stop signal and SIGKILL."""
+    run_init: Annotated[bool, Since(3)] = False
+    group_add: Annotated[tuple[str, ...], Since(3)] = ()
+    cpu_quota: Annotated[int | None, Since(3)] = None
+    """Microseconds of processor time in each `cpu_period`."""
+    cpu_period: Annotated[int | None, Since(3)] = None
+    pids_limit: Annotated[int | None, Since(3)] = None
+    oom_score_adj: Annotated[int | None, Since(3)] = None
+    memory_swappiness: Annotated[int | None, Since(3)] = None
+    oom_kill_disable: Annotated[bool, Since(3)] = False
+    dns_opt: Annotated[tuple[str, ...], Since(3)] = ()
+    device_cgroup_rules: Annotated[tuple[str, ...], Since(3)] = ()
+    platform: Annotated[str | None, Since(3)] = None
+    health_cmd: Annotated[tuple[str, ...], Since(3)] = ()
+    """Docker's own check: `("CMD", program, …)`, `("CMD-SHELL", line)` or `("NONE",)`; empty: that of the image."""
+    health_interval_millis: Annotated[int | None, Since(3)] = None
+    health_timeout_millis: Annotated[int | None, Since(3)] = None
+    health_start_period_millis: Annotated[int | None, Since(3)] = None
+    health_retries: Annotated[int | None, Since(3)] = None
+    volume_options: Annotated[dict[str, VolumeOptions], Since(3)] = {}
+    """By the name that a volume has in `data_volumes`."""
+    net_alias: Annotated[tuple[str, ...], Since(3)] = ()
+    """More DNS names of the container in its stack."""
 
     @property
     def image(self) -> str:
         """The image as Docker names it."""
         return self.image_uuid.removeprefix("docker:")
+
+    @property
+    def named_volumes(self) -> tuple[str, ...]:
+        """The names in `data_volumes`, each once; all other entries begin with a path."""
+        return tuple(dict.fromkeys(each.partition(":")[0] for each in self.data_volumes if not each.startswith("/")))
+
+
+class Sidekick(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A container that runs beside each container of a service, on the same host: the API's secondaryLaunchConfig."""
+
+    name: str
+    launch: LaunchConfig

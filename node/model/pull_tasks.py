@@ -15,7 +15,7 @@ class HostPull(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkno
     """The host's name, kept for when the host is gone."""
     status: Literal["pulling", "done", "failed"] = "pulling"
     message: str | None = None
-    """Why it failed."""
+    """Why it failed; if it is done, why the host kept the image that it had."""
 
 
 class PullTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

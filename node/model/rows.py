@@ -11,11 +11,15 @@ from typing import Annotated, Any, ClassVar, Literal, TypeVar, get_args, get_ori
 import msgspec
 
 from node.features import Since
-from node.model.launch import LaunchConfig as LaunchConfig
+from node.model.drain import Drain
+from node.model.health import EngineHealth, Health, ServiceHealth
+from node.model.history import History
+from node.model.launch import LaunchConfig as LaunchConfig, Sidekick
 from node.model.pull_tasks import PullTask
 from node.model.results import Result
 from node.model.row import Row
-from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential
+from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential, SealedSecret, Secret
+from node.model.upgrade import LaunchVersion, Restart, Succession, Upgrade
 from protocol.ids import NodeId
 
 DEFAULT_ENVIRONMENT_ID = 5
@@ -57,6 +61,7 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """An isolated set of hosts, stacks and names (the API's project)."""
 
     name: str
+    """Unique if it is not empty."""
     description: str | None = None
     state: Literal["active", "inactive", "removed"] = "active"
     """Inactive: containers keep running, nothing inside can be changed, and members do not see it."""
@@ -83,6 +88,14 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     overlay_kind: str = ""
     """`wireguard kernel`, `wireguard-go` or `vxlan`, as in use."""
     mtu: int = 0
+    addresses: Annotated[tuple[str, ...], Since(3)] = ()
+    """Its IPv4 addresses without loopback; empty: unknown."""
+
+
+EngineTrouble = Literal["", "down", "hangs", "no-rules"]
+"""What keeps a host's Docker from running containers; node.plan.engine_health has the texts."""
+SILENT_ENGINE: frozenset[EngineTrouble] = frozenset({"down", "hangs"})
+"""Troubles with which Docker starts and stops nothing; containers that run may go on."""
 
 
 class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -109,6 +122,17 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     labels: dict[str, str] = {}
     """Labels that users set."""
     facts: HostFacts = HostFacts()
+    engine_trouble: Annotated[EngineTrouble, Since(3)] = ""
+    engine_silent_since: Annotated[int | None, Since(3)] = None
+    """When its Docker ceased to answer; None while it does."""
+    start: Annotated[str, Since(3)] = ""
+    """The last start of its node that the cluster has granted: see node.plan.host.claims."""
+    place: Annotated[str, Since(3)] = ""
+    """Where that was."""
+    drain: Annotated[Drain | None, Since(3)] = None
+    """Set while the host is drained; its state is inactive then."""
+    volumes: Annotated[tuple[tuple[str, int], ...], Since(3)] = ()
+    """Named volumes that containers have left there, oldest first, each with the last one's service (0: none)."""
 
     @property
     def all_labels(self) -> dict[str, str]:
@@ -122,32 +146,74 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
         return {**self.labels, **{name: value for name, value in follow.items() if value}}
 
     @property
+    def zone(self) -> str:
+        """Its label `zone`: hosts with the same one may fail together.  Without one (empty) it is a zone of its own."""
+        return self.labels.get("zone", "")
+
+    @property
     def seal_name(self) -> str:
         """The seal_key in hex; copies of keys for this host are stored under it."""
         return self.seal_key.hex()
 
 
-class StackConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a stack that a client sets: the row and the command have them."""
+class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What a stack was made from, if the API has read its compose files."""
 
-    environment_id: int
-    name: str
-    description: str | None = None
     external_id: str | None = None
     variables: dict[str, str] = {}
     """The API's `environment` map, used by compose files."""
     docker_compose: str | None = None
     rancher_compose: str | None = None
+    warnings: Annotated[tuple[str, ...], Since(3)] = ()
+    """What the files say that has no effect, or another one than it seems."""
+
+
+class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The fields of a stack that a client sets: the row and the command have them."""
+
+    environment_id: int
+    name: str
+    description: str | None = None
 
 
 class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A named group of services (the API's environment)."""
 
     state: Literal["active", "removing", "removed"] = "active"
+    previous: Annotated[StackFiles | None, Since(3)] = None
+    """Its files before an upgrade that is neither finished nor rolled back."""
 
 
-ServiceState = Literal[
-    "inactive", "activating", "active", "updating-active", "updating-inactive", "deactivating", "removing", "removed"
+ServiceState = Annotated[
+    Literal[
+        "inactive",
+        "activating",
+        "active",
+        "updating-active",
+        "updating-inactive",
+        "deactivating",
+        "removing",
+        "removed",
+        "upgrading",
+        "upgraded",
+        "canceling-upgrade",
+        "canceled-upgrade",
+        "rolling-back",
+        "finishing-upgrade",
+        "restarting",
+    ],
+    Since(
+        3,
+        (
+            "upgrading",
+            "upgraded",
+            "canceling-upgrade",
+            "canceled-upgrade",
+            "rolling-back",
+            "finishing-upgrade",
+            "restarting",
+        ),
+    ),
 ]
 
 
@@ -173,6 +239,9 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 ServiceKind = Literal["service", "dnsService"]
 """`service` has containers; `dnsService` is a name for other services, those that it is linked to (API.md 6)."""
 
+DependencyCondition = Literal["started", "healthy", "completed"]
+"""What an activating service waits for in a service that it depends on."""
+
 
 class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The fields of a service that can be changed later; None leaves a field as it is."""
@@ -181,6 +250,7 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     description: str | None = None
     scale: int | None = None
     metadata: dict[str, Any] | None = None
+    depends_on: Annotated[dict[str, DependencyCondition] | None, Since(3)] = None
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -191,10 +261,13 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     name: str
     scale: int = 1
     launch: LaunchConfig
+    sidekicks: Annotated[tuple[Sidekick, ...], Since(3)] = ()
     metadata: dict[str, Any] = {}
     external_id: str | None = None
     start_on_create: bool = False
     retain_ip: bool = False
+    depends_on: Annotated[dict[str, DependencyCondition], Since(3)] = {}
+    """By the name of a service in the same stack, which need not exist yet."""
 
 
 class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -205,9 +278,24 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     state: ServiceState = "inactive"
     message: str | None = None
     """Why it is not ready, for users."""
+    health: Annotated[ServiceHealth, Since(3)] = ""
     create_index: int = 0
     """How many containers it has ever created."""
+    retained: Annotated[dict[str, str], Since(3)] = {}
+    """Slot → the address of its last container, for the next one; only with `retain_ip`."""
     links: tuple[ServiceLink, ...] = ()
+    launch_number: Annotated[int, Since(3)] = 1
+    """Which version of its launch config the service has now."""
+    launch_history: Annotated[tuple[LaunchVersion, ...], Since(3)] = ()
+    """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
+    upgrade: Annotated[Upgrade | None, Since(3)] = None
+    """The upgrade that is neither finished nor rolled back."""
+    upgrade_failure: Annotated[str, Since(3)] = ""
+    """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
+    succession: Annotated[Succession | None, Since(3)] = None
+    """The same for an upgrade to another service."""
+    restart: Annotated[Restart | None, Since(3)] = None
+    """The restart in progress."""
 
 
 class PortBinding(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -235,6 +323,18 @@ class ContainerStatus(
     message: str | None = None
     started: int | None = None
     starts: int = 0
+    paused: Annotated[bool, Since(3)] = False
+    """`docker pause`: it exists, and does not answer."""
+    health: Annotated[EngineHealth, Since(3)] = ""
+    """What Docker finds with the HEALTHCHECK of the image."""
+    taken_address: Annotated[str | None, Since(3)] = None
+    """Its address, if a container that is not the cluster's has it: then `apply` gives this one another."""
+    finished: Annotated[int | None, Since(3)] = None
+    """When it last ended, in milliseconds since the epoch."""
+    out_of_memory: Annotated[bool, Since(3)] = False
+    """Whether the kernel has ended it because it used too much memory."""
+    secrets_version: Annotated[int, Since(3)] = 0
+    """That of the files with which it has started: `secrets_version` in node.state.secret_files."""
 
 
 class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -242,6 +342,7 @@ class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
     environment_id: int
     name: str
+    """Empty: it has none.  Several containers may have the same."""
     launch: LaunchConfig
     description: str | None = None
 
@@ -255,6 +356,15 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """Its slot in the service, from 1; None for a stand-alone container."""
     create_index: int = 0
     deployment_unit: str = ""
+    """The uuid of the unit's primary: a service's container and its sidekicks are one unit."""
+    sidekick: Annotated[str, Since(3)] = ""
+    """Its name in the service's `sidekicks`; empty for the primary."""
+    network_of: Annotated[int | None, Since(3)] = None
+    """The container of the unit whose network it shares."""
+    replaces: Annotated[int | None, Since(3)] = None
+    """The container of the same slot that moves here: it goes once this one has settled."""
+    moves_to: Annotated[int | None, Since(3)] = None
+    """The host to which it is to move."""
     host_id: int | None = None
     address: str | None = None
     """In the host's overlay subnet; None unless network mode is managed."""
@@ -263,8 +373,15 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     restarts_wanted: int = 0
     """Raised by a restart request; the agent restarts the container until its starts exceed this."""
     message: str | None = None
-    """Why it could not be placed."""
+    """Why it could not be placed, or cannot leave a host that is drained."""
     seen: ContainerStatus = ContainerStatus()
+    health: Annotated[Health | None, Since(3)] = None
+    """None: no host has told of a health check yet."""
+
+    @property
+    def title(self) -> str:
+        """What messages call it: its name, or its id in the API if it has none."""
+        return self.name or f"1i{self.id}"
 
 
 AccountKind = Literal["admin", "user", "system", "superadmin", "token", "service"]
@@ -350,7 +467,10 @@ class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     environment_id: int
     token_id: str
     secret_hash: bytes
+    """What tokens are checked against."""
     expires: int | None = None
+    secret: Annotated[SealedSecret | None, Since(3)] = None
+    """For administrators, who may see the token again; None: it was shown once."""
 
 
 class JoinToken(Row, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -404,7 +524,7 @@ class AuditRow(AuditEntry, frozen=True, kw_only=True, forbid_unknown_fields=True
     """The host that received the request: no host can report for another."""
 
 
-AnyRow = Row | AuditRow
+AnyRow = Row | AuditRow | History
 AnyRowT = TypeVar("AnyRowT", bound=AnyRow)
 
 
@@ -432,6 +552,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     registries: dict[int, Registry] = {}
     registry_credentials: dict[int, RegistryCredential] = {}
     certificates: dict[int, Certificate] = {}
+    secrets: Annotated[dict[int, Secret], Since(3)] = {}
     environment_keys: dict[int, EnvironmentKey] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
@@ -439,6 +560,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     """By session id, limited per account: see node/state/accounts.py."""
     audit_log: dict[int, AuditRow] = {}
     """In the order of ids."""
+    histories: Annotated[dict[int, History], Since(3)] = {}
+    """What happened to hosts, stacks, services and containers."""
     sealed_ca_keys: dict[NodeId, bytes] = {}
     """The CA's private key, sealed to each voter's seal_key."""
     removed_nodes: dict[NodeId, int] = {}
@@ -468,10 +591,12 @@ Table = Literal[
     "passwords",
     "members",
     "audit_log",
+    "histories",
     "pull_tasks",
     "registries",
     "registry_credentials",
     "certificates",
+    "secrets",
     "environment_keys",
 ]
 

@@ -76,3 +76,16 @@ class Certificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     secret: SealedSecret | None = None
     """The private key in PEM; None as for a RegistryCredential."""
     state: Literal["active", "removed"] = "active"
+
+
+class Secret(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The contents of a file for containers; launch configs refer to it by its name, which never changes."""
+
+    environment_id: int
+    name: str
+    description: str | None = None
+    secret: SealedSecret | None = None
+    """The value; None: the last host that could read it has left."""
+    version: int = 1
+    """Raised by each new value, but not by a new key."""
+    state: Literal["active", "removed"] = "active"

@@ -3,6 +3,7 @@
 The first address of every subnet is the bridge's own (the gateway); containers get the addresses after it.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import AddressValueError, IPv4Address, IPv4Network
@@ -46,6 +47,14 @@ def address_number(address: str) -> int:
     except AddressValueError:
         return -1
     return int(parsed)
+
+
+def next_address(subnet: str, after: str, used: Collection[str]) -> str | None:
+    """The next free address after `after`, from the beginning again at the end; None if all are used."""
+    parsed = parse_subnet(subnet)
+    start = (parsed.offset_of(after) or FIRST_CONTAINER_OFFSET) - FIRST_CONTAINER_OFFSET
+    offsets = (FIRST_CONTAINER_OFFSET + (start + step) % parsed.places for step in range(1, parsed.places))
+    return next((address for address in map(parsed.address, offsets) if address not in used), None)
 
 
 def gateway_of(subnet: str) -> str:

@@ -1,4 +1,4 @@
-"""Which hosts a container's labels allow: `io.rancher.scheduler.affinity:host_label`, as rancher-compose passes it on.
+"""What labels say about hosts: `io.rancher.scheduler.affinity:host_label`, as rancher-compose passes it on, and global.
 
 Soft rules exclude no host.  Case does not count, as in Rancher.
 """
@@ -7,6 +7,13 @@ from collections.abc import Mapping
 
 HOST_LABEL = "io.rancher.scheduler.affinity:host_label"
 """`zone=a,disk=ssd`: the host has all of these labels; with `_ne` behind it none of them."""
+
+GLOBAL_LABEL = "io.rancher.scheduler.global"
+
+
+def is_global(labels: Mapping[str, str]) -> bool:
+    """Whether a service runs one container on each host that its rules allow, whatever its scale."""
+    return labels.get(GLOBAL_LABEL, "").lower() == "true"
 
 
 def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str]) -> bool:

@@ -5,11 +5,13 @@ its host reports it gone.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 
 from node.model import Container, PortBinding
 from node.state.addresses import address_number
 from node.state.ports import HostPorts
+from node.state.volumes import local_volumes
 
 
 class Allocations:
@@ -18,20 +20,28 @@ class Allocations:
     def __init__(self, containers: Iterable[Container]) -> None:
         self.uuids: set[str] = set()
         self.names: dict[tuple[int, str], int] = {}
-        """(environment, lower-case name) → container."""
+        """(environment, lower-case name) → how many containers have it."""
         self.addresses: dict[int, dict[str, Container]] = defaultdict(dict)
-        """Host → address → container."""
+        """Host → address → container; the oldest, where an upgrade gives a new one the address of the old one."""
+        self._sharing: dict[tuple[int, str], dict[int, Container]] = {}
+        """Host and address → id → the other containers with this address."""
         self.newest_address: dict[int, tuple[int, int]] = {}
         """Host → (container id, its address as a number): where the search for the next address starts."""
         self.by_service: dict[int, dict[int, Container]] = defaultdict(dict)
         """Service → id → container."""
+        self.sidekicks: dict[str, dict[int, Container]] = defaultdict(dict)
+        """Deployment unit → id → sidekick."""
         self.on_host: dict[int, int] = defaultdict(int)
         """Host → containers that are to stay there."""
-        self.held_on_host: dict[int, int] = defaultdict(int)
-        """Host → containers that are not gone."""
+        self.rows_on_host: dict[int, dict[int, Container]] = defaultdict(dict)
+        """Host → id → containers that are not gone."""
+        self.images: dict[int, dict[str, int]] = defaultdict(dict)
+        """Host → image → containers that Docker has made of it there: it keeps the image as long as they exist."""
         self.of_service_on_host: dict[tuple[int, int], int] = defaultdict(int)
         self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
         """Host → its published ports."""
+        self.volumes: dict[tuple[int, str], dict[int, Container]] = {}
+        """Environment and name of a local volume → id → the placed containers that have it."""
         for container in containers:
             self.add(container)
 
@@ -53,18 +63,25 @@ class Allocations:
                 self.newest_address[host_id] = newest
         if container.removed is not None:
             return
-        self.names[container.environment_id, container.name.lower()] = container.id
+        name = (container.environment_id, container.name.lower())
+        self.names[name] = self.names.get(name, 0) + 1
         if container.service_id is not None:
             self.by_service[container.service_id][container.id] = container
+        if container.sidekick:
+            self.sidekicks[container.deployment_unit][container.id] = container
         if host_id is not None:
             self._add_placed(container, host_id)
             if with_ports and container.ports:
                 self.ports[host_id].add_all(container.ports, container.id)
 
     def _add_placed(self, container: Container, host_id: int) -> None:
-        self.held_on_host[host_id] += 1
+        self.rows_on_host[host_id][container.id] = container
+        for name in local_volumes(container.launch):
+            self.volumes.setdefault((container.environment_id, name), {})[container.id] = container
+        if container.seen.external_id is not None:
+            self.count_image(host_id, container.launch.image_uuid, 1)
         if container.address is not None:
-            self.addresses[host_id][container.address] = container
+            self._hold_address(host_id, container.address, container)
         if container.desired != "removed":
             self.on_host[host_id] += 1
             if container.service_id is not None:
@@ -73,35 +90,113 @@ class Allocations:
     def discard(self, container: Container, *, with_ports: bool = True) -> None:
         """Remove a row exactly as it was added, except for the newest address, which is only a hint.
 
-        Another row may have its name or address by now, since the rows of two states are compared in any order.
+        Another row may have its address by now, since the rows of two states are compared in any order.
         """
         self.uuids.discard(container.uuid)
         if container.removed is not None:
             return
         name = (container.environment_id, container.name.lower())
-        if self.names.get(name) == container.id:
+        self.names[name] -= 1
+        if not self.names[name]:
             del self.names[name]
         if container.service_id is not None:
-            self.by_service[container.service_id].pop(container.id, None)
-        host_id = container.host_id
-        if host_id is None:
-            return
-        self.held_on_host[host_id] -= 1
+            self._discard_from_service(container, container.service_id)
+        if container.host_id is not None:
+            self._discard_placed(container, container.host_id)
+            if with_ports and container.ports:
+                self.ports[container.host_id].discard_all(container.ports, container.id)
+
+    def _discard_placed(self, container: Container, host_id: int) -> None:
+        self.rows_on_host[host_id].pop(container.id, None)
+        for name in local_volumes(container.launch):
+            key = container.environment_id, name
+            self.volumes.get(key, {}).pop(container.id, None)
+            if not self.volumes.get(key):
+                self.volumes.pop(key, None)
+        if container.seen.external_id is not None:
+            self.count_image(host_id, container.launch.image_uuid, -1)
         if container.address is not None:
-            held = self.addresses[host_id]
-            if container.address in held and held[container.address].id == container.id:
-                del held[container.address]
-        if with_ports and container.ports:
-            self.ports[host_id].discard_all(container.ports, container.id)
+            self._release_address(host_id, container.address, container)
         if container.desired != "removed":
             self.on_host[host_id] -= 1
             if container.service_id is not None:
                 self.of_service_on_host[container.service_id, host_id] -= 1
 
+    def count_image(self, host_id: int, image: str, change: int) -> None:
+        """Note that a host has one container more or less of an image."""
+        images = self.images[host_id]
+        images[image] = images.get(image, 0) + change
+        if not images[image]:
+            del images[image]
+
+    def _hold_address(self, host_id: int, address: str, container: Container) -> None:
+        held = self.addresses[host_id]
+        holder = held.get(address)
+        if holder is not None and holder.id != container.id:
+            container, other = sorted((holder, container), key=lambda each: each.id)
+            self._sharing.setdefault((host_id, address), {})[other.id] = other
+        held[address] = container
+
+    def _release_address(self, host_id: int, address: str, container: Container) -> None:
+        held, others = self.addresses[host_id], self._sharing.get((host_id, address), {})
+        if address in held and held[address].id == container.id:
+            del held[address]
+            if others:
+                held[address] = others.pop(min(others))
+        else:
+            others.pop(container.id, None)
+        if not others:
+            self._sharing.pop((host_id, address), None)
+
+    def shares_address(self, container: Container) -> bool:
+        """Whether another container of the cluster has the same address, as during an upgrade that retains it."""
+        return (container.host_id, container.address) in self._sharing
+
+    def _discard_from_service(self, container: Container, service_id: int) -> None:
+        self.by_service[service_id].pop(container.id, None)
+        if not container.sidekick:
+            return
+        unit = self.sidekicks[container.deployment_unit]
+        unit.pop(container.id, None)
+        if not unit:
+            del self.sidekicks[container.deployment_unit]
+
+    @contextmanager
+    def lending_ports(self, containers: Sequence[Container]) -> Iterator[None]:
+        """Treat the ports of these containers as free: another one takes them over, and never runs beside them."""
+        held = [(self.ports[row.host_id], row) for row in containers if row.host_id is not None and row.ports]
+        for ports, row in held:
+            ports.discard_all(row.ports, row.id)
+        try:
+            yield
+        finally:
+            for ports, row in held:
+                ports.add_all(row.ports, row.id)
+
+    @contextmanager
+    def lending_addresses(self, containers: Sequence[Container]) -> Iterator[None]:
+        """Treat the addresses of these containers as free: each goes to one that never runs beside them."""
+        held = [(row.host_id, row.address, row) for row in containers if row.host_id is not None and row.address]
+        for each in held:
+            self._release_address(*each)
+        try:
+            yield
+        finally:
+            for each in held:
+                self._hold_address(*each)
+
     def port_holder(self, host_id: int, port: PortBinding) -> int | None:
         """The first container whose published port overlaps `port` on that host, if any."""
         held = self.ports.get(host_id)
         return None if held is None else held.holder(port.protocol, port.public, port.bind)
+
+    def unit_of(self, container: Container) -> tuple[Container, ...]:
+        """Return a container and the others of its unit that are not gone."""
+        others = list(self.sidekicks.get(container.deployment_unit, {}).values()) if self.sidekicks else []
+        if container.sidekick:
+            rows = self.by_service.get(container.service_id or 0, {}).values()
+            others += [row for row in rows if row.uuid == container.deployment_unit]
+        return container, *(row for row in others if row.id != container.id)
 
     def numbers(self, service_id: int) -> set[int]:
         """The slots of a service that are in use."""

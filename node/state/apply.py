@@ -19,20 +19,25 @@ from node.state import (  # Each registers its handlers.
     accounts as accounts,
     audit as audit,
     containers as containers,
+    drains as drains,
     environment_keys as environment_keys,
     environments as environments,
+    health as health,
     hosts as hosts,
     keys as keys,
     members as members,
     pull_tasks as pull_tasks,
     purge as purge,
     registries as registries,
+    secret_files as secret_files,
     service_links as service_links,
     services as services,
     stacks as stacks,
+    upgrades as upgrades,
 )
 from node.state.clock import next_time
 from node.state.handlers import HANDLERS
+from node.state.history_events import note_history
 from node.state.indexes import Indexes
 from node.state.txn import MAX_WRITES, TOO_MUCH, Txn
 
@@ -124,7 +129,10 @@ def _apply_each(txn: Txn, command: AnyCommand) -> list[Result]:
 def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
-        return HANDLERS[type(command)](txn, command)
+        done = HANDLERS[type(command)](txn, command)
+        if txn.feature_level >= 3:
+            note_history(txn, command, before)
+        return done
     except RefusedError as refusal:
         txn.undo_to(before)
         return refusal.refused

@@ -9,7 +9,14 @@ from node.commands import AddEnvironmentKey, ResealSecrets, ShareEnvironmentKey
 from node.model import TABLES, Done, EnvironmentKey, RefusedError
 from node.state.environments import live_environment
 from node.state.handlers import handles
-from node.state.secrets import check_secret, drop_unused_keys, keys_of, living_seal_names
+from node.state.secrets import (
+    MAX_SEALED_VALUE_BYTES,
+    MAX_SECRET_BYTES,
+    check_secret,
+    drop_unused_keys,
+    keys_of,
+    living_seal_names,
+)
 from node.state.txn import Txn
 
 KEY_BYTES = 32
@@ -61,7 +68,8 @@ def _living_copies(txn: Txn, copies: Mapping[str, bytes]) -> dict[str, bytes]:
 def reseal_secrets(txn: Txn, command: ResealSecrets) -> Done:
     """Replace the secrets that have not changed since they were read."""
     for each in command.secrets:
-        check_secret(txn, command.environment_id, each.secret)
+        most_bytes = MAX_SEALED_VALUE_BYTES if each.table == "secrets" else MAX_SECRET_BYTES
+        check_secret(txn, command.environment_id, each.secret, most_bytes)
     moved = 0
     for each in command.secrets:
         row: Any = txn.table(TABLES[each.table]).get(each.id)

@@ -30,7 +30,7 @@ from node.state.addresses import parse_subnet
 from node.state.handlers import handles
 from node.state.members import account_member, check_members, is_member, put_members, remove_members
 from node.state.rules import check_free_name
-from node.state.secrets import remove_secrets
+from node.state.secrets import check_secret, drop_unused_keys, remove_secrets
 from node.state.txn import Txn
 
 FIRST_NEW_ENVIRONMENT_ID = 7
@@ -81,22 +81,24 @@ def live_environment(txn: Txn, environment_id: int, field: str = "accountId") ->
     """Return the environment that a new row belongs to."""
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
-        raise RefusedError("InvalidReference", f"there is no environment {environment_id}: see `node env ls`", field)
+        raise RefusedError("InvalidReference", f"there is no environment 1a{environment_id}: see `node env ls`", field)
     return environment
 
 
 def _existing(txn: Txn, environment_id: int) -> Environment:
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
-        raise RefusedError("Not Found", f"there is no environment {environment_id}: see `node env ls`")
+        raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")
     return environment
 
 
 def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
+    if not name and txn.feature_level >= 3:
+        return  # It is known by its id.
     check_free_name(name, "environment")
     for other in txn.table(Environment).values():
         if other.id != besides and other.removed is None and other.name.lower() == name.lower():
-            raise RefusedError("NotUnique", f"environment {other.id} is already called {other.name}", "name")
+            raise RefusedError("NotUnique", f"environment 1a{other.id} is already called {other.name}", "name")
 
 
 @handles(CreateEnvironment)
@@ -156,10 +158,9 @@ def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
     for container in list(txn.table(Container).values()):
         if container.environment_id == row.id and container.removed is None:
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at))
-    inside: list[Service | Stack | JoinToken | ApiKey] = [
+    inside: list[Service | Stack | ApiKey] = [
         *txn.table(Service).values(),
         *txn.table(Stack).values(),
-        *txn.table(JoinToken).values(),
         *txn.table(ApiKey).values(),
     ]
     for item in inside:
@@ -176,6 +177,7 @@ def create_token(txn: Txn, command: CreateToken) -> Done:
     live_environment(txn, command.environment_id)
     if any(other.token_id == command.token_id for other in txn.table(JoinToken).values()):
         raise RefusedError("NotUnique", f"token {command.token_id} exists already: draw another", "token")
+    check_secret(txn, command.environment_id, command.secret)
     row = txn.new_row(JoinToken, command)
     txn.put(row)
     return Done("token", row.id)
@@ -185,7 +187,10 @@ def create_token(txn: Txn, command: CreateToken) -> Done:
 def set_token_state(txn: Txn, command: SetTokenState) -> Done:
     row = txn.table(JoinToken).get(command.id)
     if row is None or row.removed is not None:
-        raise RefusedError("Not Found", f"there is no join token {command.id}: see `node token ls`")
+        raise RefusedError("Not Found", f"there is no join token 1c{command.id}: see `node token ls`")
     removed = txn.at if command.state == "removed" else None
-    txn.put(msgspec.structs.replace(row, state=command.state, removed=removed))
+    secret = row.secret if removed is None else None
+    txn.put(msgspec.structs.replace(row, state=command.state, removed=removed, secret=secret))
+    if row.secret is not None:
+        drop_unused_keys(txn, row.environment_id)
     return Done("token", row.id)

@@ -6,6 +6,7 @@ import msgspec
 
 from node.commands import (
     AdmitHost,
+    ClaimHost,
     MarkHostDown,
     MarkHostUp,
     RaiseFeatureLevel,
@@ -14,7 +15,7 @@ from node.commands import (
     SetHostState,
     UpdateHost,
 )
-from node.model import Container, Done, Host, RefusedError
+from node.model import SILENT_ENGINE, Container, Done, Host, RefusedError
 from node.state.addresses import lowest_free_subnet, subnet_count
 from node.state.environments import live_environment
 from node.state.handlers import handles
@@ -26,6 +27,7 @@ from protocol.ids import NodeId
 REMEMBER_REMOVED_MS = 92 * 24 * 3600 * 1000
 """Longer than a node's certificate is valid."""
 KEY_BYTES = 32
+MAX_START = 64
 MAX_FACTS_BYTES = 16 * 1024
 """The most that a host may say of itself: every other host stores it."""
 
@@ -33,7 +35,7 @@ MAX_FACTS_BYTES = 16 * 1024
 def live_host(txn: Txn, host_id: int) -> Host:
     host = txn.table(Host).get(host_id)
     if host is None or host.removed is not None:
-        raise RefusedError("Not Found", f"there is no host {host_id}: see `node host ls`")
+        raise RefusedError("Not Found", f"there is no host 1h{host_id}: see `node host ls`")
     return host
 
 
@@ -52,7 +54,7 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
     check_host_name(name)
     for other in txn.table(Host).values():
         if other.id != besides and other.removed is None and other.name.lower() == name.lower():
-            message = f"host {other.id} at {other.address} is already called {other.name}: join with another --name"
+            message = f"host 1h{other.id} at {other.address} is already called {other.name}: join with another --name"
             raise RefusedError("NotUnique", message, "name")
 
 
@@ -101,6 +103,10 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         seal_key=command.seal_key,
         labels=command.labels,
         facts=command.facts,
+        start=old.start if old is not None else "",
+        place=old.place if old is not None else "",
+        drain=old.drain if old is not None else None,
+        volumes=old.volumes if old is not None else (),
     )
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
@@ -139,10 +145,32 @@ def report_host(txn: Txn, command: ReportHost) -> Done:
     _check_said(command)
     said = {
         field: value
-        for field in ("address", "peer_port", "api_port", "overlay_port", "facts")
+        for field in ("address", "peer_port", "api_port", "overlay_port", "facts", "engine_trouble")
         if (value := getattr(command, field)) is not None
     }
-    txn.put(msgspec.structs.replace(row, **said))
+    changed = msgspec.structs.replace(row, **said)
+    is_silent = changed.engine_trouble in SILENT_ENGINE
+    since = (row.engine_silent_since or txn.at) if is_silent else None
+    txn.put(msgspec.structs.replace(changed, engine_silent_since=since))
+    return Done("host", row.id)
+
+
+def may_follow(row: Host, command: ClaimHost) -> bool:
+    """Whether a start may be the next one of a host: it is at the same place, or its folder knows the last start.
+
+    A copy of the data folder is elsewhere, and knows no start after the one at which it was made.
+    """
+    return row.start in ("", command.start, *command.known) or row.place == command.place
+
+
+@handles(ClaimHost)
+def claim_host(txn: Txn, command: ClaimHost) -> Done:
+    row = host_by_node(txn, command.node)
+    if max(map(len, (command.start, command.place))) > MAX_START:
+        raise RefusedError("MaxLengthExceeded", f"a start and its place have at most {MAX_START} characters each")
+    if not may_follow(row, command):
+        raise RefusedError("Conflict", "has run from another copy of it since")
+    txn.put(msgspec.structs.replace(row, start=command.start, place=command.place))
     return Done("host", row.id)
 
 
@@ -165,7 +193,13 @@ def update_host(txn: Txn, command: UpdateHost) -> Done:
 @handles(SetHostState)
 def set_host_state(txn: Txn, command: SetHostState) -> Done:
     row = live_host(txn, command.id)
-    txn.put(msgspec.structs.replace(row, state=command.state))
+    if command.state == "inactive" or row.drain is None:
+        txn.put(msgspec.structs.replace(row, state=command.state))
+        return Done("host", row.id)
+    txn.put(msgspec.structs.replace(row, state=command.state, drain=None))
+    for each in list(txn.allocations.rows_on_host.get(row.id, {}).values()):
+        if each.message is not None:  # Why it could not leave.
+            txn.put(msgspec.structs.replace(each, message=None))
     return Done("host", row.id)
 
 

@@ -7,9 +7,10 @@ answers, or replicas would diverge.  Pass it only with the state that it was las
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from node.model import AnyRow, Container, Service, Stack, State
+from node.model import AnyRow, Container, History, Service, Stack, State
 from node.state.allocations import Allocations
 from node.state.recent import KnownResults
+from node.state.service_ports import ServicePorts
 
 Rows = dict[int, Any]
 
@@ -20,6 +21,8 @@ class Named:
     def __init__(self, stacks: Iterable[Stack], services: Iterable[Service]) -> None:
         self.stacks: dict[tuple[int, str], int] = {}
         self.services: dict[tuple[int, str], int] = {}
+        self.sidekicks: dict[tuple[int, str], int] = {}
+        """Stack and name → the service with this sidekick; an upgrade keeps the names."""
         for stack in stacks:
             self.add(stack)
         for service in services:
@@ -29,16 +32,24 @@ class Named:
         if row.removed is None:
             names, key = self._place(row)
             names[key] = row.id
+            for name in _names_of_sidekicks(row):
+                self.sidekicks[name] = row.id
 
     def discard(self, row: Stack | Service) -> None:
         if row.removed is None:
             names, key = self._place(row)
             names.pop(key, None)
+            for name in _names_of_sidekicks(row):
+                self.sidekicks.pop(name, None)
 
     def _place(self, row: Stack | Service) -> tuple[dict[tuple[int, str], int], tuple[int, str]]:
         if isinstance(row, Stack):
             return self.stacks, (row.environment_id, row.name.lower())
         return self.services, (row.stack_id, row.name.lower())
+
+
+def _names_of_sidekicks(row: Stack | Service) -> list[tuple[int, str]]:
+    return [(row.stack_id, each.name.lower()) for each in row.sidekicks] if isinstance(row, Service) else []
 
 
 class Indexes:
@@ -47,6 +58,8 @@ class Indexes:
     def __init__(self) -> None:
         self._allocations: Allocations | None = None
         self._named: Named | None = None
+        self._service_ports: ServicePorts | None = None
+        self._told: int | None = None
         self.results = KnownResults()
         self._copies: dict[str, tuple[Rows, Rows]] = {}
         """Tables of a state, each with a copy that may be written to."""
@@ -72,13 +85,32 @@ class Indexes:
             self._named = Named(stacks, services)
         return self._named
 
+    def service_ports(self, services: Iterable[Service]) -> ServicePorts:
+        """Return the public ports of services; `services` are all of the state, and are read only the first time."""
+        if self._service_ports is None:
+            self._service_ports = ServicePorts(services)
+        return self._service_ports
+
+    def told(self, histories: Iterable[History]) -> int:
+        """Return how many events histories have; they are all of the state, and are read only the first time."""
+        if self._told is None:
+            self._told = sum(len(row.events) for row in histories)
+        return self._told
+
     def note(self, old: Any, new: Any) -> None:
         """Update the indexes for a written row; None means no row before or after."""
         kind = type(old if new is None else new)
         if kind is Container:
             if self._allocations is not None:
                 self._allocations.replace(old, new)
-        elif (kind is Stack or kind is Service) and self._named is not None:
+            return
+        if kind is History:
+            if self._told is not None:
+                self._told += len(new.events if new else ()) - len(old.events if old else ())
+            return
+        if kind is Service and self._service_ports is not None:
+            self._service_ports.replace(old, new)
+        if (kind is Stack or kind is Service) and self._named is not None:
             if old is not None and new is not None and old.name == new.name and old.removed == new.removed:
                 return  # Its key stays the same: a row never moves to another parent.
             if old is not None:
@@ -92,8 +124,8 @@ class Indexes:
             for old, new in reversed(written):
                 self.note(new, old)
         except Exception:
-            # The last write may have failed half way.  Both indexes are built again on next use.
-            self._allocations = self._named = None
+            # The last write may have failed half way.  All indexes are built again on next use.
+            self._allocations = self._named = self._service_ports = self._told = None
 
 
 def indexes_of(state: State) -> Indexes:
@@ -101,4 +133,6 @@ def indexes_of(state: State) -> Indexes:
     indexes = Indexes()
     indexes.allocations(state.containers.values())
     indexes.named(state.stacks.values(), state.services.values())
+    indexes.service_ports(state.services.values())
+    indexes.told(state.histories.values())
     return indexes

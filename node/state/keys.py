@@ -30,7 +30,7 @@ def create_api_key(txn: Txn, command: CreateApiKey) -> Done:
 def update_api_key(txn: Txn, command: UpdateApiKey) -> Done:
     row = txn.table(ApiKey).get(command.id)
     if row is None or row.removed is not None:
-        raise RefusedError("Not Found", f"there is no API key {command.id}")
+        raise RefusedError("Not Found", f"there is no API key 1c{command.id}")
     if command.name is not None:
         check_free_name(command.name, "API key")
     txn.put(

@@ -199,5 +199,5 @@ def change_member(txn: Txn, command: ChangeMember) -> Done:
 def _environment(txn: Txn, environment_id: int) -> Environment:
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
-        raise RefusedError("Not Found", f"there is no environment {environment_id}: see `node env ls`")
+        raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")
     return environment

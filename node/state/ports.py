@@ -16,8 +16,8 @@ FIRST_CHOSEN_PORT = 49153
 LAST_PORT = 65535
 _ALL_CHOSEN = (1 << (LAST_PORT - FIRST_CHOSEN_PORT + 1)) - 1
 
-ANY_ADDRESS = frozenset({"", "0.0.0.0"})
-"""Bind addresses that cover every address of a host."""
+ANY_ADDRESS = frozenset({"", "0.0.0.0", "::"})
+"""Bind addresses that cover every address of a host; between containers, those of one IP version count as both."""
 _ANYWHERE = ""
 _SOMEWHERE = "*"
 """Stands for all bind addresses together; no real one is written like this."""

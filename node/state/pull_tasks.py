@@ -11,6 +11,7 @@ from node.state.affinity import allows_host
 from node.state.environments import live_environment
 from node.state.handlers import handles
 from node.state.hosts import host_by_node
+from node.state.rules import check_image_name
 from node.state.txn import Txn
 
 MAX_PULLS = 256
@@ -29,6 +30,8 @@ def create_pull_task(txn: Txn, command: CreatePullTask) -> Done:
     live_environment(txn, command.environment_id)
     if len(command.image) > MAX_IMAGE or not _IMAGE.match(command.image):
         raise RefusedError("InvalidFormat", f"{command.image[:60]!a} is no image, such as nginx:1.8-alpine", "image")
+    if txn.feature_level >= 3:
+        check_image_name(command.image, "image")
     if sum(len(name) + len(value) for name, value in command.labels.items()) > MAX_LABELS:
         raise RefusedError("MaxLengthExceeded", f"the labels have more than {MAX_LABELS} characters", "labels")
     _make_room(txn, command.environment_id)
@@ -61,7 +64,7 @@ def _make_room(txn: Txn, environment_id: int) -> None:
 @handles(ReportPull)
 def report_pull(txn: Txn, command: ReportPull) -> Done:
     host = host_by_node(txn, command.node)
-    return _end(txn, command.id, host.id, command.error)
+    return _end(txn, command.id, host.id, command.error, command.warning)
 
 
 @handles(GiveUpPull)
@@ -69,15 +72,16 @@ def give_up_pull(txn: Txn, command: GiveUpPull) -> Done:
     return _end(txn, command.id, command.host_id, command.why)
 
 
-def _end(txn: Txn, task_id: int, host_id: int, error: str | None) -> Done:
+def _end(txn: Txn, task_id: int, host_id: int, error: str | None, warning: str | None = None) -> Done:
     row = txn.table(PullTask).get(task_id)
     pull = None if row is None else next((each for each in row.hosts if each.host_id == host_id), None)
     if row is None or pull is None:
-        raise RefusedError("Not Found", f"host {host_id} has no image to pull for task {task_id}")
+        raise RefusedError("Not Found", f"host 1h{host_id} has no image to pull for task 1go{task_id}")
     if pull.status != "pulling":
         raise RefusedError("Conflict", f"the pull of {row.image} on {pull.name} is over already")
+    message = error or warning
     status: Literal["done", "failed"] = "done" if error is None else "failed"
-    ended = msgspec.structs.replace(pull, status=status, message=error and error[:MAX_ERROR])
+    ended = msgspec.structs.replace(pull, status=status, message=message and message[:MAX_ERROR])
     hosts = tuple(ended if each is pull else each for each in row.hosts)
     is_over = all(each.status != "pulling" for each in hosts)
     txn.put(msgspec.structs.replace(row, hosts=hosts, finished=txn.at if is_over else None))

@@ -8,6 +8,7 @@ import msgspec
 from node.commands import PurgeRows
 from node.model import TABLES, Done, PullTask, RefusedError, Row, Service, Table
 from node.state.handlers import handles
+from node.state.history import forget
 from node.state.references import CHILDREN_FIRST, referred_to
 from node.state.txn import Txn
 
@@ -30,6 +31,8 @@ def purge_rows(txn: Txn, command: PurgeRows) -> Done:
     for table, ids in wanted.items():
         if ids:
             dropped += _purge_table(txn, table, ids)
+    if txn.feature_level >= 3:
+        forget(txn)
     return Done("purge", dropped)
 
 

@@ -5,11 +5,11 @@ from graphlib import TopologicalSorter
 from operator import attrgetter
 from typing import get_type_hints
 
-from node.model import TABLES, AuditRow, EnvironmentKey, State, Table
+from node.model import TABLES, AuditRow, EnvironmentKey, History, State, Table
 from node.state.txn import Txn
 
-_KEPT = (AuditRow, EnvironmentKey)
-"""Rows that are never `removed`: node.state.audit and node.state.secrets drop them directly."""
+_KEPT = (AuditRow, EnvironmentKey, History)
+"""Rows that are never `removed`: node.state.audit, node.state.secrets and node.state.history drop them directly."""
 
 
 def _references() -> Mapping[Table, tuple[tuple[Table, str], ...]]:

@@ -35,7 +35,7 @@ def live_registry(txn: Txn, registry_id: int) -> Registry:
     row = txn.table(Registry).get(registry_id)
     if row is None or row.removed is not None:
         raise RefusedError(
-            "InvalidReference", f"there is no registry {registry_id}: see `node registry ls`", "registryId"
+            "InvalidReference", f"there is no registry 1sp{registry_id}: see `node registry ls`", "registryId"
         )
     return row
 
@@ -64,17 +64,26 @@ def create_registry(txn: Txn, command: CreateRegistry) -> Done:
         address = read_registry(command.address)
     except ValueError as error:
         raise RefusedError("InvalidFormat", str(error), "serverAddress") from None
+    if txn.feature_level >= 3:
+        _check_unused(txn, address, command.environment_id)
     _check_count(txn.table(Registry).values(), command.environment_id, MAX_REGISTRIES)
     row = txn.new_row(Registry, command, address=address)
     txn.put(row)
     return Done("registry", row.id)
 
 
+def _check_unused(txn: Txn, address: str, environment_id: int) -> None:
+    for other in txn.table(Registry).values():
+        if other.environment_id == environment_id and other.removed is None and other.address == address:
+            message = f"the environment has the registry {address} already, as {other.id}: add the login to that"
+            raise RefusedError("ServerAddressUsed", message, "serverAddress")
+
+
 @handles(UpdateRegistry)
 def update_registry(txn: Txn, command: UpdateRegistry) -> Done:
     row = txn.table(Registry).get(command.id)
     if row is None or row.removed is not None:
-        raise RefusedError("Not Found", f"there is no registry {command.id}: see `node registry ls`")
+        raise RefusedError("Not Found", f"there is no registry 1sp{command.id}: see `node registry ls`")
     _check_label(command.name, "registry")
     removed = txn.at if command.state == "removed" else None
     said = _said(command, "name", "description", "state")
@@ -102,7 +111,7 @@ def create_credential(txn: Txn, command: CreateRegistryCredential) -> Done:
 def update_credential(txn: Txn, command: UpdateRegistryCredential) -> Done:
     row = txn.table(RegistryCredential).get(command.id)
     if row is None or row.removed is not None:
-        raise RefusedError("Not Found", f"there is no login {command.id} at a registry: see `node registry ls`")
+        raise RefusedError("Not Found", f"there is no login 1c{command.id} at a registry: see `node registry ls`")
     _check_login(command)
     check_secret(txn, row.environment_id, command.secret)
     removed = txn.at if command.state == "removed" else None
@@ -133,7 +142,7 @@ def create_certificate(txn: Txn, command: CreateCertificate) -> Done:
 def update_certificate(txn: Txn, command: UpdateCertificate) -> Done:
     row = txn.table(Certificate).get(command.id)
     if row is None or row.removed is not None:
-        raise RefusedError("Not Found", f"there is no certificate {command.id}: see `node certificate ls`")
+        raise RefusedError("Not Found", f"there is no certificate 1c{command.id}: see `node certificate ls`")
     _check_certificate(txn, command, row.environment_id)
     removed = txn.at if command.state == "removed" else None
     said = _said(command, "name", "description", "cert", "chain", "secret", "state")
@@ -151,7 +160,7 @@ def _check_certificate(txn: Txn, command: CreateCertificate | UpdateCertificate,
         for other in txn.table(Certificate).values():
             same = other.environment_id == environment_id and other.name.lower() == command.name.lower()
             if same and other.removed is None and other.id != besides:
-                raise RefusedError("NotUnique", f"certificate {other.id} is already called {other.name}", "name")
+                raise RefusedError("NotUnique", f"certificate 1c{other.id} is already called {other.name}", "name")
     _check_length(command.cert, MAX_PEM, "cert")
     _check_length(command.chain, MAX_PEM, "certChain")
     check_secret(txn, environment_id, command.secret)
@@ -168,7 +177,9 @@ def check_pull_login(txn: Txn, launch: LaunchConfig, environment_id: int) -> Non
         return
     row = txn.table(RegistryCredential).get(launch.registry_credential_id)
     if row is None or row.removed is not None or row.environment_id != environment_id:
-        message = f"the environment has no login {launch.registry_credential_id} at a registry: see `node registry ls`"
+        message = (
+            f"the environment has no login 1c{launch.registry_credential_id} at a registry: see `node registry ls`"
+        )
         raise RefusedError("InvalidReference", message, "registryCredentialId")
     address, wanted = txn.table(Registry)[row.registry_id].address, registry_of(launch.image)
     if address != wanted:

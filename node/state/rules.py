@@ -5,14 +5,18 @@ the v1 API.
 """
 
 import re
+from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Any, get_type_hints
 
 import msgspec
 
+from node.images import find_fault
 from node.model import LaunchConfig, RefusedError
-from node.state.ports import LAST_PORT, HostPorts
-from node.state.published import parse_port
+from node.state.health_rules import check_health_check
+from node.state.option_rules import RANGES
+from node.state.ports import LAST_PORT
+from node.state.published import find_twice, parse_port
 
 MAX_SCALE = 1000
 MAX_LABEL = 63
@@ -21,7 +25,14 @@ MAX_FREE_NAME = 255
 MAX_METADATA_DEPTH = 32
 MAX_PORTS = 256
 """Published ports of one container."""
+HOST_GATEWAY = "host-gateway"
+"""In extraHosts: Docker puts an address of the container's host in its place."""
 RESERVED_CONTAINER_NAMES = frozenset({"rancher-metadata"})
+LABELS_LATER = {
+    "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
+    "io.rancher.container.create_agent": "containers get no keys of the API yet; make an apiKey and pass it on",
+}
+"""Labels that request something unsupported, by their beginning."""
 
 _LABEL = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?\Z")
 _CONTAINER = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?\Z")
@@ -37,7 +48,7 @@ _TYPES = get_type_hints(LaunchConfig)
 _AMOUNTS = tuple(
     (field.name, field.encode_name)
     for field in msgspec.structs.fields(LaunchConfig)
-    if _TYPES[field.name] == int | None and not field.name.endswith("_id")
+    if _TYPES[field.name] == int | None and not field.name.endswith("_id") and field.name not in RANGES
 )
 """Whole numbers of a launch config, such as memory, with their names in the API."""
 _LOWEST = {"memory_swap": -1}
@@ -118,7 +129,7 @@ def _children(value: Any) -> list[Any]:
 def check_launch(launch: LaunchConfig) -> None:
     """Refuse a launch config that no engine can run, or whose texts would break the files that we write."""
     _check_image(launch.image_uuid)
-    _check_ports(launch.ports)
+    check_ports(launch.ports)
     for volume in launch.data_volumes:
         _check_volume(volume)
     for port in launch.expose:
@@ -137,10 +148,30 @@ def check_launch(launch: LaunchConfig) -> None:
         raise RefusedError(
             "InvalidOption", f"restartPolicy is {allowed}, got {launch.restart_policy[:60]!a}", "restartPolicy"
         )
+    check_health_check(launch)
     for name, wire_name in _AMOUNTS:
         amount = getattr(launch, name)
         if amount is not None and amount < _LOWEST.get(name, 0):
             raise RefusedError("MinLimitExceeded", f"{wire_name} is not negative, got {amount}", wire_name)
+
+
+def check_known_formats(launch: LaunchConfig, feature_level: int) -> None:
+    """Refuse texts that earlier releases refuse, as long as the cluster may have one."""
+    if feature_level >= 3:
+        return
+    newer = [("ports", text) for text in launch.ports if text.startswith("[")]
+    newer += [("extraHosts", text) for text in launch.extra_hosts if text.endswith(f":{HOST_GATEWAY}")]
+    for field, text in newer:
+        message = f"{text[:80]!a} in {field} needs release 0.3.0 on all hosts: see `node status`"
+        raise RefusedError("InvalidFormat", message, field)
+
+
+def check_labels(labels: Mapping[str, str]) -> None:
+    """Refuse labels that request something unsupported: it would be missed later."""
+    for label, value in labels.items():
+        reason = next((why for start, why in LABELS_LATER.items() if label.startswith(start)), None)
+        if reason is not None and value.lower() != "false":
+            raise RefusedError("InvalidOption", f"label {label}: {reason}", "labels")
 
 
 def _check_image(image_uuid: str) -> None:
@@ -152,7 +183,15 @@ def _check_image(image_uuid: str) -> None:
         raise RefusedError("InvalidFormat", message, "imageUuid")
 
 
-def _check_ports(ports: tuple[str, ...]) -> None:
+def check_image_name(image: str, field: str) -> None:
+    """Refuse the name of an image that no engine accepts, instead of trying to pull it for ever."""
+    fault = find_fault(image)
+    if fault is not None:
+        raise RefusedError("InvalidFormat", f"{image[:80]!a} is no image: {fault}", field)
+
+
+def check_ports(ports: tuple[str, ...]) -> None:
+    """Refuse ports that cannot be read, or that would be published twice on one host."""
     if len(ports) > MAX_PORTS:
         raise RefusedError(
             "MaxLimitExceeded", f"a container publishes at most {MAX_PORTS} ports, got {len(ports)}", "ports"
@@ -161,13 +200,8 @@ def _check_ports(ports: tuple[str, ...]) -> None:
         specs = [parse_port(text) for text in ports]
     except ValueError as error:
         raise RefusedError("InvalidFormat", str(error), "ports") from None
-    seen = HostPorts()
-    for spec in specs:
-        if spec.public is None:
-            continue
-        if not seen.is_free(spec.protocol, spec.public, spec.bind):
-            raise RefusedError("NotUnique", f"port {spec.public}/{spec.protocol} is published twice", "ports")
-        seen.add(spec.protocol, spec.public, spec.bind, 0)
+    if (twice := find_twice(specs)) is not None:
+        raise RefusedError("NotUnique", f"port {twice.public}/{twice.protocol} is published twice", "ports")
 
 
 def _check_volume(volume: str) -> None:
@@ -192,7 +226,7 @@ def _check_extra_host(entry: str) -> None:
     try:
         ip_address(address)
     except ValueError:
-        address = ""
+        address = address if address == HOST_GATEWAY else ""
     # A zone (`fe80::1%eth0`) may be any text and has no meaning in /etc/hosts.
     if not _SEARCH.match(name) or not address or "%" in address:
         message = f"expected NAME:IP in extraHosts, such as db:192.0.2.7, got {entry[:80]!a}"

@@ -12,16 +12,31 @@ from node.model import (
     Certificate,
     EnvironmentKey,
     Host,
+    JoinToken,
     RefusedError,
     Registry,
     RegistryCredential,
     SealedSecret,
+    Secret,
     State,
 )
 from node.state.txn import Txn
 
 MAX_SECRET_BYTES = 65 * 1024
-SecretRow = RegistryCredential | Certificate
+MAX_VALUE_BYTES = 500 * 1024
+"""Of a secret for containers.  The command that seals it again has it twice, and must fit into a log entry."""
+MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
+SecretRow = RegistryCredential | Certificate | JoinToken | Secret
+
+
+def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
+    """All rows that can hold a secret."""
+    return (
+        *tables.table(RegistryCredential).values(),
+        *tables.table(Certificate).values(),
+        *tables.table(JoinToken).values(),
+        *tables.table(Secret).values(),
+    )
 
 
 def keys_of(tables: Txn | State, environment_id: int) -> list[EnvironmentKey]:
@@ -32,8 +47,7 @@ def keys_of(tables: Txn | State, environment_id: int) -> list[EnvironmentKey]:
 
 def secrets_of(tables: Txn | State, environment_id: int) -> Iterator[tuple[SecretRow, SealedSecret]]:
     """The rows of an environment that hold a secret, with it."""
-    holders: tuple[SecretRow, ...] = (*tables.table(RegistryCredential).values(), *tables.table(Certificate).values())
-    for row in holders:
+    for row in secret_rows(tables):
         if row.environment_id == environment_id and row.secret is not None:
             yield row, row.secret
 
@@ -43,15 +57,17 @@ def living_seal_names(tables: Txn | State) -> set[str]:
     return {host.seal_name for host in tables.table(Host).values() if host.removed is None}
 
 
-def check_secret(txn: Txn, environment_id: int, secret: SealedSecret | None) -> None:
+def check_secret(
+    txn: Txn, environment_id: int, secret: SealedSecret | None, most_bytes: int = MAX_SECRET_BYTES
+) -> None:
     """A secret must be sealed to a current key of its environment."""
     if secret is None:
         return
     key = txn.table(EnvironmentKey).get(secret.key_id)
     if key is None or key.environment_id != environment_id:
         raise RefusedError("Conflict", "the environment's key has just been changed: try again")
-    if len(secret.box) > MAX_SECRET_BYTES:
-        raise RefusedError("MaxLengthExceeded", f"a sealed secret has at most {MAX_SECRET_BYTES} bytes")
+    if len(secret.box) > most_bytes:
+        raise RefusedError("MaxLengthExceeded", f"a sealed secret has at most {most_bytes} bytes")
 
 
 def drop_unused_keys(txn: Txn, environment_id: int) -> None:
@@ -77,12 +93,11 @@ def drop_lost(txn: Txn) -> None:
 
 
 def remove_secrets(txn: Txn, environment_id: int) -> None:
-    """Remove all registries, logins, certificates and keys of an environment that is removed."""
+    """Remove all registries, logins, certificates, secrets, join tokens and keys of an environment that is removed."""
     for registry in list(txn.table(Registry).values()):
         if registry.environment_id == environment_id and registry.removed is None:
             txn.put(msgspec.structs.replace(registry, state="removed", removed=txn.at))
-    holders: tuple[SecretRow, ...] = (*txn.table(RegistryCredential).values(), *txn.table(Certificate).values())
-    for row in holders:
+    for row in secret_rows(txn):
         if row.environment_id == environment_id and row.removed is None:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))
     for key in keys_of(txn, environment_id):

@@ -3,14 +3,32 @@
 Section 3 of the v1 API has the names.  docs/processes.md also draws the states that are not built yet.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
 from node.model import ServiceState
 
-Move = Literal["activate", "deactivate", "remove"]
-"""What a client can ask for, and the state in which that begins."""
+Move = Literal[
+    "activate",
+    "deactivate",
+    "remove",
+    "restart",
+    "upgrade",
+    "cancelupgrade",
+    "continueupgrade",
+    "finishupgrade",
+    "rollback",
+]
+"""What a client can ask for, named as the API's actions."""
+
+IN_WORDS: Mapping[Move, str] = {
+    "cancelupgrade": "cancel the upgrade of",
+    "continueupgrade": "continue the upgrade of",
+    "finishupgrade": "finish the upgrade of",
+    "rollback": "roll back",
+}
+"""For messages, where the action's name is no English."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,25 +37,61 @@ class Stage:
 
     runs: bool = False
     """Whether the service's containers should run."""
+    upgrades: bool = False
+    """Whether there are containers of two launch configs, and `Service.upgrade` says which is which."""
     moves: Mapping[Move, ServiceState] = field(default_factory=dict)
     """The next state for each request; a request that is missing here is refused."""
     settles: frozenset[ServiceState] = frozenset()
     """The states that planners may set, including the same one."""
 
 
-_STOPPABLE: Mapping[Move, ServiceState] = {"deactivate": "deactivating", "remove": "removing"}
 _REMOVABLE: Mapping[Move, ServiceState] = {"remove": "removing"}
+_RUNNING: Mapping[Move, ServiceState] = {"deactivate": "deactivating", "upgrade": "upgrading", **_REMOVABLE}
+_REVERSIBLE: Mapping[Move, ServiceState] = {"rollback": "rolling-back", **_REMOVABLE}
+_FINISHABLE: Mapping[Move, ServiceState] = {"finishupgrade": "finishing-upgrade", **_REVERSIBLE}
+
+
+def _upgrade(moves: Mapping[Move, ServiceState], *settles: ServiceState) -> Stage:
+    return Stage(runs=True, upgrades=True, moves=moves, settles=frozenset(settles))
+
 
 STAGES: Mapping[ServiceState, Stage] = {
-    "inactive": Stage(moves={"activate": "activating", "remove": "removing"}, settles=frozenset({"inactive"})),
-    "activating": Stage(runs=True, moves=_STOPPABLE, settles=frozenset({"activating", "active"})),
-    "active": Stage(runs=True, moves=_STOPPABLE, settles=frozenset({"active", "updating-active"})),
-    "updating-active": Stage(runs=True, moves=_STOPPABLE, settles=frozenset({"updating-active", "active"})),
+    "inactive": Stage(
+        moves={"activate": "activating", "upgrade": "inactive", **_REMOVABLE}, settles=frozenset({"inactive"})
+    ),
+    "activating": Stage(runs=True, moves=_RUNNING, settles=frozenset({"activating", "active"})),
+    "active": Stage(
+        runs=True, moves={"restart": "restarting", **_RUNNING}, settles=frozenset({"active", "updating-active"})
+    ),
+    "updating-active": Stage(runs=True, moves=_RUNNING, settles=frozenset({"updating-active", "active"})),
     "updating-inactive": Stage(moves=_REMOVABLE, settles=frozenset({"updating-inactive", "inactive"})),
+    "restarting": Stage(runs=True, moves=_RUNNING, settles=frozenset({"restarting", "active"})),
+    "upgrading": _upgrade({"cancelupgrade": "canceling-upgrade", **_REVERSIBLE}, "upgrading", "upgraded"),
+    "upgraded": _upgrade(_FINISHABLE, "upgraded"),
+    "canceling-upgrade": _upgrade(_REVERSIBLE, "canceling-upgrade", "canceled-upgrade"),
+    "canceled-upgrade": _upgrade({"continueupgrade": "upgrading", **_FINISHABLE}, "canceled-upgrade"),
+    "rolling-back": _upgrade(_REMOVABLE, "rolling-back", "active"),
+    "finishing-upgrade": _upgrade(_REMOVABLE, "finishing-upgrade", "active"),
     "deactivating": Stage(moves=_REMOVABLE, settles=frozenset({"deactivating", "inactive"})),
     "removing": Stage(moves=_REMOVABLE, settles=frozenset({"removing", "removed"})),
     "removed": Stage(),
 }
+
+_STATES_OF_UPGRADES: tuple[ServiceState, ...] = (
+    "upgrading",
+    "canceling-upgrade",
+    "canceled-upgrade",
+    "upgraded",
+    "rolling-back",
+    "finishing-upgrade",
+)
+"""First those that wait for people, or soon will."""
+
+
+def upgrade_state(states: Iterable[ServiceState]) -> ServiceState | None:
+    """Return how far the upgrade of a stack is whose services have these states; None if none is upgraded."""
+    found = set(states)
+    return next((state for state in _STATES_OF_UPGRADES if state in found), None)
 
 
 def states_before(move: Move) -> frozenset[ServiceState]:

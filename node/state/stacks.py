@@ -12,6 +12,7 @@ from node.commands import (
     FinishStackRemoval,
     RemoveStack,
     SetServiceLinks,
+    StackLinks,
     StackService,
     UpdateStack,
 )
@@ -27,7 +28,7 @@ from node.state.txn import Txn
 def live_stack(txn: Txn, stack_id: int) -> Stack:
     stack = txn.table(Stack).get(stack_id)
     if stack is None or stack.removed is not None:
-        raise RefusedError("Not Found", f"there is no stack {stack_id}: see `node stack ls`")
+        raise RefusedError("Not Found", f"there is no stack 1e{stack_id}: see `node stack ls`")
     return stack
 
 
@@ -46,34 +47,34 @@ def create_stack(txn: Txn, command: CreateStack) -> Done:
     _check_unique_name(txn, command.environment_id, command.name)
     row = txn.new_row(Stack, command)
     txn.put(row)
-    _create_services(txn, row, command.services)
+    add_services(txn, row, command.services, command.links)
     return Done("stack", row.id)
 
 
-def _create_services(txn: Txn, stack: Stack, services: Sequence[StackService]) -> None:
-    """Create all services of a new stack, then their links; one error refuses the whole stack."""
-    ids = []
+def add_services(txn: Txn, stack: Stack, services: Sequence[StackService], links: StackLinks) -> None:
+    """Create services in a stack, then set links; one error refuses the whole command."""
     for each in services:
-        with _naming(each):
+        with naming(each.name):
             said = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
-            ids.append(create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, **said)).id)
-    for each, service_id in zip(services, ids, strict=True):
-        if each.links:
-            with _naming(each):
-                links = (_wanted_link(txn, stack, alias, target) for alias, target in each.links.items())
-                set_service_links(txn, SetServiceLinks(id=service_id, links=tuple(links)))
+            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, **said))
+    own = {each.name: tuple(each.links.items()) for each in services if each.links}
+    for name, pairs in (own | links).items():
+        with naming(name):
+            service_id = txn.named.services.get((stack.id, name.lower()))
+            if service_id is None:
+                raise RefusedError("InvalidReference", "the stack has no such service", "links")
+            wanted = (_wanted_link(txn, stack, alias, target) for alias, target in pairs)
+            set_service_links(txn, SetServiceLinks(id=service_id, links=tuple(wanted)))
 
 
 @contextmanager
-def _naming(service: StackService) -> Iterator[None]:
-    """Put the service's name in front of a refusal."""
+def naming(service: str) -> Iterator[None]:
+    """Put a service's name in front of a refusal."""
     try:
         yield
     except RefusedError as error:
         refused = error.refused
-        raise RefusedError(
-            refused.code, f"service {service.name[:MAX_LABEL]}: {refused.message}", refused.field
-        ) from None
+        raise RefusedError(refused.code, f"service {service[:MAX_LABEL]}: {refused.message}", refused.field) from None
 
 
 def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str) -> WantedLink:

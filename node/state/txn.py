@@ -3,7 +3,7 @@
 Each write is recorded until the end, so that a command that is refused or fails half way can be undone.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from operator import attrgetter
 from typing import Any, TypeVar
@@ -14,10 +14,13 @@ from node.model import (
     TABLE_OF,
     AnyRow,
     AnyRowT,
+    AuditRow,
     Change,
     Cluster,
     Container,
     EndedSession,
+    History,
+    HistoryEvent,
     Host,
     Refused,
     RefusedError,
@@ -32,6 +35,7 @@ from node.model import (
 from node.state.allocations import Allocations
 from node.state.indexes import Indexes, Named
 from node.state.recent import RecentResults
+from node.state.service_ports import ServicePorts
 from protocol.ids import NodeId
 
 MAX_WRITES = 10_000
@@ -167,10 +171,31 @@ class Txn:
         return self._indexes.named(self.table(Stack).values(), self.table(Service).values())
 
     @property
+    def service_ports(self) -> ServicePorts:
+        """Which public ports services name, including the writes so far."""
+        return self._indexes.service_ports(self.table(Service).values())
+
+    @property
+    def told(self) -> int:
+        """How many events all histories have, including the writes so far."""
+        return self._indexes.told(self.table(History).values())
+
+    @property
     def changes(self) -> tuple[Change, ...]:
         """Changed rows, each once, in order of the first change."""
         touched = (Change(table, (old if new is None else new).id) for table, old, new in self._written)
         return tuple(dict.fromkeys(touched))
+
+    def changed_since(self, mark: Mark) -> Iterable[tuple[Any, Any]]:
+        """Return the rows written since `mark`, each once: as it was, and as it is now; None means no row."""
+        written = self._written[mark[0] :]
+        if len(written) == 1:
+            return [written[0][1:]]
+        found: dict[tuple[Table, int], tuple[Any, Any]] = {}
+        for table, old, new in written:
+            key = table, (old if new is None else new).id
+            found[key] = (found[key][0] if key in found else old), new
+        return found.values()
 
     @property
     def last_at(self) -> int:
@@ -192,7 +217,7 @@ class Txn:
         self._indexes.results.note(results)
         self._last_at = self.at
 
-    def next_id(self, kind: type[AnyRow | ServiceLink]) -> int:
+    def next_id(self, kind: type[Row | AuditRow | ServiceLink | HistoryEvent]) -> int:
         """Return the next id for a type of row or link; ids are never used again."""
         next_ids = self._base.next_ids if self._next_ids is None else self._next_ids
         counter = kind.COUNTER or TABLE_OF[kind]
@@ -229,6 +254,22 @@ class Txn:
         old = self._writable(table).pop(row_id)
         self._written.append((table, old, None))
         self._indexes.note(old, None)
+
+    def put_beside(self, row: History) -> None:
+        """Write a row that does not count towards the limit of `bound_writes`: what a command may do must not depend on
+        what is noted of it."""
+        rows = self._tables.get("histories") or self._writable("histories")
+        old = rows.get(row.id)
+        if old is not row and old != row:
+            self._most_written += 1
+            rows[row.id] = row
+            self._written.append(("histories", old, row))
+            self._indexes.note(old, row)
+
+    def drop_beside(self, kind: type[History], row_id: int) -> None:
+        """The same for dropping a row."""
+        self._most_written += 1
+        self.drop(kind, row_id)
 
     def raise_feature_level(self, level: int) -> None:
         self._replace("_feature_level", level)
@@ -304,7 +345,13 @@ def _write(rows: dict[int, Any], old: Any, new: Any) -> None:
 
 
 _STAGES: Mapping[type[Any], Callable[[Any], object]] = {
-    Container: lambda row: (row.desired, row.seen.status, row.host_id, row.seen.starts <= row.restarts_wanted),
+    Container: lambda row: (
+        row.desired,
+        row.seen.status,
+        row.seen.paused,
+        row.host_id,
+        row.seen.starts <= row.restarts_wanted,
+    ),
     Host: attrgetter("state", "up"),
     Stack: attrgetter("state"),
     Service: attrgetter("state"),

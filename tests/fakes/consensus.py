@@ -8,7 +8,8 @@ from typing import Any
 
 import trio
 
-from node.commands import AnyCommand, InitCluster, Proposal, encode_proposal
+from node.commands import AnyCommand, InitCluster, Proposal, RaiseFeatureLevel, encode_proposal
+from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
 from node.peers.link import LinkDownError
@@ -71,11 +72,12 @@ async def run_here(function: Callable[..., Any], *args: Any) -> Any:
     return function(*args)
 
 
-def founded_disk(*more: AnyCommand) -> SimDisk:
+def founded_disk(*more: AnyCommand, feature_level: int = FEATURE_LEVEL) -> SimDisk:
     """The disk of host h1 after it founded a cluster; it holds `more` commands too."""
+    first = InitCluster(cluster_id=CLUSTER_ID, ca=b"ca", feature_level=feature_level)
     start = bootstrap(ME)
     entries = list(start.entries)
-    for number, command in enumerate((InitCluster(cluster_id=CLUSTER_ID, ca=b"ca"), admit(1), *more)):
+    for number, command in enumerate((first, admit(1, feature_level=feature_level), *more)):
         data = encode_proposal(Proposal(id=f"{number:032x}", at=START, command=command))
         entries.append(Entry(Index(entries[-1].index + 1), Term(1), EntryKind.COMMAND, data))
     return SimDisk(Random(1), Disk(SavedState(start.hard, None, tuple(entries))), slowness=0.0)
@@ -121,6 +123,12 @@ async def leading_alone(disk: SimDisk | None = None) -> AsyncIterator[Consensus]
             while not consensus.leads_currently:
                 await trio.sleep(0.01)
         yield consensus
+
+
+async def raise_level(consensus: Consensus) -> None:
+    """Let the cluster use everything that this release knows."""
+    if consensus.state.feature_level < FEATURE_LEVEL:
+        await consensus.submit(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(consensus.state.hosts)))
 
 
 @dataclass

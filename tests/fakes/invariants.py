@@ -4,11 +4,15 @@ from collections import Counter
 from collections.abc import Hashable, Iterable
 from typing import Any
 
-from node.model import ApiKey, Password, PortBinding, State
+import msgspec
+
+from node.model import ApiKey, Container, Password, PortBinding, State
 from node.state import Allocations, Indexes
 from node.state.accounts import PROVIDER
 from node.state.addresses import parse_subnet
+from node.state.history import EVENT_BYTES, MAX_EVENTS
 from node.state.indexes import indexes_of
+from node.state.launch_history import MAX_VERSIONS, versions_of
 from node.state.members import find_account
 from node.state.ports import HostPorts
 
@@ -19,8 +23,10 @@ def check_invariants(state: State) -> None:
     _check_hosts(state)
     _check_containers(state)
     _check_references(state)
+    _check_histories(state)
     _check_pulls(state)
     _check_access(state)
+    _check_events(state)
 
 
 def _each_once(items: Iterable[Hashable], what: str) -> None:
@@ -29,14 +35,55 @@ def _each_once(items: Iterable[Hashable], what: str) -> None:
 
 
 def _check_unique_names(state: State) -> None:
-    _each_once((row.name.lower() for row in state.environments.values() if row.removed is None), "environment name")
+    environments = [row for row in state.environments.values() if row.removed is None and row.name]
+    _each_once((row.name.lower() for row in environments), "environment name")
     _each_once((row.name.lower() for row in state.hosts.values() if row.removed is None), "host name")
     stacks = [row for row in state.stacks.values() if row.removed is None]
     _each_once(((row.environment_id, row.name.lower()) for row in stacks), "stack name")
     services = [row for row in state.services.values() if row.removed is None]
     _each_once(((row.stack_id, row.name.lower()) for row in services), "service name")
-    containers = [row for row in state.containers.values() if row.removed is None]
-    _each_once(((row.environment_id, row.name.lower()) for row in containers), "container name")
+
+
+def newest_of_slots(state: State) -> list[Container]:
+    """Return the containers that are not gone, of each slot only the newest.
+
+    A slot has a second container during an upgrade, and while the first has yet to be removed from a dead host.
+    """
+    found: dict[tuple[int | None, int | None, str], Container] = {}
+    for row in state.containers.values():
+        if row.removed is None:
+            key = (None, row.id, "") if row.service_id is None else (row.service_id, row.number, row.sidekick)
+            found[key] = max(row, found.get(key, row), key=lambda row: row.create_index)
+    return list(found.values())
+
+
+def check_slots(state: State) -> None:
+    """No slot has two containers that are to stay, unless they are the old and the new one of an upgrade, or one moves
+    to another host."""
+    staying: dict[tuple[int, int | None], list[Container]] = {}
+    for row in state.containers.values():
+        if row.service_id is not None and not row.sidekick and row.desired != "removed" and row.removed is None:
+            staying.setdefault((row.service_id, row.number), []).append(row)
+    for slot, rows in staying.items():
+        hosts = {row.id: row.host_id for row in rows}
+        moving = [row for row in rows if hosts.get(row.replaces or 0, row.host_id) != row.host_id]
+        _each_once((row.replaces for row in moving), "replacement")
+        rows = [row for row in rows if row not in moving]
+        upgrade = state.services[slot[0]].upgrade
+        kinds = [upgrade is not None and upgrade.made(row.create_index) for row in rows]
+        assert len(kinds) == len(set(kinds)), f"slot given twice: {slot}"
+
+
+def check_units(state: State) -> None:
+    """A container that is to stay has all its sidekicks beside it, and no sidekick stays without it."""
+    units: dict[str, list[Container]] = {}
+    for row in state.containers.values():
+        if row.service_id is not None and row.removed is None and row.desired != "removed":
+            units.setdefault(row.deployment_unit, []).append(row)
+    for unit, rows in units.items():
+        assert len({(row.host_id, row.number, row.create_index) for row in rows}) == 1, f"unit split: {unit}"
+        names = sorted(each.name for each in state.services[rows[0].service_id or 0].sidekicks)
+        assert sorted(row.sidekick for row in rows) == ["", *names], f"unit incomplete: {unit}"
 
 
 def _check_hosts(state: State) -> None:
@@ -50,16 +97,29 @@ def _check_hosts(state: State) -> None:
         assert part.base + part.size <= whole.base + whole.size
 
 
+def _check_addresses(state: State, held: Iterable[Container]) -> None:
+    """No two containers have one address, unless an upgrade keeps the old one for a rollback."""
+    holders: dict[str, list[Container]] = {}
+    for row in held:
+        if row.address is not None:
+            holders.setdefault(row.address, []).append(row)
+    for address, rows in holders.items():
+        slots = {(row.service_id, row.number, row.sidekick) for row in rows}
+        is_kept = len(slots) == 1 and rows[0].service_id is not None and state.services[rows[0].service_id].retain_ip
+        assert len(rows) == 1 or is_kept, f"address given twice: {address}"
+
+
 def _check_containers(state: State) -> None:
     held = [row for row in state.containers.values() if row.removed is None]
-    _each_once((row.address for row in held if row.address is not None), "address")
-    slots = ((row.service_id, row.number) for row in held if row.service_id is not None)
-    _each_once(slots, "slot")
+    _check_addresses(state, held)
+    check_slots(state)
+    check_units(state)
     _each_once((row.uuid for row in state.containers.values()), "uuid")
     by_port: dict[tuple[int | None, str, int], list[PortBinding]] = {}
     for row in held:
         if row.address is not None and row.host_id is not None:
             assert parse_subnet(state.hosts[row.host_id].subnet).offset_of(row.address) is not None
+    for row in newest_of_slots(state):
         for port in row.ports:
             by_port.setdefault((row.host_id, port.protocol, port.public), []).append(port)
     for place, ports in by_port.items():
@@ -79,7 +139,6 @@ def _check_references(state: State) -> None:
             # One that is removed is shown for a while yet, and so are the links to it.
             assert link.service_id in state.services, f"{service.name} has a link to what is gone"
             assert state.services[link.service_id].environment_id == service.environment_id
-            assert link.service_id != service.id
     for row in state.containers.values():
         assert row.environment_id in state.environments
         assert (row.removed is not None) >= (row.seen.status == "gone")
@@ -90,6 +149,14 @@ def _check_references(state: State) -> None:
             service = state.services[row.service_id]
             assert service.environment_id == row.environment_id
             assert row.removed is not None or service.removed is None
+
+
+def _check_histories(state: State) -> None:
+    for service in state.services.values():
+        if service.launch_history:
+            versions = versions_of(service)
+            _each_once((each.number for each in versions), f"version of {service.name}")
+            assert len(versions) <= MAX_VERSIONS + 1, f"{service.name} remembers too much"
 
 
 def _check_pulls(state: State) -> None:
@@ -126,17 +193,42 @@ def _can_administer(state: State, password: Password) -> bool:
     return is_up and password.state == "active"
 
 
+def _check_events(state: State) -> None:
+    """Histories are short, and their events in order."""
+    ids = [event.id for row in state.histories.values() for event in row.events]
+    assert len(ids) == len(set(ids)), "two events have one id"
+    for row in state.histories.values():
+        assert 0 < len(row.events) <= MAX_EVENTS
+        assert list(row.events) == sorted(row.events, key=lambda event: event.id)
+        assert all(len(msgspec.msgpack.encode(event)) <= EVENT_BYTES for event in row.events), row.name
+
+
 def check_indexes(indexes: Indexes, state: State) -> None:
     """Raise AssertionError if indexes that were kept up are not those of the state."""
+    assert indexes.told(state.histories.values()) == sum(len(row.events) for row in state.histories.values())
     fresh, tables = indexes_of(state), (state.stacks.values(), state.services.values())
     assert contents(indexes.allocations(())) == contents(fresh.allocations(()))
     assert vars(indexes.named((), ())) == vars(fresh.named(*tables))
+    named, again = (each.service_ports(tables[1]).by_environment for each in (indexes, fresh))
+    assert {key: _uses(ports) for key, ports in named.items() if ports._holders} == {
+        key: _uses(ports) for key, ports in again.items() if ports._holders
+    }
 
 
 def contents(allocations: Allocations) -> dict[str, Any]:
     """Everything an index says, empty places left out."""
     said: dict[str, Any] = {"uuids": allocations.uuids, "names": allocations.names}
-    for name in ("addresses", "by_service", "on_host", "held_on_host", "of_service_on_host"):
+    names = (
+        "addresses",
+        "_sharing",
+        "by_service",
+        "sidekicks",
+        "on_host",
+        "rows_on_host",
+        "images",
+        "of_service_on_host",
+    )
+    for name in names:
         said[name] = {key: value for key, value in getattr(allocations, name).items() if value}
     said["ports"] = {host_id: _uses(ports) for host_id, ports in allocations.ports.items() if ports._holders}
     return said

@@ -14,7 +14,7 @@ from node.plan.leader.services import plan_container, plan_service, plan_stacks
 
 def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[SingleCommand, ...]:
     """Return the commands that take the state towards what is wanted; `now` in milliseconds since the epoch."""
-    builder = PlanBuilder(state, now, rng)
+    builder = PlanBuilder(state, now, rng, lost=view.lost)
     finish(plan_purge(builder))
     finish(plan_hosts(builder, view.dead_for))
     for service in state.services.values():

@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from node.commands import AnyCommand, InitCluster
+from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.quota_watch import QuotaWatch
 from node.model import Change, Done, Refused, RefusedError, State
@@ -26,6 +27,7 @@ class FakeReplica:
         self.now = START
         self.rng = Random(7)
         self.leaderless_since: int | None = None
+        self.voters: tuple[NodeId, ...] = (ME,)
         self.submitted: list[AnyCommand] = []
         self.known: dict[NodeId, MemberView] = {}
         self.listeners: list[Callable[[State, Sequence[Change]], None]] = []
@@ -45,14 +47,18 @@ class FakeReplica:
         return self._state
 
     @property
+    def applied_index(self) -> Index:
+        return Index(len(self.submitted) + 1)
+
+    @property
     def consensus(self) -> ConsensusView:
-        index = Index(len(self.submitted) + 1)
+        index = self.applied_index
         return ConsensusView(
             node=ME,
             role="leader" if self.leaderless_since is None else "candidate",
             term=Term(1),
             leader=ME if self.leaderless_since is None else None,
-            voters=(ME,),
+            voters=self.voters,
             learners=(),
             commit_index=index,
             applied_index=index,
@@ -102,6 +108,7 @@ class FakeReplica:
 
 
 def _founded(open_access: bool) -> State:
-    applied = apply(None, InitCluster(cluster_id="c" * 32, ca=b"ca", open_access=open_access), at=START)
+    command = InitCluster(cluster_id="c" * 32, ca=b"ca", open_access=open_access, feature_level=FEATURE_LEVEL)
+    applied = apply(None, command, at=START)
     assert applied.state is not None
     return applied.state

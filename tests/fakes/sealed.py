@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from node.commands import AddEnvironmentKey
-from node.model import DEFAULT_ENVIRONMENT_ID
+from node.model import DEFAULT_ENVIRONMENT_ID, Secret
+from node.sealing import file_purpose, open_bytes
 from node.state.secrets import keys_of
 from protocol.seal import new_private_key, public_of
 from tests.fakes.replica import START, FakeReplica
@@ -33,6 +34,13 @@ def give_key(replica: FakeReplica, environment_id: int = DEFAULT_ENVIRONMENT_ID)
             copies={name: b"copy"},
         )
     )
+
+
+class KeyHolder:
+    """Compares secrets as a host does that has the key of `give_key`."""
+
+    async def has_value(self, row: Secret, value: bytes) -> bool | None:
+        return row.secret is not None and open_bytes(PRIVATE, row.secret, file_purpose(row.uuid)) == value
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,11 @@ from node.commands import (
     ReportContainers,
     ReportPull,
 )
+from node.config import FEATURE_LEVEL
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, Done, Host, LaunchConfig, State
 from node.plan.leader.pull_tasks import pulls_of_host
 from node.state import apply
+from node.state.drains import as_its_host_runs_it
 from protocol.ids import NodeId, new_node_id
 
 CLUSTER_ID = "c0" * 16
@@ -33,15 +35,23 @@ def launch(**fields: object) -> LaunchConfig:
     return msgspec.structs.replace(LaunchConfig(image_uuid="docker:nginx:1.8-alpine"), **fields)
 
 
-def found(*, network: str = "10.42.0.0/16", bits: int = 24) -> State:
+def found(*, network: str = "10.42.0.0/16", bits: int = 24, feature_level: int = FEATURE_LEVEL) -> State:
     """The state right after InitCluster."""
-    command = InitCluster(cluster_id=CLUSTER_ID, ca=b"ca", overlay_network=network, overlay_subnet_bits=bits)
+    command = InitCluster(
+        cluster_id=CLUSTER_ID,
+        ca=b"ca",
+        overlay_network=network,
+        overlay_subnet_bits=bits,
+        feature_level=feature_level,
+    )
     state = apply(None, command, at=1).state
     assert state is not None
     return state
 
 
-def admit(number: int, environment_id: int = DEFAULT_ENVIRONMENT_ID) -> AdmitHost:
+def admit(
+    number: int, environment_id: int = DEFAULT_ENVIRONMENT_ID, *, feature_level: int = FEATURE_LEVEL
+) -> AdmitHost:
     """The command that makes host `h<number>`."""
     return AdmitHost(
         uuid=f"host-{number}",
@@ -54,6 +64,7 @@ def admit(number: int, environment_id: int = DEFAULT_ENVIRONMENT_ID) -> AdmitHos
         overlay_port=51820,
         overlay_key=bytes(32),
         seal_key=bytes(32),
+        feature_level=feature_level,
     )
 
 
@@ -61,7 +72,7 @@ def grown(hosts: int = 3, **options: object) -> State:
     """A cluster with hosts h1, h2, … in the default environment."""
     state = found(**options)  # type: ignore[arg-type]
     for number in range(1, hosts + 1):
-        state = done(state, admit(number))
+        state = done(state, admit(number, feature_level=state.feature_level))
     return state
 
 
@@ -93,7 +104,10 @@ def seen_as_wanted(container: Container) -> ContainerStatus:
     match container.desired:
         case "running":
             started = 5000 + container.id
-            return ContainerStatus(status="running", external_id=f"docker-{container.id}", started=started, starts=1)
+            starts = max(1, container.restarts_wanted + 1)
+            return ContainerStatus(
+                status="running", external_id=f"docker-{container.id}", started=started, starts=starts
+            )
         case "stopped":
             return ContainerStatus(status="exited", external_id=f"docker-{container.id}", exit_code=0, starts=1)
         case "removed":
@@ -107,9 +121,10 @@ def reports(state: State) -> list[ReportContainers | ReportPull]:
         if host.removed is not None or not host.up:
             continue
         seen = tuple(
-            Observation(container_id=row.id, seen=seen_as_wanted(row))
+            Observation(container_id=row.id, seen=seen)
             for row in state.containers.values()
-            if row.host_id == host.id and row.removed is None and row.seen != seen_as_wanted(row)
+            if row.host_id == host.id and row.removed is None
+            if row.seen != (seen := seen_as_wanted(as_its_host_runs_it(host, row)))
         )
         if seen:
             found.append(ReportContainers(node=host.node, observations=seen))

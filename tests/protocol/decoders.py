@@ -23,7 +23,7 @@ from node.model import Done, Refused
 from node.peers import stream_messages as streams
 from node.ports import ERR, OUT, LogLine
 from node.state import decode_state, encode_state
-from protocol import join, messages, pki, probe, seal, tokens, wire
+from protocol import claim, join, messages, pki, probe, seal, tokens, wire
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId, Term, parse_node_id
 from protocol.raft import messages as raft
@@ -36,6 +36,7 @@ from tests.protocol.test_join import INFO, MESSAGES
 KEY = bytes(range(32))
 NONCE = bytes(range(12))
 NODE = NodeId("a" * 32)
+CLAIM = claim.Claim(NODE, "s1", "here", ("s0",))
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +148,12 @@ def _wire_decoders() -> tuple[Decoder, ...]:
             "joining.admission.decode_renewal",
             decode_renewal,
             tuple(encode_renewal(Renewal(b"csr", for_api=each)) for each in (False, True)),
+        ),
+        Decoder("claim.decode_claim", claim.decode_claim, (claim.encode_claim(CLAIM),)),
+        Decoder(
+            "claim.decode_claim_reply",
+            claim.decode_claim_reply,
+            (claim.encode_claim(claim.ClaimReply("refused", "it is a copy")),),
         ),
         *_stream_decoders(),
     )

@@ -18,7 +18,7 @@ from node.commands import (
     SealCaKey,
     SingleCommand,
 )
-from node.model import Change, Done, Refused, State
+from node.model import Change, Done, Refused, State, history_id
 from node.state import MAX_RECENT, TOO_OLD, apply, apply_proposal, count_results, find_result
 from node.state.handlers import HANDLERS, handles
 from node.state.recent import join_results
@@ -85,7 +85,7 @@ def test_old_state_stays_readable_after_a_change() -> None:
 
 def test_changes_name_each_touched_row_once() -> None:
     applied = apply(grown(1), Batch(commands=(stack("a"), RemoveStack(id=1))), at=5)
-    assert applied.changes == (Change("stacks", 1),)
+    assert applied.changes == (Change("stacks", 1), Change("histories", history_id("stack", 1)))
 
 
 def test_batch_refuses_one_and_does_the_others() -> None:

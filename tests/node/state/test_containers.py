@@ -2,6 +2,7 @@
 
 import msgspec
 import pytest
+from hypothesis import given, strategies as st
 
 from node.commands import (
     AddContainer,
@@ -17,8 +18,9 @@ from node.commands import (
     SetContainerDesired,
     SetHostState,
 )
-from node.model import ContainerStatus, LaunchConfig, PortBinding, Refused, State
-from node.state import apply
+from node.model import Container, ContainerStatus, LaunchConfig, PortBinding, Refused, State
+from node.state import Allocations, apply
+from tests.fakes.invariants import contents
 from tests.fakes.states import admit, carried_out, done, grown, launch, node_id, with_service, with_stack
 
 
@@ -94,6 +96,27 @@ def test_address_is_refused_while_another_container_has_it() -> None:
     assert "shop_web_1 has the address 10.42.0.9" in refusal(state, add(2, address="10.42.0.9")).message
 
 
+@pytest.mark.parametrize(
+    ("address", "told", "expected"),
+    [
+        ("10.42.0.2", "10.42.0.2", "10.42.0.4"),
+        ("10.42.0.254", "10.42.0.254", "10.42.0.2"),
+        ("10.42.0.2", "10.42.0.9", "10.42.0.2"),
+    ],
+)
+def test_container_gets_the_next_free_address_when_its_host_says_that_a_stranger_has_its_own(
+    address: str, told: str, expected: str
+) -> None:
+    state = with_service(with_stack(grown(1)), scale=2)
+    state = done(done(state, add(1, address="10.42.0.3")), add(2, address=address))
+    seen = ContainerStatus(status="error", message="taken", taken_address=told)
+    report = ReportContainers(node=node_id(1), observations=(Observation(container_id=2, seen=seen),))
+    for _ in range(2):  # A report that is sent again changes nothing more.
+        state = done(state, report)
+        assert state.containers[2].address == expected
+    assert state.containers[2].seen == ContainerStatus(status="error", message="taken")
+
+
 def test_host_port_is_refused_while_a_container_publishes_it() -> None:
     port = PortBinding(public=10086, private=80)
     state = with_service(with_stack(grown(2)), scale=2, launch=launch(ports=("10086:80",)))
@@ -105,14 +128,18 @@ def test_host_port_is_refused_while_a_container_publishes_it() -> None:
 @pytest.mark.parametrize(
     ("one", "other", "clash"),
     [
-        (PortBinding(public=53, private=53), PortBinding(public=53, private=53, protocol="udp"), False),
+        (PortBinding(public=5353, private=5353), PortBinding(public=5353, private=5353, protocol="udp"), False),
         (
-            PortBinding(public=53, private=53, bind="192.0.2.1"),
-            PortBinding(public=53, private=53, bind="192.0.2.2"),
+            PortBinding(public=5353, private=5353, bind="192.0.2.1"),
+            PortBinding(public=5353, private=5353, bind="192.0.2.2"),
             False,
         ),
-        (PortBinding(public=53, private=53, bind="192.0.2.1"), PortBinding(public=53, private=53), True),
-        (PortBinding(public=53, private=53, bind="0.0.0.0"), PortBinding(public=53, private=5, bind="192.0.2.1"), True),
+        (PortBinding(public=5353, private=5353, bind="192.0.2.1"), PortBinding(public=5353, private=5353), True),
+        (
+            PortBinding(public=5353, private=5353, bind="0.0.0.0"),
+            PortBinding(public=5353, private=5, bind="192.0.2.1"),
+            True,
+        ),
     ],
 )
 def test_host_ports_exclude_each_other_when_protocol_and_bind_overlap(
@@ -153,13 +180,25 @@ def standalone(name: str = "tool", **fields: object) -> CreateContainer:
     return msgspec.structs.replace(base, **fields)
 
 
-def test_container_name_is_unique_in_its_environment_without_regard_to_case() -> None:
+def test_containers_need_no_name_and_may_share_one() -> None:
     state = filled(hosts=1, scale=1)
-    assert refusal(state, standalone("Shop_Web_1")).code == "NotUnique"
-    assert done(state, standalone("shop_web_2")).containers[2].name == "shop_web_2"
+    for count, name in enumerate(("Shop_Web_1", "", ""), 2):
+        state = done(state, standalone(name, uuid=f"u{count}"))
+        assert state.containers[count].name == name
 
 
-@pytest.mark.parametrize("name", ["", "a.b", "a b", "_a", "x" * 64, "rancher-metadata"])
+def test_service_fills_its_slot_although_a_container_has_the_slots_name() -> None:
+    state = done(with_service(with_stack(grown(1))), standalone("shop_web_1"))
+    assert done(state, add(1)).containers[2].name == "shop_web_1"
+
+
+def test_container_has_a_name_of_its_own_below_feature_level_3() -> None:
+    state = done(grown(1, feature_level=2), standalone())
+    assert refusal(state, standalone("Tool", uuid="other")).code == "NotUnique"
+    assert refusal(state, standalone("", uuid="other")).code == "MissingRequired"
+
+
+@pytest.mark.parametrize("name", ["a.b", "a b", "_a", "x" * 64, "rancher-metadata"])
 def test_container_name_is_refused_when_it_could_not_be_resolved(name: str) -> None:
     assert refusal(grown(1), standalone(name)).field == "name"
 
@@ -211,7 +250,7 @@ def test_launch_config_is_refused_when_no_engine_could_run_it(fields: dict[str, 
 @pytest.mark.parametrize(
     "fields",
     [
-        {"data_volumes": ("/data", "/h:/c:ro", "name:/c:rw,Z")},
+        {"data_volumes": ("/data", "/h:/c:ro", "name:/d:rw,Z")},
         {"expose": ("80", "53/udp", "81/TCP")},
         {"extra_hosts": ("db:192.0.2.7", "db6:2001:db8::7")},
         {"devices": ("/dev/fuse", "/dev/sda:/dev/xvda", "/dev/sda:/dev/xvda:rwm")},
@@ -265,3 +304,25 @@ def test_purge_drops_removed_rows_that_nothing_refers_to() -> None:
     state = carried_out(done(state, SetContainerDesired(id=1, desired="removed", why="test")))
     assert done(state, PurgeRows(rows=(("containers", 1), ("containers", 77)))).containers == {}
     assert refusal(state, PurgeRows(rows=(("nonsense", 1),))).code == "InvalidOption"
+
+
+@given(st.lists(st.tuples(st.booleans(), st.integers(1, 4), st.sampled_from(["10.42.0.2", "10.42.0.3"])), max_size=20))
+def test_address_is_taken_for_as_long_as_one_of_its_containers_is_there(steps: list[tuple[bool, int, str]]) -> None:
+    """An upgrade may give the new container the address of the old one."""
+    rows, kept = dict[int, Container](), Allocations(())
+    for is_there, number, address in steps:
+        row = Container(
+            id=number,
+            uuid=f"c{number}",
+            created=1,
+            environment_id=5,
+            name="",
+            launch=launch(),
+            host_id=1,
+            address=address,
+        )
+        new = row if is_there else None
+        kept.replace(rows.pop(number, None), new)
+        rows |= {} if new is None else {number: new}
+        assert set(kept.addresses[1]) == {row.address for row in rows.values()}
+        assert contents(kept) == contents(Allocations(rows.values()))

@@ -5,6 +5,7 @@ import pytest
 
 from node.commands import (
     AnyCommand,
+    ClaimHost,
     CreateEnvironment,
     MarkHostDown,
     RemoveHost,
@@ -122,3 +123,35 @@ def test_ca_key_is_sealed_for_members_only() -> None:
 def test_inactive_host_stays_inactive_when_its_node_is_admitted_again() -> None:
     state = done(grown(1), SetHostState(id=1, state="inactive"))
     assert only_host(done(state, admit(1)), 1).state == "inactive"
+
+
+def claim(start: str, place: str = "here", *known: str) -> ClaimHost:
+    return ClaimHost(node=node_id(1), start=start, place=place, known=known)
+
+
+@pytest.mark.parametrize(
+    ("next_one", "is_granted"),
+    [
+        (claim("s2"), True),
+        (claim("s2", "there", "s1"), True),
+        (claim("s1", "there"), True),
+        (claim("s2", "there"), False),
+        (claim("s2", "there", "s0"), False),
+    ],
+    ids=["same place", "moved", "asked again", "copy", "copy of before"],
+)
+def test_start_follows_the_last_one_from_its_place_or_its_folder(next_one: ClaimHost, is_granted: bool) -> None:
+    state = done(grown(1), claim("s1"))
+    if is_granted:
+        assert only_host(done(state, next_one), 1).start == next_one.start
+    else:
+        assert "another copy" in refusal(state, next_one).message
+
+
+def test_host_that_is_admitted_again_keeps_its_last_start() -> None:
+    state = done(done(grown(1), claim("s1")), admit(1))
+    assert (only_host(state, 1).start, only_host(state, 1).place) == ("s1", "here")
+
+
+def test_start_has_a_bounded_length() -> None:
+    assert refusal(grown(1), claim("s" * 65)).code == "MaxLengthExceeded"

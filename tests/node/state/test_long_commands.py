@@ -4,10 +4,21 @@ import gc
 import time
 
 import pytest
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 from trio.testing import MockClock
 
-from node.commands import Proposal, PurgeRows, RemoveEnvironment, RemoveHost, SetHostState, SingleCommand
+from node.api.definitions.stack_files import MAX_PORT_SEARCHES, MAX_SERVICES, MAX_VALUES
+from node.commands import (
+    CreateStack,
+    Proposal,
+    PurgeRows,
+    RemoveEnvironment,
+    RemoveHost,
+    SetHostState,
+    SingleCommand,
+    StackService,
+)
+from node.config import FEATURE_LEVEL
 from node.model import Done, Environment, RefusedError, ServiceLink, State
 from node.plan.leader.filters import MAX_ON_HOST
 from node.state import Indexes, apply_proposals, rehearse
@@ -16,6 +27,7 @@ from node.state.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
 from tests.fakes.consensus import leading_alone
 from tests.fakes.crowds import STEP, full_cluster
 from tests.fakes.invariants import check_indexes
+from tests.node.compose.projects import read
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +57,23 @@ def longest_step(state: State, command: SingleCommand) -> float:
 def test_host_with_the_most_containers_is_removed_in_a_short_step(full: State) -> None:
     rows = {each: replace(row, host_id=1) if each <= MAX_ON_HOST else row for each, row in full.containers.items()}
     assert longest_step(replace(full, containers=rows), RemoveHost(id=1)) < STEP
+
+
+@pytest.mark.parametrize(
+    ("count", "keys"),
+    [
+        (MAX_SERVICES, "ports: [1-4:1-4]"),
+        (MAX_PORT_SEARCHES, "ports: ['127.0.0.1::80']"),
+        (MAX_SERVICES, "links: [s0], depends_on: [sNEXT]"),
+    ],
+)
+def test_largest_stack_that_the_api_reads_is_made_in_a_short_step(full: State, count: int, keys: str) -> None:
+    lines = (f"s{each}: {{image: a, {keys}}}\n".replace("NEXT", str(each - 1)) for each in range(1, count))
+    project = read("s0: {image: a}\n" + "".join(lines), max_values=MAX_VALUES)
+    services = tuple(StackService(uuid=name, **asdict(each.config)) for name, each in project.services.items())
+    links = {name: tuple((link.alias, link.target) for link in each.links) for name, each in project.services.items()}
+    command = CreateStack(uuid="u", environment_id=5, name="largest", services=services, links=links)
+    assert longest_step(replace(full, feature_level=FEATURE_LEVEL), command) < STEP
 
 
 def environment_with_most(full: State) -> State:

@@ -40,7 +40,6 @@ def test_stack_comes_with_its_services_and_their_links() -> None:
         (part("db", scale=-1), "MinLimitExceeded", "service db: "),
         (part("db", links={"a": "nowhere"}), "InvalidReference", "no service nowhere to link to"),
         (part("db", links={"a": "nowhere/web"}), "InvalidReference", "expected one of the stack, or STACK/SERVICE"),
-        (part("db", links={"a": "db"}), "InvalidReference", "service db: service db cannot be linked to itself"),
     ],
 )
 def test_nothing_of_a_stack_is_made_when_one_service_cannot_be(wrong: StackService, code: str, words: str) -> None:

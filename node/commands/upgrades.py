@@ -1,0 +1,120 @@
+"""Commands that replace a service's containers by new ones, and take that back."""
+
+from typing import Literal
+
+from node.commands.command import Command
+from node.commands.services import StackLinks, StackService, UpdateService
+from node.model import LaunchConfig, Sidekick, StackFiles
+from node.model.upgrade import UpgradePace
+
+UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupgrade"]
+"""What can be done with an upgrade, named as the API's actions."""
+
+
+class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Replace a service's containers batch by batch; the old ones are kept, stopped (active → upgrading → upgraded).
+
+    A stopped service takes the new launch config at once, and nothing is kept.
+    """
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+    launch: LaunchConfig
+    sidekicks: tuple[Sidekick, ...] = ()
+    """Those that change; the others stay as they are."""
+    roll_back_after_ms: int | None = None
+    """As in `Upgrade`."""
+
+
+class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Let another service take over, by changing the scales of both step by step (active → upgrading → upgraded)."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+    to_id: int
+    final_scale: int
+    update_links: bool = False
+    """Link the successor to all services that have a link to this one."""
+
+
+class RestartService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Restart a service's containers batch by batch (active → restarting → active)."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+
+
+class FinishUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Remove the old containers (upgraded → finishing-upgrade → active)."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+
+
+class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Start the old containers again and remove the new ones (upgraded → rolling-back → active)."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+
+
+class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: the new containers took too long, and the upgrade was to roll back then (upgrading → rolling-back)."""
+
+    BY = "leader"
+    SINCE = 3
+
+    id: int
+    why: str
+
+
+class CancelUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Replace no more containers for now (upgrading → canceling-upgrade → canceled-upgrade)."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+
+
+class ContinueUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Go on with a canceled upgrade (canceled-upgrade → upgrading)."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+
+
+class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Give a stack new compose files, and change all its services to match them, or none."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+    files: StackFiles
+    services: tuple[StackService, ...] = ()
+    """New ones."""
+    changes: tuple[UpdateService | UpgradeService, ...] = ()
+    links: StackLinks = {}
+
+
+class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Finish, roll back, cancel or continue the upgrades of all services of a stack, or of none."""
+
+    BY = "people"
+    SINCE = 3
+
+    id: int
+    move: UpgradeMove

@@ -1,0 +1,12 @@
+"""What a host remembers while it is drained: its containers move to other hosts."""
+
+import msgspec
+
+
+class Drain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The drain of a host; it lasts until the host is activated."""
+
+    until: int | None = None
+    """The deadline, when the containers that are still there stop; None: they keep running."""
+    is_over: bool = False
+    """Whether the deadline has passed: the host runs no containers."""

@@ -1,0 +1,75 @@
+"""Health checks of containers: what to ask them, and what the hosts that ask have found."""
+
+from typing import Literal
+
+import msgspec
+
+INTERVAL, RESPONSE_TIMEOUT, REINITIALIZING_TIMEOUT = 2000, 2000, 60_000
+"""Milliseconds where a health check does not say them, as in Rancher."""
+
+HealthStrategy = Literal["none", "recreate", "recreateOnQuorum"]
+"""What follows when a container of a service is unhealthy: nothing, a new one, or a new one while enough others are
+healthy."""
+
+
+class Quorum(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """For the strategy `recreateOnQuorum`."""
+
+    quorum: int = 1
+    """How many other containers of the service must be healthy."""
+
+
+class HealthCheck(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, rename="camel", omit_defaults=True
+):
+    """The v1 API's instanceHealthCheck, names as there; times in milliseconds."""
+
+    port: int
+    request_line: str = ""
+    """Such as `GET /ping HTTP/1.0`; empty: it is enough that the port accepts a connection."""
+    interval: int | None = None
+    response_timeout: int | None = None
+    healthy_threshold: int = 2
+    """Good answers in a row that make a container healthy."""
+    unhealthy_threshold: int = 3
+    initializing_timeout: int | None = None
+    """How long a new container may take to become healthy; None: as long as it needs."""
+    reinitializing_timeout: int | None = None
+    """The same after a restart."""
+    strategy: HealthStrategy = "recreate"
+    recreate_on_quorum_strategy_config: Quorum | None = None
+    name: str | None = None
+
+    @property
+    def every(self) -> float:
+        """Seconds from one check to the next."""
+        return (self.interval or INTERVAL) / 1000
+
+    @property
+    def answers_within(self) -> float:
+        """Seconds that a container has to answer."""
+        return (self.response_timeout or RESPONSE_TIMEOUT) / 1000
+
+    @property
+    def returns_within(self) -> float:
+        """Seconds that a container has to become healthy after a restart."""
+        return (self.reinitializing_timeout or REINITIALIZING_TIMEOUT) / 1000
+
+
+class Health(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What the observers of a container have found since it last started."""
+
+    starts: int = 0
+    """The start that this is about."""
+    state: Literal["initializing", "reinitializing", "healthy", "unhealthy"] = "initializing"
+    verdicts: dict[str, bool] = {}
+    """Id of an observing host → whether it finds the container healthy."""
+    why: str = ""
+    """What the latest unhealthy verdict was about."""
+
+
+EngineHealth = Literal["", "starting", "healthy", "unhealthy"]
+"""What a container engine says of a container that runs; empty: its image has no HEALTHCHECK."""
+
+ServiceHealth = Literal["", "initializing", "degraded", "unhealthy", "started-once"]
+"""What the containers of a service say of its health; empty: nothing that its state does not say."""

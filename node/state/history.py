@@ -1,0 +1,238 @@
+"""How an object's history grows: equal events are folded into one, and its length is limited.
+
+An object has up to MAX_EVENTS events of KEPT_MS; in a very large cluster fewer.  What people did, what happened to the
+object and what happened to its containers have equal shares, so none of them can push out the others.
+"""
+
+from collections import Counter
+from collections.abc import Collection
+
+import msgspec
+
+from node.model import Container, History, HistoryEvent, HistoryKind, Row, history_id
+from node.state.txn import Txn
+
+DAY_MS = 24 * 3600 * 1000
+KEPT_MS = 90 * DAY_MS
+KEPT_REMOVED_MS = 14 * DAY_MS
+"""How long the history of a removed object can be read."""
+AGAIN_MS = 3600 * 1000
+"""An equal event within this time is the same one, which has happened again."""
+TOGETHER_MS = 60_000
+"""Containers that are made within this time are made for the same reason."""
+MAX_EVENTS = 50
+MAX_HISTORIES = 20_000
+MAX_REMOVED = 2000
+"""Histories of removed objects."""
+MAX_TOTAL = 40_000
+"""Events of all objects; beyond that an object with a new one keeps its fair share only."""
+FEW = 3
+"""The least that this leaves to an object."""
+MAX_SLOTS = 12
+"""Containers that an event names."""
+MAX_BYTES = {"who": 40, "detail": 80, "why": 120}
+EVENT_BYTES = sum(MAX_BYTES.values()) + (3 + 3 + 5) * MAX_SLOTS + 128
+"""The most that an event takes in a snapshot."""
+NAME_BYTES = 320
+
+FOLLOWS = frozenset({"create", "place", "start"})
+"""Events that restore what another event has changed."""
+TOLD = frozenset({"disconnect", "error", "exit", "unhealthy"})
+"""Events whose reason is the word of a host or of Docker: it may be another each time, with a process id or a time."""
+
+
+class Notes:
+    """What one command adds to the histories."""
+
+    def __init__(self, txn: Txn, who: str) -> None:
+        self.txn = txn
+        self.who = cut(who, "who") if who else ""
+        self._known = txn.table(History)
+        self._changed: dict[int, History] = {}
+
+    def open(self, kind: HistoryKind, row: Row, name: str, stack_id: int | None = None) -> int:
+        """Return the id of an object's history, after making one if it has none."""
+        found = history_id(kind, row.id)
+        known = self._changed.get(found) or self._known.get(found)
+        if known is None:
+            environment_id: int = getattr(row, "environment_id", 0)
+            known = History(id=found, environment_id=environment_id, name=name, stack_id=stack_id)
+        elif known.name != name or known.removed != row.removed:
+            known = msgspec.structs.replace(known, name=name, removed=row.removed)
+        self._changed[found] = known
+        return found
+
+    def reopen(self, kind: HistoryKind, row_id: int) -> int | None:
+        """Return the id of an object's history if it has one; its name and end stay as they are."""
+        found = history_id(kind, row_id)
+        if found not in self._changed:
+            if (known := self._known.get(found)) is None:
+                return None
+            self._changed[found] = known
+        return found
+
+    def add(
+        self,
+        of: int,
+        what: str,
+        *,
+        about: Container | None = None,
+        host: int | None = None,
+        detail: str = "",
+        why: str = "",
+        lasts: bool = False,
+    ) -> None:
+        """Add an event; one that lasts is over when `end` says so."""
+        event = HistoryEvent(
+            id=self.txn.next_id(HistoryEvent),
+            at=self.txn.at,
+            what=what,
+            who=self.who,
+            detail=cut(detail, "detail") if detail else "",
+            why=cut(why, "why") if why else "",
+            slots=() if about is None or about.number is None else (about.number,),
+            part="" if about is None else about.sidekick,
+            hosts=() if host is None else (host,),
+            waiting=(0 if about is None else about.id,) if lasts else (),
+        )
+        self._set(of, with_event(self._changed[of].events, event))
+
+    def end(self, of: int, outcome: str, whats: Collection[str] = (), *, about: Container | None = None) -> None:
+        """End the events that last, all or some kinds of them."""
+        events, key = self._changed[of].events, 0 if about is None else about.id
+        ended = None
+        for place, event in enumerate(events):
+            if key in event.waiting and (not whats or event.what in whats):
+                ended = ended or list(events)
+                ended[place] = msgspec.structs.replace(
+                    event,
+                    waiting=tuple(each for each in event.waiting if each != key),
+                    ended=self.txn.at,
+                    outcome=outcome,
+                    # What a change waited for does not matter any more once it is done.
+                    why="" if event.who and not is_moving(outcome) else event.why,
+                )
+        if ended is not None:
+            self._set(of, tuple(ended))
+
+    def wait(self, of: int, why: str) -> bool:
+        """Note what the object's own events wait for; return whether there are any."""
+        events = list(self._changed[of].events)
+        waiting = [place for place, event in enumerate(events) if 0 in event.waiting]
+        for place in waiting:
+            if events[place].who or not events[place].why:
+                events[place] = msgspec.structs.replace(events[place], why=cut(why, "why"))
+        self._set(of, tuple(events))
+        return bool(waiting)
+
+    def _set(self, of: int, events: tuple[HistoryEvent, ...]) -> None:
+        self._changed[of] = msgspec.structs.replace(self._changed[of], events=events)
+
+    def save(self) -> None:
+        """Write the histories, as long as they may be."""
+        for found, row in self._changed.items():
+            known = self._known.get(found)
+            if row is known or not row.events:
+                continue
+            if known is None and len(self.txn.table(History)) >= MAX_HISTORIES:
+                forget(self.txn, MAX_HISTORIES * 19 // 20)
+            if len(row.events) > FEW:
+                row = self._shortened(row)
+            self.txn.put_beside(row)
+
+    def _shortened(self, row: History) -> History:
+        count = len(self.txn.table(History))
+        room = MAX_EVENTS if self.txn.told < MAX_TOTAL else max(FEW, MAX_TOTAL // max(1, count))
+        events = shortened(row.events, room, self.txn.at)
+        return row if events is row.events or not events else msgspec.structs.replace(row, events=events)
+
+
+def is_moving(state: str) -> bool:
+    """Whether a state leads to another one by itself, such as `activating` and `rolling-back`."""
+    return state != "running" and state.partition("-")[0].endswith("ing")
+
+
+def cut(text: str, field: str) -> str:
+    """Return a text no longer than the field may be."""
+    most = MAX_BYTES[field]
+    if len(text) <= most // 4 or len(data := text.encode(errors="replace")) <= most:
+        return text
+    return data[: most - 3].decode(errors="ignore") + "…"
+
+
+def with_event(events: tuple[HistoryEvent, ...], new: HistoryEvent) -> tuple[HistoryEvent, ...]:
+    """Add an event, or count it if it has just happened before and no one has done anything since."""
+    for place in range(len(events) - 1, -1, -1):
+        old = events[place]
+        if new.at - old.at > AGAIN_MS:
+            break
+        if _is_same(old, new) and (new.what not in FOLLOWS or _is_next(events[-1], old, new)):
+            again = msgspec.structs.replace(
+                new,
+                slots=_joined(old.slots, new.slots),
+                hosts=_joined(old.hosts, new.hosts),
+                waiting=_joined(old.waiting, new.waiting),
+                times=old.times + 1,
+                first=old.at if old.first is None else old.first,
+            )
+            return (*events[:place], *events[place + 1 :], again)
+        if old.who:
+            break
+    return (*events, new)
+
+
+def _is_same(old: HistoryEvent, new: HistoryEvent) -> bool:
+    return (
+        old.what == new.what
+        and old.who == new.who
+        and old.detail == new.detail
+        and old.part == new.part
+        and bool(old.slots) == bool(new.slots)
+        and (old.why == new.why or new.what in TOLD)
+    )
+
+
+def _is_next(last: HistoryEvent, old: HistoryEvent, new: HistoryEvent) -> bool:
+    """Whether `new` continues `old`: with another container, or because what led to it has happened again too."""
+    is_other = new.at - old.at <= TOGETHER_MS and not set(new.slots) & set(old.slots)
+    return is_other or last is old or (last.at if last.first is None else last.first) < old.at
+
+
+def _joined(old: tuple[int, ...], new: tuple[int, ...]) -> tuple[int, ...]:
+    if old == new or not new:
+        return old
+    if len(new) == 1 and (not old or new[0] > old[-1]):  # As for a new service: most are such.
+        return old + new if len(old) < MAX_SLOTS else old
+    return tuple(sorted({*old, *new}))[:MAX_SLOTS]
+
+
+def shortened(events: tuple[HistoryEvent, ...], room: int, now: int) -> tuple[HistoryEvent, ...]:
+    """Leave out what is too old, then the oldest of whatever has most."""
+    if len(events) <= room and (not events or now - events[0].at <= KEPT_MS):
+        return events
+    kept = [event for event in events if now - event.at <= KEPT_MS]
+    sizes = Counter(map(_share_of, kept))
+    while len(kept) > room:
+        most = max(sizes, key=lambda share: (sizes[share], share))
+        del kept[next(place for place, event in enumerate(kept) if _share_of(event) == most)]
+        sizes[most] -= 1
+    return tuple(kept)
+
+
+def _share_of(event: HistoryEvent) -> tuple[bool, bool]:
+    return bool(event.slots), not event.who
+
+
+def forget(txn: Txn, most: int = MAX_HISTORIES) -> None:
+    """Drop histories: of objects that were removed long ago, then those that have had no event for the longest time."""
+    rows = sorted(txn.table(History).values(), key=_last)
+    removed = [row for row in rows if row.removed is not None]
+    old = {row.id for row in removed if txn.at - (row.removed or 0) > KEPT_REMOVED_MS}
+    old |= {row.id for row in removed[:-MAX_REMOVED]}
+    left = [row.id for row in (*removed, *(row for row in rows if row.removed is None)) if row.id not in old]
+    for row_id in (*sorted(old), *left[: max(0, len(left) - most)]):
+        txn.drop_beside(History, row_id)
+
+
+def _last(row: History) -> int:
+    return row.events[-1].id

@@ -1,0 +1,129 @@
+"""Units: a service's container, the primary, and its sidekicks, which have one host and one life.
+
+A sidekick may have the volumes or the network of another container of its unit.  Rules: section I of Rancher's
+features, and the v1 API's `secondaryLaunchConfigs`.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from graphlib import CycleError, TopologicalSorter
+from itertools import islice
+from typing import TypeVar
+
+import msgspec
+
+from node.model import LaunchConfig, RefusedError, Sidekick
+from node.state.published import wanted_ports
+from node.state.rules import check_name, check_ports
+
+MAX_SIDEKICKS = 10
+PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"
+"""What the API calls the launch config of the primary, beside the service's name."""
+
+T = TypeVar("T")
+
+
+def launches_of(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> tuple[LaunchConfig, ...]:
+    """Return all launch configs of a unit, the primary's first."""
+    return launch, *(each.launch for each in sidekicks)
+
+
+def part_named(name: str, parts: Iterable[str]) -> str:
+    """Return the sidekick that a launch config means by `name`; "" is the primary, which has the service's name.
+
+    The service may have been renamed since: a name that is no sidekick's means the primary.
+    """
+    return next((each for each in parts if each.lower() == name.lower()), "")
+
+
+def uses_of(launch: LaunchConfig) -> tuple[str, ...]:
+    """Return the names of the containers that must be there first."""
+    network = launch.network_launch_config
+    return launch.data_volumes_from_launch_configs + (() if network is None else (network,))
+
+
+def join_ports(launches: Sequence[LaunchConfig]) -> LaunchConfig:
+    """Return a launch config that publishes the ports of the whole unit."""
+    if len(launches) == 1:
+        return launches[0]
+    ports = tuple(text for each in launches if wanted_ports(each) for text in each.ports)
+    return msgspec.structs.replace(launches[0], ports=ports, network_mode="bridge")
+
+
+def split_ports(launches: Iterable[LaunchConfig], joined: Iterable[T]) -> Iterator[tuple[T, ...]]:
+    """Return for each launch config what belongs to its ports in `join_ports`."""
+    rest = iter(joined)
+    for each in launches:
+        yield tuple(islice(rest, len(wanted_ports(each))))
+
+
+def check_alone(launch: LaunchConfig) -> None:
+    """Refuse what only containers of a service can have."""
+    if launch.network_mode == "container" or uses_of(launch):
+        message = "only a service's containers share volumes or a network: make a service with sidekicks"
+        raise RefusedError("InvalidOption", message, "networkMode" if launch.network_mode == "container" else None)
+
+
+def check_unit(service: str, launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> None:
+    """Refuse sidekicks that cannot run beside each other; each launch config by itself is checked elsewhere."""
+    if len(sidekicks) > MAX_SIDEKICKS:
+        message = f"a service has at most {MAX_SIDEKICKS} sidekicks, got {len(sidekicks)}"
+        raise RefusedError("MaxLimitExceeded", message, "secondaryLaunchConfigs")
+    names = {service.lower(): launch}
+    for each in sidekicks:
+        check_name(each.name, "sidekick")
+        if each.name.lower() in names:
+            raise RefusedError("NotUnique", f"two containers of a unit are called {each.name}", "name")
+        names[each.name.lower()] = each.launch
+    uses = {name: _needs(wanted, service, names) for name, wanted in names.items()}
+    try:
+        TopologicalSorter(uses).prepare()
+    except CycleError as error:
+        around = " → ".join(reversed(error.args[1]))
+        message = f"each waits for the other to start: {around}"
+        raise RefusedError("InvalidReference", message, "secondaryLaunchConfigs") from None
+    for name, wanted in names.items():
+        _check_network(name, wanted, service, names)
+    if sidekicks:
+        check_ports(join_ports(tuple(names.values())).ports)
+
+
+def _needs(launch: LaunchConfig, service: str, names: Mapping[str, LaunchConfig]) -> list[str]:
+    """Return the keys in `names` of the containers that must be there first."""
+    volumes, network = launch.data_volumes_from_launch_configs, launch.network_launch_config
+    found = [_known(used, service, names, "dataVolumesFromLaunchConfigs") for used in volumes]
+    return found if network is None else [*found, _known(network, service, names, "networkLaunchConfig")]
+
+
+def _known(used: str, service: str, names: Mapping[str, LaunchConfig], field: str) -> str:
+    """Return the key in `names` of a container that another one uses."""
+    key = service.lower() if used == PRIMARY_LAUNCH_CONFIG else used.lower()
+    if key not in names:
+        message = f"the service has no launch config {used[:60]!a}: expected one of {', '.join(names)}"
+        raise RefusedError("InvalidReference", message, field)
+    return key
+
+
+def _check_network(name: str, launch: LaunchConfig, service: str, names: Mapping[str, LaunchConfig]) -> None:
+    """A container without a network of its own has no ports, names or hosts of its own either: Docker refuses them."""
+    if launch.network_mode != "container":
+        if launch.network_launch_config is not None:
+            message = f"{name} names a networkLaunchConfig: that needs the networkMode container"
+            raise RefusedError("InvalidOption", message, "networkMode")
+        return
+    if launch.network_launch_config is None:
+        message = f"{name} has the networkMode container: say whose network it shares"
+        raise RefusedError("MissingRequired", message, "networkLaunchConfig")
+    other = _known(launch.network_launch_config, service, names, "networkLaunchConfig")
+    if names[other].network_mode == "container":
+        message = f"{other} has no network of its own: {name} can share that of {names[other].network_launch_config}"
+        raise RefusedError("InvalidReference", message, "networkLaunchConfig")
+    odd = {
+        "ports": launch.ports,
+        "expose": launch.expose,
+        "hostname": launch.hostname,
+        "dns": launch.dns,
+        "extraHosts": launch.extra_hosts,
+    }
+    for field, value in odd.items():
+        if value:
+            raise RefusedError("InvalidOption", f"{name} has the network of {other}: set {field} there", field)

@@ -1,0 +1,1 @@
+"""What each released feature level consists of."""
