@@ -96,6 +96,7 @@ OWN_WORDS: Mapping[type[c.Command], OwnWord] = {
     c.RecordAudit: _of_itself,
     c.ReportHost: _of_itself,
     c.ReportContainers: _of_its_containers,
+    c.ReportHealth: _of_itself,
     c.ReportPull: _of_its_pulls,
     c.AddEnvironmentKey: _keeper_makes,
     c.ShareEnvironmentKey: _keeper_shares,

@@ -4,14 +4,17 @@ Level-triggered: the plan depends on the state, the engine's list, the memory an
 it.  One step per container at a time; the next one follows when the engine's list shows the first.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any
 
 import msgspec
 
 from node.commands import Observation
-from node.model import Change, Container, ContainerStatus, State
+from node.model import Change, Container, ContainerStatus, Host, State
 from node.plan.host.agent_steps import (
+    LEAVE_TIME,
     AgentMemory,
     AnyAction,
     Attempt,
@@ -23,22 +26,36 @@ from node.plan.host.agent_steps import (
     Stop,
     backoff_ms,
     must_wait,
+    time_to_stop,
 )
-from node.plan.host.logins import pull_login
+from node.plan.host.bonds import Bond, bonds_of, with_bond
+from node.plan.host.logins import pull_login, warn_of_login
+from node.plan.host.names import is_preferred, resolv_conf_of
+from node.plan.host.secret_files import HostSecrets
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
 from node.plan.leader.builder import Failure, Steps, finish
-from node.plan.leader.services import START_ONCE
-from node.ports import EngineContainer
+from node.ports import ContainerSpec, EngineContainer
+from node.state.drains import as_its_host_runs_it
+from node.state.health import starts_again
 
 STEADY_MS = 30_000
 """After a run of this length, earlier quick exits no longer count."""
+LEFT_MS = 5_000
+"""This long after it was to end, clients have forgotten a container: its host was away.  Clocks may differ by less."""
 MAX_UNDER_WAY = 64
 """Steps that are running or waiting: the engine does a few at a time, and each takes memory."""
+REMOVALS = 3
+"""After so many attempts, a container that ended and cannot be removed no longer blocks its slot and its service."""
 MAX_OBSERVATIONS = 128
 """Containers in one report."""
+ENDED_UNSEEN = "ended while Docker did not answer"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
+_NEW_IN_REPORTS = {"paused": False, "health": "", "taken_address": None, "finished": None, "out_of_memory": False}
+"""What earlier releases could not read, with the values that they need not read."""
 PULL_LABEL = "io.rancher.container.pull_image"
-_FOR_ALL_HOSTS = frozenset({"services", "stacks", "hosts", "registries", "registry_credentials", "environment_keys"})
+_FOR_ALL_HOSTS = frozenset(
+    {"services", "stacks", "hosts", "registries", "registry_credentials", "secrets", "environment_keys"}
+)
 """Tables in which any row may matter to any host."""
 
 
@@ -88,9 +105,11 @@ def plan_host(
     *,
     state_is_current: bool,
     may_run: bool = True,
+    host_search: tuple[str, ...] = (),
 ) -> HostPlan:
     """Plan in one go; see `host_steps`."""
-    return finish(host_steps(state, host_id, have, memory, now, state_is_current=state_is_current, may_run=may_run))
+    how: dict[str, Any] = {"state_is_current": state_is_current, "may_run": may_run, "host_search": host_search}
+    return finish(host_steps(state, host_id, have, memory, now, **how))
 
 
 def host_steps(
@@ -102,22 +121,25 @@ def host_steps(
     *,
     state_is_current: bool,
     may_run: bool = True,
+    host_search: tuple[str, ...] = (),
 ) -> Steps[HostPlan]:
     """Plan for host `host_id`, whose engine has the containers `have` of this cluster.
 
     `have` must have been listed after the last action that the memory knows to have ended.  Containers that the state
     does not know are removed only if the state is current: a replica that lags does not know the newest ones.  A host
     that is no member any more leaves its containers alone.  Unless they `may_run`, containers are only stopped and
-    removed.
+    removed.  New ones get the search domains of this host, `host_search`.
     """
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
         return HostPlan()
-    rows = {row.uuid: row for row in state.containers.values() if row.host_id == host_id}
+    rows = {row.uuid: as_its_host_runs_it(host, row) for row in state.containers.values() if row.host_id == host_id}
     yield
     known, strays = _sort(rows, pick_own(state, have))
+    held, bonds = _held_back(state, rows, known), bonds_of(rows, known)
     yield
-    actions = _Actions(memory, now, may_run=may_run)
+    actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
+    secrets = HostSecrets(state, host)
     observations: list[Observation] = []
     failures: list[Failure] = []
     for uuid, row in rows.items():
@@ -125,13 +147,19 @@ def host_steps(
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
             if actions.has_room_for(uuid):
-                step = _next_step(state, row, there, attempt, now)
+                bond = bonds.get(uuid)
+                step = _next_step(state, row, there, attempt, now, is_held=uuid in held, bond=bond)
+                step = _with_secrets(step, row, there, attempt, secrets)
                 if isinstance(step, Pull) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
-                actions.take(step)
-            seen = observe(row, there, attempt)
+                if isinstance(step, Create):
+                    step = replace(step, spec=_with_details(step.spec, row, state, bond, host_search))
+                actions.take(answering.delay(step, row, now))
+            seen = observe(row, there, attempt, _warning(state, row, host, attempt))
+            if state.feature_level < 3:
+                seen = msgspec.structs.replace(seen, **_NEW_IN_REPORTS)
         except Exception as error:
-            failures.append(Failure(f"container {row.id}", error))
+            failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
         if row.removed is None and seen != row.seen and memory.reported.get(row.id) != seen:
             observations.append(Observation(container_id=row.id, seen=seen))
@@ -141,10 +169,51 @@ def host_steps(
     return HostPlan(tuple(actions.chosen), tuple(observations), min(actions.waits, default=None), tuple(failures))
 
 
+def running_ids(state: State, host_id: int) -> frozenset[str]:
+    """Return the engine's ids of the containers that run on a host as far as the state knows."""
+    return frozenset(
+        row.seen.external_id
+        for row in state.containers.values()
+        if row.host_id == host_id and row.seen.status == "running" and row.seen.external_id and row.removed is None
+    )
+
+
+def plan_ended(state: State, host_id: int, ended: Collection[str], memory: AgentMemory) -> tuple[Observation, ...]:
+    """Return what to report of containers that have ended, known by their ids; the engine cannot say more."""
+    found: list[Observation] = []
+    for row in state.containers.values():
+        if row.host_id != host_id or row.removed is not None or row.seen.status != "running":
+            continue
+        seen = msgspec.structs.replace(row.seen, status="exited", message=ENDED_UNSEEN)
+        if row.seen.external_id in ended and memory.reported.get(row.id) != seen:
+            found.append(Observation(container_id=row.id, seen=seen))
+    return tuple(found)
+
+
 def cut_report(observations: Sequence[Observation]) -> Iterator[tuple[Observation, ...]]:
     """Split the report into pieces that replicas can apply in one step each."""
     for start in range(0, len(observations), MAX_OBSERVATIONS):
         yield tuple(observations[start : start + MAX_OBSERVATIONS])
+
+
+class _Answering:
+    """Finds out only when it is asked, since this looks at all containers."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+
+    @cached_property
+    def services(self) -> frozenset[int | None]:
+        """The services with containers that run and are to run on."""
+        rows = self._state.containers.values()
+        return frozenset(row.service_id for row in rows if row.service_id is not None and is_preferred(row))
+
+    def delay(self, step: AnyAction | _Wait | None, row: Container, now: int) -> AnyAction | _Wait | None:
+        """Have a container that others stand in for end only after clients have forgotten its address."""
+        left_long_ago = row.since is not None and now - row.since > LEFT_MS
+        if isinstance(step, Stop | Restart) and not left_long_ago and row.service_id in self.services:
+            return replace(step, after=LEAVE_TIME)
+        return step
 
 
 class _Actions:
@@ -211,34 +280,116 @@ def _sort(
     return known, strays
 
 
+def _held_back(state: State, rows: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> set[str]:
+    """Return the containers that must not start yet: an upgrade replaces another one here, which still runs."""
+    running: dict[tuple[int, int | None], set[str]] = {}
+    """Slot → units with containers that run."""
+    for uuid, row in rows.items():
+        if row.service_id is not None and uuid in known and known[uuid].status == "running":
+            running.setdefault((row.service_id, row.number), set()).add(row.deployment_unit)
+    held = set()
+    for uuid, row in rows.items():
+        if row.service_id is None or running.get((row.service_id, row.number), set()) <= {row.deployment_unit}:
+            continue
+        upgrade = state.services[row.service_id].upgrade
+        if upgrade is None or not upgrade.start_first:
+            held.add(uuid)
+    return held
+
+
 def _next_step(
-    state: State, row: Container, there: EngineContainer | None, attempt: Attempt, now: int
+    state: State,
+    row: Container,
+    there: EngineContainer | None,
+    attempt: Attempt,
+    now: int,
+    *,
+    is_held: bool = False,
+    bond: Bond | None = None,
 ) -> AnyAction | _Wait | None:
     if row.desired == "removed" or row.removed is not None:
-        return None if there is None else _away(row.uuid, there, f"{row.name} is removed")
+        return None if there is None else _away(row.uuid, there, f"{row.title} is removed")
     if row.desired == "stopped":
         if there is None or there.status != "running":
             return None
-        return Stop(key=row.uuid, external_id=there.external_id, why=f"{row.name} is to be stopped")
+        return Stop(
+            key=row.uuid,
+            external_id=there.external_id,
+            timeout=time_to_stop(there),
+            why=f"{row.title} is to be stopped",
+        )
+    may_start = not is_held and (bond is None or bond.may_start)
     if there is None:
-        return _make(state, row, attempt)
+        return _make(state, row, attempt, starts=may_start) if bond is None or bond.is_complete else None
+    if bond is not None and not bond.fits(there):
+        return _away(row.uuid, there, f"{row.title} was made for a container that is gone")
+    if there.status != "running" and attempt.is_spoiled and row.service_id is not None:
+        return _away(row.uuid, there, f"Docker cannot start {row.title} again")
+    if there.status != "running":
+        return _keep_running(row, there, attempt, now) if may_start else None
+    if bond is not None and bond.has_lost_network(there):
+        why = f"{row.title} shares a network that has started again"
+        return _restart(row, there, why)
     return _keep_running(row, there, attempt, now)
+
+
+def _restart(row: Container, there: EngineContainer, why: str) -> Restart:
+    return Restart(key=row.uuid, external_id=there.external_id, timeout=time_to_stop(there), why=why)
 
 
 def _away(key: str, there: EngineContainer, why: str) -> AnyAction:
     if there.status == "running":
-        return Stop(key=key, external_id=there.external_id, why=why)
+        return Stop(key=key, external_id=there.external_id, timeout=time_to_stop(there), why=why)
     return Remove(key=key, external_id=there.external_id, why=why)
 
 
-def _make(state: State, row: Container, attempt: Attempt) -> AnyAction:
+def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> AnyAction:
     image = row.launch.image
     if _needs_pull(row, attempt):
         is_missing = attempt.missing_image is not None
         why = f"needs {image}, which is not here" if is_missing else "asks for a pull each time"
-        return Pull(key=row.uuid, image=image, why=f"{row.name} {why}")
+        return Pull(key=row.uuid, image=image, platform=row.launch.platform, why=f"{row.title} {why}")
     spec = render_spec(row, state, by_uuid=attempt.name_taken)
-    return Create(key=row.uuid, spec=spec, why=f"{row.name} is placed here and absent")
+    return Create(key=row.uuid, spec=spec, starts=starts, why=f"{row.title} is placed here and absent")
+
+
+def _with_details(
+    spec: ContainerSpec, row: Container, state: State, bond: Bond | None, host_search: tuple[str, ...]
+) -> ContainerSpec:
+    """Return the container with what it has of others, and the search domains of its host."""
+    if bond is not None:
+        spec = with_bond(spec, bond)
+    if spec.resolv_conf is None:
+        return spec
+    return msgspec.structs.replace(spec, resolv_conf=resolv_conf_of(row, state, host_search))
+
+
+def _with_secrets(
+    step: AnyAction | _Wait | None,
+    row: Container,
+    there: EngineContainer | None,
+    attempt: Attempt,
+    secrets: HostSecrets,
+) -> AnyAction | _Wait | None:
+    """Have each start use the latest values.  The leader restarts the containers of services, and the host others."""
+    if not row.launch.secrets or row.desired != "running" or row.removed is not None:
+        return step
+    if step is None and there is not None and row.service_id is None:
+        step = _renew_secrets(row, there, attempt, secrets.version_for(row))
+    return replace(step, secrets=secrets.files_for(row)) if isinstance(step, Create | Start | Restart) else step
+
+
+def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, version: int) -> AnyAction | None:
+    """Return the step for a stand-alone container whose files are outdated, or were lost in a reboot."""
+    is_outdated = there.secrets_version < version
+    if there.status == "running":
+        why = f"a secret of {row.title} has a new value"
+        return _restart(row, there, why) if is_outdated else None
+    policy = (row.launch.restart_policy or "no").partition(":")[0]
+    comes_back = bool(there.exit_code) if policy == "on-failure" else policy != "no"
+    if (comes_back and is_outdated) or attempt.failed in (Start, Restart):
+        return Start(key=row.uuid, external_id=there.external_id, why=f"{row.title} is to run again, with its secrets")
+    return None
 
 
 def _needs_pull(row: Container, attempt: Attempt) -> bool:
@@ -252,18 +403,18 @@ def _keep_running(row: Container, there: EngineContainer, attempt: Attempt, now:
         case "running":
             if not due:
                 return None
-            return Restart(key=row.uuid, external_id=there.external_id, why=f"a restart of {row.name} was asked for")
+            return _restart(row, there, f"a restart of {row.title} was asked for")
         case "created":
-            return Start(key=row.uuid, external_id=there.external_id, why=f"{row.name} has not started yet")
+            return Start(key=row.uuid, external_id=there.external_id, why=f"{row.title} has not started yet")
         case "exited":
             if due:
-                return Start(key=row.uuid, external_id=there.external_id, why=f"{row.name} is to run again")
+                return Start(key=row.uuid, external_id=there.external_id, why=f"{row.title} is to run again")
             return _start_again(row, there, attempt, now)
 
 
 def _start_again(row: Container, there: EngineContainer, attempt: Attempt, now: int) -> AnyAction | _Wait | None:
     """Start a service's container again after it ended; wait longer each time if it ended soon."""
-    if row.service_id is None or row.launch.labels.get(START_ONCE) == "true":
+    if not starts_again(row, there.exit_code, count_starts(row, there)):
         return None
     steady = there.started is not None and there.finished is not None and there.finished - there.started >= STEADY_MS
     quick_exits = 0 if steady else attempt.quick_exits
@@ -271,7 +422,7 @@ def _start_again(row: Container, there: EngineContainer, attempt: Attempt, now: 
     # If the clock was set back, the container must still not wait longer than the back-off.
     if now < start_at <= now + backoff_ms(quick_exits):
         return _Wait(start_at)
-    why = f"{row.name} {_ending(there)}"
+    why = f"{row.title} {_ending(there)}"
     return Start(key=row.uuid, external_id=there.external_id, quick_exits=quick_exits + 1, why=why)
 
 
@@ -286,20 +437,41 @@ def _observe_failure(row: Container) -> ContainerStatus:
     return msgspec.structs.replace(row.seen, status=status, message=CANNOT_PLAN)
 
 
-def observe(row: Container, there: EngineContainer | None, attempt: Attempt) -> ContainerStatus:
+def _warning(state: State, row: Container, host: Host, attempt: Attempt) -> str | None:
+    """Return what is wrong with the login for the image, until it is changed."""
+    if attempt.refused_login is None or pull_login(state, row, host) != attempt.refused_login:
+        return None
+    return warn_of_login(attempt.refused_login)
+
+
+def observe(
+    row: Container, there: EngineContainer | None, attempt: Attempt, warning: str | None = None
+) -> ContainerStatus:
     """Return the status to report for a container."""
     if there is None:
         return _observe_absent(row, attempt)
     message = attempt.error
+    if row.desired == "removed" and there.status != "running" and attempt.has_failed(Remove, REMOVALS):
+        # It holds neither an address nor ports.  The host goes on trying.
+        return ContainerStatus(status="gone", message=message, started=there.started, starts=count_starts(row, there))
     if message is None and there.status == "exited" and row.desired == "running":
         message = _ending(there)
+    if message is None and there.health == "unhealthy":
+        check = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
+        message = f"unhealthy: {there.health_output or f'{check} fails'}"
+    has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
     return ContainerStatus(
-        status="error" if attempt.error and there.status == "created" else there.status,
+        status="error" if has_failed else there.status,
         external_id=there.external_id,
         exit_code=there.exit_code if there.status == "exited" else None,
-        message=message,
+        message=message or warning,
         started=there.started,
         starts=count_starts(row, there),
+        paused=there.is_paused,
+        health=there.health,
+        finished=there.finished,
+        out_of_memory=there.out_of_memory,
+        secrets_version=there.secrets_version,
     )
 
 
@@ -310,6 +482,10 @@ def _observe_absent(row: Container, attempt: Attempt) -> ContainerStatus:
         return msgspec.structs.replace(before, status="gone") if attempt.busy is None else row.seen
     if row.desired == "stopped":
         return before
+    if attempt.taken_address is not None:
+        # No error: it gets another address and is made with that.
+        taken = attempt.taken_address if attempt.taken_address == row.address else None
+        return msgspec.structs.replace(before, message=attempt.error, taken_address=taken)
     if attempt.error is not None:
         return msgspec.structs.replace(before, status="error", message=attempt.error)
     if attempt.busy is Pull or _needs_pull(row, attempt):
@@ -318,4 +494,5 @@ def _observe_absent(row: Container, attempt: Attempt) -> ContainerStatus:
 
 
 def _ending(there: EngineContainer) -> str:
-    return f"exited with code {there.exit_code}" if there.exit_code is not None else "exited"
+    how = "exited" if there.exit_code is None else f"exited with code {there.exit_code}"
+    return f"{how}: out of memory" if there.out_of_memory else how

@@ -10,11 +10,14 @@ from dataclasses import dataclass, field, replace
 from node.commands import Observation
 from node.model import ContainerStatus
 from node.plan.host.logins import SealedLogin
+from node.plan.host.secret_files import SealedFiles
 from node.plan.leader.builder import MAX_MESSAGE
-from node.ports import ContainerSpec, EngineErrorCode
+from node.ports import ContainerSpec, EngineContainer, EngineErrorCode
 
+LEAVE_TIME = 1.25
+"""Seconds from the moment when the names lead to others to the stop: clients may keep an answer for its TTL of 1 s."""
 STOP_TIMEOUT = 10.0
-"""Seconds that a container has to stop by itself."""
+"""Seconds that a container has to stop by itself, unless its launch config has a `stop_timeout`."""
 FIRST_RETRY_MS = 1_000
 LAST_RETRY_MS = 60_000
 
@@ -30,18 +33,27 @@ class Action:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pull(Action):
     image: str
+    platform: str | None = None
     login: SealedLogin | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Create(Action):
-    """Make the container and start it."""
+class Launch(Action):
+    """A step that may start a container, and so needs its secrets."""
 
-    spec: ContainerSpec
+    secrets: SealedFiles | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Start(Action):
+class Create(Launch):
+    """Make the container, and start it unless another one still has its slot."""
+
+    spec: ContainerSpec
+    starts: bool = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Start(Launch):
     external_id: str
     quick_exits: int = 0
     """What the memory records once it has started."""
@@ -51,14 +63,17 @@ class Start(Action):
 class Stop(Action):
     external_id: str
     timeout: float = STOP_TIMEOUT
+    after: float = 0.0
+    """Seconds to wait first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Restart(Action):
+class Restart(Launch):
     """Stop and start."""
 
     external_id: str
     timeout: float = STOP_TIMEOUT
+    after: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,13 +100,28 @@ class Attempt:
     missing_image: str | None = None
     """An image that the engine said it does not have."""
 
+    has_other_platform: bool = False
+    """The engine has an image of that name, for another platform: only a pull helps."""
+
     login: SealedLogin | None = None
     """The login of the last failed pull; with another login the agent tries again at once."""
 
+    refused_login: SealedLogin | None = None
+    """A login without which the image could be pulled, though not with it."""
+
+    taken_address: str | None = None
+    """An address that the engine could not give, because a foreign container has it."""
+
     pulled: bool = False
     name_taken: bool = False
+    is_spoiled: bool = False
+    """The engine can't start this container again, only another one in its place."""
     quick_exits: int = 0
     """How many times in a row the container ended soon after its start."""
+
+    def has_failed(self, kind: type[Action], times: int) -> bool:
+        """Whether the latest attempts, at least so many, were of this kind and failed."""
+        return self.failed is kind and self.failures >= times
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +145,14 @@ def must_wait(attempt: Attempt, action: AnyAction, now: int) -> bool:
 
 
 def _is_same(attempt: Attempt, action: AnyAction) -> bool:
+    if isinstance(action, Create) and attempt.taken_address not in (None, action.spec.address):
+        return False
     return attempt.failed is type(action) and (not isinstance(action, Pull) or action.login == attempt.login)
+
+
+def time_to_stop(there: EngineContainer, usual: float = STOP_TIMEOUT) -> float:
+    """Return the seconds that a container has between the stop signal and SIGKILL."""
+    return usual if there.stop_timeout is None else there.stop_timeout
 
 
 def backoff_ms(failures: int) -> int:
@@ -128,16 +165,17 @@ def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:
     return _with(memory, action.key, replace(memory.attempt(action.key), busy=type(action)))
 
 
-def note_done(memory: AgentMemory, action: AnyAction) -> AgentMemory:
-    """The action succeeded."""
+def note_done(memory: AgentMemory, action: AnyAction, *, without_login: bool = False) -> AgentMemory:
+    """The action succeeded, a pull perhaps only without its login."""
     before = memory.attempt(action.key)
     after = replace(before, busy=None, failed=None, failures=0, retry_at=0, error=None)
     match action:
-        case Pull(image=image):
-            pulled = _with(memory, action.key, replace(after, pulled=True))
-            return replace(pulled, attempts={key: _has(one, image) for key, one in pulled.attempts.items()})
+        case Pull(image=image, login=login):
+            refused = login if without_login else None
+            pulled = _with(memory, action.key, replace(after, pulled=True, refused_login=refused))
+            return replace(pulled, attempts={key: _has(one, image, refused) for key, one in pulled.attempts.items()})
         case Create():
-            return _with(memory, action.key, Attempt())
+            return _with(memory, action.key, Attempt(refused_login=before.refused_login))
         case Start(quick_exits=quick_exits):
             after = replace(after, quick_exits=quick_exits)
         case Remove():
@@ -147,13 +185,34 @@ def note_done(memory: AgentMemory, action: AnyAction) -> AgentMemory:
     return _with(memory, action.key, after)
 
 
+def awaited_images(memory: AgentMemory) -> tuple[str, ...]:
+    """Return the images that containers wait for."""
+    waiting = (one for one in memory.attempts.values() if not one.has_other_platform)
+    return tuple(sorted({one.missing_image for one in waiting if one.missing_image is not None}))
+
+
+def note_arrived(memory: AgentMemory, image: str) -> AgentMemory:
+    """An awaited image is there without a pull, for example after `docker load`."""
+    return replace(memory, attempts={key: _has(one, image) for key, one in memory.attempts.items()})
+
+
+def has_other_way(memory: AgentMemory, action: AnyAction, code: EngineErrorCode) -> bool:
+    """Whether an error is no trouble: the image is pulled next, or the container gets its other name."""
+    before = memory.attempt(action.key)
+    is_new = {
+        "image-missing": not before.pulled,
+        "other-platform": not before.pulled,
+        "name-taken": not before.name_taken,
+    }
+    return isinstance(action, Create) and is_new.get(code, False)
+
+
 def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, message: str, now: int) -> AgentMemory:
     """The action failed; a missing image or a used name leads to another action, everything else to a retry."""
     before = replace(memory.attempt(action.key), busy=None)
-    if isinstance(action, Create) and code == "image-missing" and not before.pulled:
-        return _with(memory, action.key, replace(before, missing_image=action.spec.launch.image))
-    if isinstance(action, Create) and code == "name-taken" and not before.name_taken:
-        return _with(memory, action.key, replace(before, name_taken=True))
+    if isinstance(action, Create) and has_other_way(memory, action, code):
+        other = {"name_taken": True} if code == "name-taken" else {"missing_image": action.spec.launch.image}
+        return _with(memory, action.key, replace(before, has_other_platform=code == "other-platform", **other))
     failures = before.failures + 1 if _is_same(before, action) else 1
     after = replace(
         before,
@@ -162,6 +221,8 @@ def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, m
         retry_at=now + backoff_ms(failures),
         error=message[:MAX_MESSAGE],
         login=action.login if isinstance(action, Pull) else None,
+        is_spoiled=code == "spoiled" or (isinstance(action, Start) and code == "address-taken"),
+        taken_address=action.spec.address if isinstance(action, Create) and code == "address-taken" else None,
         # The pulled image did not help: the next attempt may ask the registry again.
         pulled=False,
     )
@@ -186,10 +247,11 @@ def pruned(memory: AgentMemory, keys: Collection[str], container_ids: Collection
     )
 
 
-def _has(attempt: Attempt, image: str) -> Attempt:
+def _has(attempt: Attempt, image: str, refused: SealedLogin | None = None) -> Attempt:
     if attempt.missing_image != image:
         return attempt
-    return replace(attempt, missing_image=None, pulled=True)
+    has = replace(attempt, missing_image=None, pulled=True, refused_login=refused)
+    return replace(has, failed=None, failures=0, retry_at=0, error=None) if attempt.failed is Pull else has
 
 
 def _with(memory: AgentMemory, key: str, attempt: Attempt) -> AgentMemory:

@@ -5,14 +5,14 @@ by one, and the aliases that a change affects are rendered afterwards.  Pure.
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from math import inf
 from typing import TypeVar
 
 from dns.frozenmap import Mutation
 from dns.zone import DEFAULT_DOMAIN, MAX_TARGETS, Aname, Record, is_name
 from node.model import ServiceLink
-from node.state.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
+from node.state.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS, lookup_name
 
 PIECE = 1000
 """Rows read, or addresses and aliases rendered, between two pauses: a few milliseconds."""
@@ -96,7 +96,11 @@ class ServiceNames:
         self._moved[service_id] = None
         return True
 
-    def render(self, names: Mutation[Record], left_out: list[str]) -> Iterator[None]:
+    def has_link(self, name: str) -> bool:
+        """Whether a name without the domain is the alias of a link."""
+        return f"{name}.{DEFAULT_DOMAIN}" in self._given.get(".".join(name.split(".")[-2:]), ())
+
+    def render(self, names: Mutation[Record], left_out: list[str], on_drop: Callable[[str], None]) -> Iterator[None]:
         """Render the aliases that may have changed, in pieces; `left_out` gets those that no DNS message can carry."""
         yield from self._find_consumers()
         if self._due:
@@ -115,6 +119,7 @@ class ServiceNames:
                 names.set(alias, known.setdefault(targets, Aname(targets)) if targets else ())
             for alias in set(self._given.pop(name, ())).difference(given):
                 names.drop(alias)
+                on_drop(alias.removesuffix(f".{DEFAULT_DOMAIN}"))
             if given:
                 self._given[name] = given
             work += 1 + sum(map(len, wanted.values()))
@@ -176,7 +181,7 @@ class ServiceNames:
             for link in self._links.get(service_id, ()) if service_id < self._first_unserved else ():
                 target = self.by_id.get(link.service_id)
                 if target is not None:
-                    alias = link.name.lower() or target.partition(".")[0]
+                    alias = lookup_name(link.name.lower()) or target.partition(".")[0]
                     found.setdefault(f"{alias}.{name}.{DEFAULT_DOMAIN}", {}).update(self._stands_for(link.service_id))
         return found
 

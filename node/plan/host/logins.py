@@ -10,7 +10,17 @@ from node.images import registry_of
 from node.model import Container, Host, RegistryCredential, SealedSecret, State
 from node.state.secrets import keys_of
 
-_REFUSED = ("unauthorized", "authentication required", "no basic auth credentials", "denied", "forbidden")
+CANNOT_READ = "this host cannot read the password"
+_REFUSED = (
+    "unauthorized",
+    "authentication required",
+    "no basic auth credentials",
+    "denied",
+    "forbidden",
+    "incorrect username",
+    "invalid username",
+    "invalid credentials",
+)
 """Words in a registry's answer that mean "access denied" or "no such image, or access denied"."""
 
 
@@ -56,9 +66,21 @@ def _for_host(state: State, row: RegistryCredential, address: str, host: Host) -
     return SealedLogin(row.id, address, row.username, row.secret, copy)
 
 
+def is_refusal(reason: str) -> bool:
+    """Whether a pull failed because of the login, and not of the network or the engine."""
+    return CANNOT_READ in reason or any(word in reason.lower() for word in _REFUSED)
+
+
+def warn_of_login(login: SealedLogin) -> str:
+    """Return the message of a container whose image came without the login of its registry."""
+    who = f"{login.username} (1c{login.credential_id}) at {login.registry}"
+    again = how_to_log_in(login.registry, login.username)
+    return f"pulled without a login, since that of {who} does not work: set the password again with {again}"
+
+
 def explain_pull(image: str, login: SealedLogin | None, reason: str) -> str:
     """Return why an image could not be pulled and, if a login would help, the command to type."""
-    if not any(word in reason.lower() for word in _REFUSED):
+    if CANNOT_READ in reason or not is_refusal(reason):
         return reason
     address = registry_of(image)
     if login is None:

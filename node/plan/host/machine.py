@@ -15,6 +15,7 @@ MAX_FILE_SYSTEMS = 64
 MAX_NAME = 128
 """Characters of a device's or a processor's name."""
 MAX_CORES = 4096
+MAX_ADDRESSES = 64
 MEMORY = (
     "MemTotal", "MemFree", "MemAvailable", "Buffers", "Cached", "SwapCached", "Active", "Inactive", "SwapTotal",
     "SwapFree",
@@ -105,6 +106,18 @@ def read_places(mounts: str) -> dict[str, str]:
 def _unescape(text: str) -> str:
     """Decode spaces and similar characters, which are written as three octal digits."""
     return _OCTAL.sub(lambda match: chr(int(match[1], 8)), text)
+
+
+def read_addresses(routes: str) -> tuple[str, ...]:
+    """Return the machine's own IPv4 addresses from /proc/net/fib_trie, without those of loopback."""
+    found, latest = set(), ""
+    for line in routes.splitlines():
+        words = line.split()
+        if words[:1] == ["|--"]:
+            latest = words[1]
+        elif words == ["/32", "host", "LOCAL"] and not latest.startswith("127."):
+            found.add(latest)
+    return tuple(sorted(found)[:MAX_ADDRESSES])
 
 
 def read_load(loadavg: str) -> tuple[float, float, float]:

@@ -1,6 +1,8 @@
 """The DNS names of an environment for the DNS server of one host, and the resolv.conf of its containers.
 
-A name leads to running containers on hosts that are not dead.  A name without any still exists, with an empty answer.
+A name leads to running containers on hosts that are not dead, and only to healthy ones if there are any.  A name
+without any still exists, with an empty answer.
+Containers with the same name share it, as those of a service do.
 A name that no DNS message can carry is left out.  Pure.  Rules: what the DNS of Rancher 1.0 answered, and its search
 lists.
 """
@@ -13,14 +15,18 @@ from typing import Any, TypeVar
 
 from dns.frozenmap import FrozenMap, Mutation
 from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Record, is_address, is_name
-from node.model import Container, Service, State
+from node.model import Container, Host, LaunchConfig, Service, State
 from node.plan.host.aliases import PIECE, Groups, ServiceNames
+from node.plan.host.net_aliases import NetAliases, bare_alias
+from node.state.health import container_health
 from node.state.service_kinds import KINDS
 from node.state.service_states import STAGES
 from protocol.ids import NodeId
 
 DOMAIN = DEFAULT_DOMAIN
 METADATA_NAME = f"rancher-metadata.{DOMAIN}"
+DNS_LABEL = "io.rancher.container.dns"
+MAX_SEARCH_CHARS = 255
 MAX_LABEL = 63
 """A longer container name cannot be queried, so it gets no record."""
 
@@ -37,6 +43,9 @@ class NameTable:
     scopes: Mapping[str, tuple[str, ...]]
     """Address of a container on this host → the search suffixes for its queries."""
 
+    resolvers: Mapping[str, tuple[str, ...]]
+    """Address of a container on this host → the resolvers of its launch config, for names that are not ours."""
+
 
 def render_names(state: State, environment_id: int, dead: frozenset[NodeId], local_host_id: int) -> NameTable:
     """Return the names of an environment; `dead` are the nodes that gossip has declared dead."""
@@ -50,7 +59,7 @@ class NameRenderer:
     """Updates the names of one environment from one state to the next, at the cost of what changed."""
 
     def __init__(self, environment_id: int, local_host_id: int) -> None:
-        self.table = NameTable(FrozenMap[Record](), {})
+        self.table = NameTable(FrozenMap[Record](), {}, {})
         self.left_out: list[str] = []
         """Names that no DNS message can carry; each is reported once, and the caller may remove it."""
 
@@ -61,9 +70,11 @@ class NameRenderer:
         self._lost: frozenset[int] = frozenset()
         self._by_label: Groups[str] = Groups()
         self._by_service: Groups[int] = Groups()
+        self._by_sidekick: Groups[tuple[int, str]] = Groups()
         self._by_host: Groups[int] = Groups()
-        """Containers by their own name, by service, and by host."""
+        """Containers by their own name, by service, by service and sidekick, and by host."""
 
+        self._aliases = NetAliases()
         self._due: dict[str, None] = {}
         """Names of containers and services that must be rendered, without the domain."""
 
@@ -78,25 +89,40 @@ class NameRenderer:
         self._state = state
         names = self.table.names.mutate()
         yield from self._render(names, state)
-        yield from self.services.render(names, self.left_out)
-        self.table = NameTable(names.finish(), self._scopes(state))
+        yield from self.services.render(names, self.left_out, self._aliases.note_other)
+        yield from self._render_aliases(names, state)
+        self.table = NameTable(names.finish(), self._scopes(state), self._resolvers(state))
 
     def _note_services(self, state: State) -> Iterator[None]:
         before: Mapping[int, Service] = self._state.services if self._state else {}
         renamed = self._renamed_stacks(state)
         moved = [(row.id, row, row) for row in state.services.values() if row.stack_id in renamed] if renamed else ()
         work = 0
-        for service_id, _, row in chain(_differences(before, state.services), moved):
+        for service_id, old, row in chain(_differences(before, state.services), moved):
             name = self._name_of(row, state) if row is not None and self._is_inside(row) else None
             was = self.services.by_id.get(service_id)
             is_alias = row is not None and not KINDS[row.kind].has_containers
             # An alias leads somewhere only while it is active.
             links = row.links if row and not (is_alias and not STAGES[row.state].runs) else ()
             if self.services.note(service_id, name, links, is_alias=is_alias):
-                self._due |= dict.fromkeys(each for each in (was, name) if each is not None)
+                names = [each for each in (was, name) if each is not None]
+                self._due |= dict.fromkeys(names)
+                for sidekick in known.sidekicks if (known := row or old) else ():
+                    self._due |= dict.fromkeys(f"{sidekick.name.lower()}.{each}" for each in names)
+                yield from self._move_aliases(old, name)
             work += 1 + (len(row.links) if row else 0)
             if work >= PIECE:
                 work = 0
+                yield
+
+    def _move_aliases(self, service: Service | None, name: str | None) -> Iterator[None]:
+        """Note the aliases of the containers that a service had so far under its new name."""
+        if service is None or self._state is None:
+            return
+        sidekicks = (self._by_sidekick.get((service.id, each.name.lower()), ()) for each in service.sidekicks)
+        for row_id in chain(self._by_service.get(service.id, ()), *sidekicks):
+            if aliases := self._state.containers[row_id].launch.net_alias:
+                self._aliases.note(row_id, aliases, name)
                 yield
 
     def _renamed_stacks(self, state: State) -> set[int]:
@@ -120,7 +146,7 @@ class NameRenderer:
         for count, (_, old, new) in enumerate(_differences(before, state.containers), 1):
             if (old and _essence(old)) != (new and _essence(new)):
                 self._note_container(old, new)
-            if count % PIECE == 0:
+            if count % PIECE == 0 or ((row := new or old) and row.launch.net_alias):
                 yield
 
     def _note_container(self, old: Container | None, new: Container | None) -> None:
@@ -128,32 +154,42 @@ class NameRenderer:
             for groups, key in self._groups_of(old):
                 groups.discard(key, old.id)
             self._touch(old)
+            self._aliases.note(old.id, (), None)
         if new is not None and self._is_inside(new):
             for groups, key in self._groups_of(new):
                 groups.add(key, new.id)
             self._touch(new)
-            if not _is_label(new.name.lower()):
+            self._aliases.note(new.id, new.launch.net_alias, self.services.by_id.get(new.service_id or 0))
+            if new.name and not _is_label(new.name.lower()):
                 self.left_out.append(new.name)
 
     def _is_inside(self, row: Container | Service) -> bool:
         return row.environment_id == self.environment_id and row.removed is None
 
     def _groups_of(self, row: Container) -> Iterator[tuple[Groups[Any], Any]]:
-        yield self._by_label, row.name.lower()
+        if row.name:
+            yield self._by_label, row.name.lower()
         if row.host_id is not None:
             yield self._by_host, row.host_id
-        if row.service_id is not None:
+        if row.service_id is not None and row.sidekick:
+            yield self._by_sidekick, (row.service_id, row.sidekick.lower())
+        elif row.service_id is not None:
             yield self._by_service, row.service_id
 
     def _touch(self, row: Container) -> None:
         """Mark the names that may lead to a container."""
+        self._aliases.touch(row.id)
         service = self.services.by_id.get(row.service_id) if row.service_id is not None else None
-        self._due |= dict.fromkeys((row.name.lower(),) if service is None else (row.name.lower(), service))
+        if service and row.sidekick:
+            service = f"{row.sidekick.lower()}.{service}"
+        self._due |= dict.fromkeys(name for name in (row.name.lower(), service) if name)
 
     def _note_lost(self, state: State, dead: frozenset[NodeId]) -> Iterator[None]:
         lost = frozenset(host.id for host in state.hosts.values() if host.node in dead or host.removed is not None)
         changed, self._lost = self._lost ^ lost, lost
-        for host_id in changed:
+        before: Mapping[int, Host] = self._state.hosts if self._state else {}
+        moved = {row_id for row_id, old, new in _differences(before, state.hosts) if old and new and _moved(old, new)}
+        for host_id in changed | moved:
             for row_id in self._by_host.get(host_id, ()):
                 self._touch(state.containers[row_id])
             yield
@@ -161,11 +197,12 @@ class NameRenderer:
     def _render(self, names: Mutation[Record], state: State) -> Iterator[None]:
         work = 0
         for name in self._due:
-            rows = self._rows_behind(name)
+            self._aliases.note_other(name)
+            rows = self._rows_behind(name, state)
             if rows is None:
                 names.drop(f"{name}.{DOMAIN}")
             else:
-                names.set(f"{name}.{DOMAIN}", self._addresses_of([state.containers[each] for each in rows]))
+                names.set(f"{name}.{DOMAIN}", self._addresses_of([state.containers[each] for each in rows], state))
                 work += len(rows)
             work += 1
             if work >= PIECE:
@@ -174,26 +211,64 @@ class NameRenderer:
         self._due = {}
         names.set(METADATA_NAME, (NAMESERVER_ADDRESS,))
 
-    def _rows_behind(self, name: str) -> Collection[int] | None:
-        """Return the containers behind the name of a service or container, None if there is no such name."""
+    def _render_aliases(self, names: Mutation[Record], state: State) -> Iterator[None]:
+        due, self._aliases.due = self._aliases.due, {}
+        for name in due:
+            yield
+            if self._is_service(name, state) or self.services.has_link(name):
+                continue
+            rows = [state.containers[each] for each in self._aliases.containers.get(name, ())]
+            # In its own stack, the alias `db.shop` would be found before the service db of the stack shop.
+            if rows and not self._is_service(bare_alias(name), state):
+                names.set(f"{name}.{DOMAIN}", self._addresses_of(rows, state))
+            else:
+                names.drop(f"{name}.{DOMAIN}")
+
+    def _is_service(self, name: str, state: State) -> bool:
+        """Whether a service or a sidekick has this name."""
+        return "." in name and self._rows_behind(name, state) is not None
+
+    def _rows_behind(self, name: str, state: State) -> Collection[int] | None:
+        """Return the containers behind the name of a service, a sidekick or a container, None if there is no such
+        name."""
         if "." not in name:
             return self._by_label.get(name) if _is_label(name) else None
+        if name.count(".") == 2:
+            sidekick, service = name.split(".", 1)
+            return self._rows_of_sidekick(sidekick, service, state)
         services = self.services.with_name.get(name)
         if services is None:
             return None
         return [row_id for each in services for row_id in self._by_service.get(each, ())]
 
-    def _addresses_of(self, rows: Iterable[Container]) -> tuple[str, ...]:
-        found = {row.address for row in rows if row.address is not None and _answers(row, self._lost)}
-        return tuple(sorted(filter(is_address, found))[:MAX_ADDRESSES])
+    def _rows_of_sidekick(self, sidekick: str, service: str, state: State) -> Collection[int] | None:
+        having = [
+            service_id
+            for service_id in self.services.with_name.get(service, ())
+            if any(each.name.lower() == sidekick for each in state.services[service_id].sidekicks)
+        ]
+        return [row_id for each in having for row_id in self._by_sidekick.get((each, sidekick), ())] if having else None
+
+    def _addresses_of(self, rows: Iterable[Container], state: State) -> tuple[str, ...]:
+        running = [row for row in rows if _answers(row, self._lost)]
+        # If none is left, a wrong health check or a restart of all must not take the name away from all.
+        found = {address_of(row, state) for row in list(filter(is_preferred, running)) or running}
+        return tuple(sorted(each for each in found if each is not None and is_address(each))[:MAX_ADDRESSES])
+
+    def _asking(self, state: State) -> dict[str, Container]:
+        """Return the containers of this host by address: the one that runs, if an upgrade left two with the same."""
+        rows = [state.containers[each] for each in self._by_host.get(self.local_host_id, ())]
+        rows.sort(key=lambda row: row.seen.status == "running")
+        return {row.address: row for row in rows if row.address is not None and is_address(row.address)}
 
     def _scopes(self, state: State) -> dict[str, tuple[str, ...]]:
-        rows = [state.containers[each] for each in self._by_host.get(self.local_host_id, ())]
         return {
-            row.address: _search(self.services.by_id.get(row.service_id) if row.service_id is not None else None)
-            for row in rows
-            if row.address is not None and is_address(row.address)
+            address: _search(self.services.by_id.get(row.service_id) if row.service_id is not None else None)
+            for address, row in self._asking(state).items()
         }
+
+    def _resolvers(self, state: State) -> dict[str, tuple[str, ...]]:
+        return {address: row.launch.dns for address, row in self._asking(state).items() if row.launch.dns}
 
 
 def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterator[tuple[int, Row | None, Row | None]]:
@@ -219,8 +294,56 @@ def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterato
 
 def _essence(row: Container) -> tuple[object, ...]:
     """Return everything of a container that its names depend on."""
-    answers = row.desired == "running", row.seen.status
+    answers = _answers(row, frozenset()), is_preferred(row)
     return row.environment_id, row.removed is None, row.name, row.service_id, row.host_id, row.address, answers
+
+
+def address_of(row: Container, state: State) -> str | None:
+    """Return where others reach a container: its own address, or its host's if it uses the host's network or Docker's
+    bridge, or that of the container whose network it shares."""
+    if row.network_of is not None:
+        owner = state.containers.get(row.network_of)
+        return None if owner is None else address_of(owner, state)
+    if row.address is not None or row.host_id is None or row.launch.network_mode not in ("host", "bridge"):
+        return row.address
+    return state.hosts[row.host_id].address
+
+
+def _moved(old: Host, new: Host) -> bool:
+    return old.address != new.address
+
+
+def uses_names(launch: LaunchConfig) -> bool:
+    """Whether a container asks our DNS server: all on the overlay do, and others if their label says so."""
+    return launch.network_mode == "managed" or (
+        launch.network_mode in ("host", "bridge") and launch.labels.get(DNS_LABEL) == "true"
+    )
+
+
+def bridge_clients(
+    state: State, host_id: int, addresses: Mapping[str, str]
+) -> tuple[dict[str, tuple[str, ...]], dict[str, tuple[str, ...]]]:
+    """Return search lists and chosen resolvers of the containers on Docker's own bridge that ask our DNS server.
+
+    `addresses` are those of a host's containers there, by uuid: only the engine knows them.
+    """
+    if not addresses:
+        return {}, {}
+    clients = {
+        addresses[row.uuid]: row
+        for row in state.containers.values()
+        if row.host_id == host_id and row.uuid in addresses and row.launch.network_mode == "bridge"
+        if uses_names(row.launch) and is_address(addresses[row.uuid])
+    }
+    scopes = {address: _search(_base_of(row, state)) for address, row in clients.items()}
+    return scopes, {address: row.launch.dns for address, row in clients.items() if row.launch.dns}
+
+
+def _base_of(row: Container, state: State) -> str | None:
+    """Return `service.stack` of a container, None for a stand-alone one."""
+    service = state.services.get(row.service_id) if row.service_id is not None else None
+    stack = state.stacks.get(service.stack_id) if service is not None else None
+    return f"{service.name}.{stack.name}".lower() if service is not None and stack is not None else None
 
 
 def _is_label(text: str) -> bool:
@@ -229,7 +352,17 @@ def _is_label(text: str) -> bool:
 
 
 def _answers(row: Container, lost: frozenset[int]) -> bool:
+    if row.seen.paused:
+        return False
     return row.desired == "running" and row.seen.status == "running" and row.host_id not in lost
+
+
+def is_preferred(row: Container) -> bool:
+    """Whether names lead to a container although there are others: it is healthy, and about neither to stop nor to
+    restart."""
+    if not _answers(row, frozenset()) or row.seen.starts <= row.restarts_wanted:
+        return False
+    return container_health(row) in (None, "healthy")
 
 
 def _search(base: str | None) -> tuple[str, ...]:
@@ -240,14 +373,22 @@ def _search(base: str | None) -> tuple[str, ...]:
     return f"{stack}.{DOMAIN}", f"{base}.{DOMAIN}", DOMAIN
 
 
-def resolv_conf_of(container: Container, state: State) -> str:
-    """The text of a container's /etc/resolv.conf: its own search suffixes, then ours, and our nameserver."""
-    service = state.services.get(container.service_id) if container.service_id is not None else None
-    stack = state.stacks.get(service.stack_id) if service is not None else None
-    base = f"{service.name}.{stack.name}".lower() if service is not None and stack is not None else None
-    search = " ".join(_each_once((*container.launch.dns_search, *_search(base))))
-    return f"search {search}\nnameserver {NAMESERVER_ADDRESS}\n"
+def resolv_conf_of(container: Container, state: State, host_search: Iterable[str] = ()) -> str:
+    """The text of a container's /etc/resolv.conf: our nameserver, and where to search.
+
+    First come the container's own domains, then ours.  Without domains of its own it has the host's, as Docker does it.
+    """
+    own = container.launch.dns_search
+    search = _join_search((*own, *_search(_base_of(container, state)), *(() if own else host_search)))
+    options = "".join(f"options {each}\n" for each in container.launch.dns_opt)
+    return f"search {search}\nnameserver {NAMESERVER_ADDRESS}\n{options}"
 
 
-def _each_once(suffixes: Iterable[str]) -> Iterable[str]:
-    return dict.fromkeys(suffixes)
+def _join_search(domains: Iterable[str]) -> str:
+    """Return each domain once; drop the last ones if the line gets too long for musl, which would then ignore it."""
+    line = ""
+    for domain in dict.fromkeys(domains):
+        if len(line) + 1 + len(domain) > MAX_SEARCH_CHARS:
+            break
+        line += f" {domain}" if line else domain
+    return line

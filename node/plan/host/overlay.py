@@ -77,6 +77,22 @@ class OverlayPlan:
     warnings: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Traces:
+    """What a node has left of its overlay on a host that it no longer runs on."""
+
+    port: int | None = None
+    """The UDP port that a tunnel still holds."""
+    is_any: bool = False
+
+
+def find_traces(facts: Facts) -> Traces:
+    """Return what the removal of the overlay would have to do."""
+    vxlan = next((link.vxlan for link in facts.links if link.vxlan and _is_ours(link)), None)
+    port = facts.wireguard.listen_port if facts.wireguard else vxlan.port if vxlan else None
+    return Traces(port, bool(_plan_removal(facts).actions))
+
+
 def plan_overlay(config: OverlayConfig | None, facts: Facts, told: Told, now: float) -> OverlayPlan:
     """Return the steps from `facts` to `config`; None asks for no trace.
 

@@ -10,6 +10,7 @@ from node.plan.host.overlay_model import OverlayConfig
 from protocol.probe import MAGIC
 
 TABLE = "inet corral"
+DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of Docker's chain."""
 
@@ -67,7 +68,8 @@ def _guard_in(config: OverlayConfig) -> list[str]:
         f'iifname "{config.bridge}" ip saddr {config.network} ip saddr != {config.subnet} counter drop',
         f'iifname "{config.tunnel}" ip saddr != {config.network} counter drop',
         f'iifname "{config.tunnel}" ip saddr {config.subnet} counter drop',
-        f'ip daddr {config.dns_address} iifname != "{config.bridge}" counter drop',
+        # Some containers on Docker's own bridge may ask for names; the DNS server knows which.
+        f'ip daddr {config.dns_address} iifname != {{ "{config.bridge}", "{DOCKER_BRIDGE}" }} counter drop',
     ]
     return _chain("guard_in", "filter hook prerouting priority -300", rules)
 

@@ -8,9 +8,9 @@ all secrets are sealed again.  Several hosts could do each of these things, so t
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from node.model import Environment, EnvironmentKey, Host, SealedSecret, State
+from node.model import Environment, EnvironmentKey, Host, JoinToken, SealedSecret, State
 from node.plan.leader.builder import Steps, finish
-from node.state.secrets import SecretRow, secrets_of
+from node.state.secrets import SecretRow, secret_rows, secrets_of
 from protocol.ids import NodeId
 
 RESEAL_BYTES = 256 * 1024
@@ -91,11 +91,10 @@ def _index_steps(state: State) -> Steps[_Index]:
     for _, key in sorted(state.environment_keys.items()):
         index.keys.setdefault(key.environment_id, []).append(key)
         yield
-    for rows in (state.registry_credentials.values(), state.certificates.values()):
-        for row in rows:
-            if row.secret is not None:
-                index.secrets.setdefault(row.secret.key_id, []).append((row, row.secret))
-            yield
+    for row in secret_rows(state):
+        if row.secret is not None:
+            index.secrets.setdefault(row.secret.key_id, []).append((row, row.secret))
+        yield
     return index
 
 
@@ -122,10 +121,22 @@ def _besides(environment_id: int, hosts: Iterable[Host]) -> list[Host]:
     return [host for host in hosts if host.environment_id != environment_id]
 
 
+def hosts_to_ask(state: State, secret: SealedSecret | None, me: NodeId) -> list[Host]:
+    """Return the other hosts that can open a secret, those that are up first."""
+    key = None if secret is None else state.environment_keys.get(secret.key_id)
+    names = () if key is None else key.copies.keys()
+    hosts = [host for host in state.hosts.values() if host.removed is None and host.node != me]
+    return sorted((host for host in hosts if host.seal_name in names), key=lambda host: (not host.up, host.id))
+
+
 def would_lose_secrets(state: State, host: Host) -> bool:
-    """Whether this host is the only one that can read some secret of its environment."""
+    """Whether this host is the only one that can read some secret of its environment.
+
+    Join tokens do not count: people can make new ones.
+    """
     index = finish(_index_steps(state))
-    used = {secret.key_id for _, secret in secrets_of(state, host.environment_id)}
+    secrets = secrets_of(state, host.environment_id)
+    used = {secret.key_id for row, secret in secrets if not isinstance(row, JoinToken)}
     return any([each.id for each in index.holders(state.environment_keys[key_id])] == [host.id] for key_id in used)
 
 
@@ -150,7 +161,8 @@ def _plan_environment(index: _Index, environment: Environment, me: NodeId) -> It
     name = environment.name
     strangers = keys[-1].copies.keys() - {host.seal_name for host in wanted.values()} if keys else set()
     if not keys or strangers:
-        why = f"{len(strangers)} that are none of its hosts have the key of {name}" if keys else f"{name} has no key"
+        outside = f"hosts outside the environment have the old one ({len(strangers)})"
+        why = f"{name} needs a new key for its secrets" + (f": {outside}" if keys else "")
         turn = _turn(wanted.values(), me)
         if turn is not None:
             hosts = tuple(wanted.values())

@@ -8,29 +8,33 @@ from typing import Any
 import msgspec
 
 from node.model import Container, LaunchConfig, State
-from node.plan.host.names import resolv_conf_of
+from node.plan.host.names import resolv_conf_of, uses_names
 from node.ports import ContainerSpec
+from node.state.engine_rules import MAX_HOSTNAME
+from node.state.units import PRIMARY_LAUNCH_CONFIG
 
 OVERLAY_NETWORK = "corral"
 """The engine's name for the overlay's bridge network."""
 CLUSTER_LABEL = "io.corral.cluster"
 UUID_LABEL = "io.rancher.container.uuid"
 HOSTNAME_OVERRIDE = "io.rancher.container.hostname_override"
-PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"
 DOCKER_NAME_PREFIX = "r-"
+HEALTHCHECK_LABEL = "corral.healthcheck"
+"""`none` leaves out the HEALTHCHECK of the image, as `docker run --no-healthcheck` does."""
 
 
 def render_spec(container: Container, state: State, *, by_uuid: bool = False) -> ContainerSpec:
-    """Return the container to create; `by_uuid` uses the uuid as its name, if another container has the name
-    `r-<name>`."""
+    """Return the container to create; it is called `r-<name>`, or by its uuid if it has no name or, with `by_uuid`, if
+    another container has that name."""
     is_managed = container.launch.network_mode == "managed"
     return ContainerSpec(
-        name=container.uuid if by_uuid else f"{DOCKER_NAME_PREFIX}{container.name}",
+        name=container.uuid if by_uuid or not container.name else f"{DOCKER_NAME_PREFIX}{container.name}",
         launch=_decide_launch(container, state),
         network=OVERLAY_NETWORK if is_managed else container.launch.network_mode,
         address=container.address,
         ports=container.ports,
-        resolv_conf=resolv_conf_of(container, state) if is_managed else None,
+        resolv_conf=resolv_conf_of(container, state) if uses_names(container.launch) else None,
+        ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
     )
 
 
@@ -38,15 +42,24 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     """Return the launch config with the fields that the cluster decides."""
     launch = container.launch
     changed: dict[str, Any] = {"labels": {**launch.labels, **render_labels(container, state)}}
-    if launch.labels.get(HOSTNAME_OVERRIDE) == "container_name":
-        changed["hostname"] = container.name
-    if launch.network_mode == "managed":
+    has_own_name = launch.network_mode != "container" and launch.uts != "host"
+    if launch.labels.get(HOSTNAME_OVERRIDE) == "container_name" and container.name and has_own_name:
+        changed["hostname"] = fitting_hostname(container.name)
+    if uses_names(launch):
         # Its resolv.conf names the cluster's DNS server and contains the search suffixes.
-        changed |= {"dns": (), "dns_search": ()}
+        changed |= {"dns": (), "dns_search": (), "dns_opt": ()}
     if container.service_id is not None:
         # The agent restarts containers of services itself, with a back-off that users can see.
         changed["restart_policy"] = None
     return msgspec.structs.replace(launch, **changed)
+
+
+def fitting_hostname(name: str) -> str:
+    """Shorten a container's name to what Linux allows; its end, the number in the service, stays."""
+    if len(name) <= MAX_HOSTNAME:
+        return name
+    rest, mark, number = name.rpartition("_")
+    return f"{rest[: MAX_HOSTNAME - len(mark) - len(number)]}{mark}{number}"
 
 
 def render_labels(container: Container, state: State) -> dict[str, str]:
@@ -54,21 +67,22 @@ def render_labels(container: Container, state: State) -> dict[str, str]:
     labels = {
         CLUSTER_LABEL: state.cluster.id,
         UUID_LABEL: container.uuid,
-        "io.rancher.container.name": container.name,
     }
+    if container.name:
+        labels["io.rancher.container.name"] = container.name
     if container.address is not None:
         prefix = state.cluster.overlay_network.partition("/")[2]
         labels["io.rancher.container.ip"] = f"{container.address}/{prefix}"
     service = state.services.get(container.service_id) if container.service_id is not None else None
     stack = state.stacks.get(container.stack_id) if container.stack_id is not None else None
     if service is not None and stack is not None:
-        path = f"{stack.name}/{service.name}"
+        path = "/".join(filter(None, (stack.name, service.name, container.sidekick)))
         labels |= {
             "io.rancher.stack.name": stack.name,
             "io.rancher.stack_service.name": path,
             "io.rancher.project.name": stack.name,
             "io.rancher.project_service.name": path,
             "io.rancher.service.deployment.unit": container.deployment_unit,
-            "io.rancher.service.launch.config": PRIMARY_LAUNCH_CONFIG,
+            "io.rancher.service.launch.config": container.sidekick or PRIMARY_LAUNCH_CONFIG,
         }
     return labels

@@ -14,9 +14,11 @@ from node.ports import MemberView
 from protocol.ids import NodeId
 
 LABEL = "corral.trouble"
-Trouble = Literal["log-entry", "disk", "release", "room"]
+Trouble = Literal["log-entry", "disk", "release", "room", "names", "copy"]
 READ_ONLY: Collection[str] = ("log-entry", "disk", "release")
 """Problems with which a host cannot save what the leader sends: its vote is useless."""
+BESIDE_GROUP: Collection[str] = ("names", "copy")
+"""Problems that do not concern a host's part in the Raft group."""
 WELL_AFTER = 20.0
 """Seconds without problems before a host reports that it is healthy: a disk that fails every few seconds counts as
 broken, and a disk that failed once soon counts as healthy again."""
@@ -37,6 +39,14 @@ _WORDS: Mapping[str, tuple[str, str]] = {
     "room": (
         "has too little room on its disk for a snapshot, and its log grows",
         "make room on that disk; the host goes on by itself",
+    ),
+    "names": (
+        "gives its containers wrong names or none: its DNS server fails, or another program has port 53",
+        "`node doctor` on that host says more",
+    ),
+    "copy": (
+        "was copied: another machine with its data folder was refused",
+        "`node status` on that host says where; delete the folder there",
     ),
 }
 """What is wrong, and what to do."""
@@ -65,6 +75,8 @@ class TroubledHost:
     """Another host that reports a problem."""
 
     host: Host
+    part: str
+    """What the problem concerns, as `node doctor` names its checks."""
     detail: str
     advice: str
 
@@ -79,15 +91,21 @@ def read_only_nodes(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
 
 
 def troubled_nodes(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
-    """Return the living members that report any problem."""
-    return {node for node, member in members.items() if _trouble_of(member)}
+    """Return the living members that report a problem with their part in the Raft group."""
+    return {node for node, member in members.items() if _trouble_of(member) not in ("", *BESIDE_GROUP)}
+
+
+def trouble_text(member: MemberView | None) -> str | None:
+    """Return what a living member reports as its problem, with advice; None if it is healthy."""
+    trouble = _trouble_of(member) if member is not None else ""
+    return ": ".join(_WORDS.get(trouble, _UNKNOWN)) if trouble else None
 
 
 def troubled_hosts(
     state: State, members: Mapping[NodeId, MemberView], voters: Collection[NodeId], me: NodeId
 ) -> list[TroubledHost]:
     """Return the other hosts that report a problem, in order of their ids; `me` has its own alarms."""
-    troubled = troubled_nodes(members) - {me}
+    troubled = {node for node, member in members.items() if _trouble_of(member)} - {me}
     if not troubled:
         return []
     hosts = [host for host in state.hosts.values() if host.node in troubled and host.state != "removed"]
@@ -98,7 +116,7 @@ def _describe(host: Host, trouble: str, *, has_vote: bool) -> TroubledHost:
     detail, advice = _WORDS.get(trouble, _UNKNOWN)
     if trouble in READ_ONLY and has_vote:
         detail += "; until another host has its vote, the cluster survives one failure less"
-    return TroubledHost(host, detail, advice)
+    return TroubledHost(host, trouble if trouble in BESIDE_GROUP else "part in the group", detail, advice)
 
 
 def _trouble_of(member: MemberView) -> str:

@@ -4,12 +4,12 @@ A row that found no place waits until its environment has something free again. 
 waits longer each time, so that others get their turn.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from itertools import islice
 
 from node.plan.host.agent_steps import LAST_RETRY_MS, backoff_ms
-from node.plan.leader.services import Awaits
+from node.plan.leader.service_steps import Awaits
 
 
 class Tries:
@@ -79,6 +79,10 @@ class Agenda:
         for row, environment_id in self._waiting.items():
             if environments is None or environment_id in environments:
                 self.hopeful[row] = None
+
+    def retry(self, may_fit: Callable[[int], bool]) -> None:
+        """Look again at some of the rows without a place."""
+        self.hopeful.update(dict.fromkeys(filter(may_fit, self._waiting)))
 
     def pick(self, due: int, hopeful: int, now: int) -> list[int]:
         """Return what to look at now, at most so many of each kind; rows that must wait go to the next pass."""

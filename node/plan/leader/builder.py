@@ -1,14 +1,17 @@
 """Builds a plan: holds the state it reads, what it has reserved so far, and the commands it has decided on."""
 
-from collections.abc import Generator
+from collections import Counter
+from collections.abc import Collection, Generator
 from dataclasses import dataclass
 from random import Random
 from typing import TypeVar
 
 from node.commands import Placement, SingleCommand, encode_command
-from node.model import Container, State
+from node.model import Container, Service, State
 from node.plan.leader.scheduler import Scheduler
 from node.state import Allocations
+from node.state.indexes import Named
+from protocol.ids import NodeId
 
 MAX_COMMANDS = 128
 """Commands of one plan; the rest follows with the next plan."""
@@ -40,27 +43,84 @@ class Failure:
     error: Exception
 
 
+class MoveBudget:
+    """How many containers may leave dead hosts now.
+
+    It fills up with time: when many hosts fail at once, the others must still pull images and serve.
+    """
+
+    AT_ONCE = 50
+    A_SECOND = 10
+
+    def __init__(self) -> None:
+        self._left = float(self.AT_ONCE)
+        self._at = 0
+
+    def refill(self, now: int) -> None:
+        """Add what the time since the last call allows; `now` in milliseconds."""
+        passed = max(0, now - self._at) / 1000
+        self._left, self._at = min(self.AT_ONCE, self._left + passed * self.A_SECOND), now
+
+    def take(self) -> bool:
+        """Take one if there is one."""
+        may_move = self._left >= 1
+        self._left -= may_move
+        return may_move
+
+
 class PlanBuilder:
     """Shared by the planners of one round, so that none reserves what another has reserved."""
 
-    def __init__(self, state: State, now: int, rng: Random, allocations: Allocations | None = None) -> None:
+    def __init__(
+        self,
+        state: State,
+        now: int,
+        rng: Random,
+        allocations: Allocations | None = None,
+        moves: MoveBudget | None = None,
+        lost: Collection[NodeId] = (),
+    ) -> None:
         """`allocations` must be those of `state`; they hold what is reserved until `close`."""
         self.state = state
         self.now = now
         self.rng = rng
         self.commands: list[SingleCommand] = []
         self.failures: list[Failure] = []
+        self.moves = moves or MoveBudget()
+        self._lost = lost
         self.allocations = allocations or Allocations(state.containers.values())
         self.scheduler = Scheduler(state, self.allocations)
         self.was_cut = False
         """Whether a command had no room in the plan."""
+        self._replaced: Counter[tuple[int | None, int | None]] | None = None
+        """Service and slot → containers that ended."""
+        self._named: Named | None = None
         self._bytes = 0
         self._next_id = state.next_ids.get("containers", 1)
         self._reserved: list[tuple[Container | None, Container]] = []
 
+    def count_replaced(self, row: Container) -> int:
+        """Return how many containers the slot of this one had in the last minutes, which the state still shows."""
+        if self._replaced is None:
+            ended = (each for each in self.state.containers.values() if each.removed is not None and not each.sidekick)
+            self._replaced = Counter((each.service_id, each.number) for each in ended)
+        return self._replaced[row.service_id, row.number]
+
+    def service_named(self, stack_id: int, name: str) -> Service | None:
+        """Return the service of a stack that has this name, or a sidekick of this name."""
+        if self._named is None:
+            self._named = Named((), self.state.services.values())
+        key = stack_id, name.lower()
+        return self.state.services.get(self._named.services.get(key) or self._named.sidekicks.get(key, 0))
+
     @property
     def is_full(self) -> bool:
         return len(self.commands) >= MAX_COMMANDS or self._bytes >= MAX_BYTES
+
+    def is_lost(self, row: Container) -> bool:
+        """Whether a container is on a host that is down: not only its daemon."""
+        host = None if row.host_id is None else self.state.hosts[row.host_id]
+        return host is not None and not host.up and host.node in self._lost
 
     def emit(self, command: SingleCommand) -> None:
         """Add a command; if there is no room, the next plan will contain it."""
@@ -126,6 +186,8 @@ def _placed(like: Container, placement: Placement, container_id: int) -> Contain
         launch=like.launch,
         service_id=like.service_id,
         number=like.number,
+        deployment_unit=like.deployment_unit,
+        sidekick=like.sidekick,
         host_id=placement.host_id,
         address=placement.address,
         ports=placement.ports,

@@ -5,15 +5,27 @@ excluded stays excluded while more containers are placed.
 """
 
 from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import ClassVar
 
 from node.model import Host, LaunchConfig, PortBinding
+from node.plan.engine_health import answers
 from node.state import Allocations
 from node.state.addresses import parse_subnet
-from node.state.ports import FIRST_CHOSEN_PORT, LAST_PORT, HostPorts, count_free, lowest_port, port_bit
-from node.state.published import PortSpec, own_ports, port_text, wanted_ports
+from node.state.ports import ANY_ADDRESS, FIRST_CHOSEN_PORT, LAST_PORT, HostPorts, count_free, lowest_port, port_bit
+from node.state.published import (
+    HOW_TO_SERVE_NAMES,
+    PortSpec,
+    has_address,
+    meets_names,
+    own_ports,
+    port_text,
+    wanted_ports,
+)
+from node.state.reservations import NOTHING, Amounts, amounts_of, reserved_by, reserved_on
+from node.state.units import join_ports
 
 MAX_ON_HOST = 4096
 """Containers of one host.  When the host is removed they all are, in one step of every daemon."""
@@ -49,7 +61,7 @@ class RequestedHost(Filter):
     host_id: int
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return None if host.id == self.host_id else f"not the requested host {self.host_id}"
+        return None if host.id == self.host_id else f"not the requested host 1h{self.host_id}"
 
 
 @dataclass(frozen=True)
@@ -59,7 +71,7 @@ class Active(Filter):
     remedy = "activate it"
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return None if host.state == "active" else host.state
+        return None if host.state == "active" else "drained" if host.drain else host.state
 
 
 @dataclass(frozen=True)
@@ -73,6 +85,19 @@ class Up(Filter):
 
 
 @dataclass(frozen=True)
+class WorkingEngine(Filter):
+    """The host's Docker answers, and can publish ports if the container has some."""
+
+    remedy = "repair Docker there: see `node host ls`"
+    publishes: bool
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        if not answers(host):
+            return "without a working Docker"
+        return "without Docker's firewall rules" if self.publishes and host.engine_trouble else None
+
+
+@dataclass(frozen=True)
 class Room(Filter):
     """The host has no more containers than one may have."""
 
@@ -81,9 +106,60 @@ class Room(Filter):
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         return (
             None
-            if allocations.held_on_host.get(host.id, 0) < MAX_ON_HOST
+            if len(allocations.rows_on_host.get(host.id, ())) < MAX_ON_HOST
             else f"at the most of {MAX_ON_HOST} containers"
         )
+
+
+@dataclass(frozen=True)
+class Unreserved(Filter):
+    """The host has as much memory and as many processors as all its containers reserve, with the new ones."""
+
+    remedy = "reserve less, remove containers or add a host"
+    amounts: Amounts
+    replaced: str | None = None
+    """The unit whose place the new one takes: it does not count."""
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        lacks = self._lacks(allocations, host)
+        return None if lacks is None else f"without {lacks[0]}"
+
+    def detail(self, allocations: Allocations, host: Host) -> str:
+        lacks = self._lacks(allocations, host)
+        return brief(host.name) if lacks is None else f"{brief(host.name)}: {lacks[1]}"
+
+    def _lacks(self, allocations: Allocations, host: Host) -> tuple[str, str] | None:
+        """Return what the host lacks, and how much of it is reserved."""
+        rows = allocations.rows_on_host.get(host.id, {}).values()
+        has, held = amounts_of(host), reserved_on(row for row in rows if row.deployment_unit != self.replaced)
+        if self.amounts.memory and held.memory + self.amounts.memory > has.memory:
+            told = f"{memory_text(held.memory)} of {memory_text(has.memory)} reserved"
+            return f"{memory_text(self.amounts.memory)} of unreserved memory", told
+        if self.amounts.milli_cpu and held.milli_cpu + self.amounts.milli_cpu > has.milli_cpu:
+            told = f"{cpu_text(held.milli_cpu)} of {cpu_text(has.milli_cpu)} reserved"
+            return f"{cpu_text(self.amounts.milli_cpu)} unreserved CPUs", told
+        return None
+
+
+def memory_text(size: int) -> str:
+    """Return an amount of memory as people say it."""
+    return f"{size / 2**30:.1f} GiB" if size >= 2**30 else f"{size / 2**20:.0f} MiB"
+
+
+def cpu_text(milli_cpu: int) -> str:
+    """Return a number of processors without trailing zeros."""
+    return f"{milli_cpu / 1000:g}"
+
+
+@dataclass(frozen=True)
+class HasAddress(Filter):
+    """A port is published on one address, which the host has."""
+
+    remedy = "publish the port on an address of a host, or on all"
+    bind: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return None if has_address(host, self.bind) else f"without the address {self.bind}"
 
 
 @dataclass(frozen=True)
@@ -93,6 +169,8 @@ class FreePorts(Filter):
     remedy = "free the port or add a host"
     texts: tuple[str, ...]
     specs: tuple[PortSpec, ...] = field(compare=False)
+    named: HostPorts = field(compare=False)
+    """Ports that may be published if requested, but are never chosen: services will need them."""
 
     @cached_property
     def _given(self) -> HostPorts:
@@ -108,20 +186,34 @@ class FreePorts(Filter):
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         held, own = allocations.ports.get(host.id, _NO_PORTS), own_ports(host)
-        if held.meets(self._given) or any(self._given.has(*key) for key in own):
-            for spec in self.specs:
-                if spec.public is None:
-                    continue
-                if (spec.protocol, spec.public) in own:
-                    return f"port {port_text(spec)} in use as {own[spec.protocol, spec.public]} of Corral"
-                if not held.is_free(spec.protocol, spec.public, spec.bind):
-                    return f"port {port_text(spec)} taken"
+        if (spec := self._conflict(held, own)) is not None:
+            user = own.get((spec.protocol, spec.public or 0))
+            return f"port {port_text(spec)} {f'in use as {user} of Corral' if user else 'taken'}"
         are_plenty = all(
             count_free(self._used(held, host, protocol, "")) >= count for protocol, count in self._to_choose.items()
         )
         if not are_plenty and self.bind(allocations, host) is None:
             return f"ports {FIRST_CHOSEN_PORT} to {LAST_PORT} all taken"
         return None
+
+    def _conflict(self, held: HostPorts, own: Mapping[tuple[str, int], str]) -> PortSpec | None:
+        """Return the first port that is not free."""
+        if not held.meets(self._given) and not any(self._given.has(*key) for key in own):
+            return None
+        for spec in self.specs:
+            if spec.public is not None and (
+                (spec.protocol, spec.public) in own or not held.is_free(spec.protocol, spec.public, spec.bind)
+            ):
+                return spec
+        return None
+
+    def detail(self, allocations: Allocations, host: Host) -> str:
+        """Name the container that has the port."""
+        held = allocations.ports.get(host.id, _NO_PORTS)
+        spec = self._conflict(held, own_ports(host))
+        holder = None if spec is None else held.holder(spec.protocol, spec.public or 0, spec.bind)
+        row = None if holder is None else allocations.rows_on_host[host.id].get(holder)
+        return brief(host.name) if row is None else f"{brief(row.title)} on {brief(host.name)}"
 
     def bind(self, allocations: Allocations, host: Host) -> tuple[PortBinding, ...] | None:
         """Return the public side of each port, chosen from FIRST_CHOSEN_PORT up; None if there are not enough free
@@ -143,7 +235,7 @@ class FreePorts(Filter):
 
     def _used(self, held: HostPorts, host: Host, protocol: str, bind: str) -> int:
         """Return the ports that are not free, as bits."""
-        used = held.used(protocol, bind) | self._given.used(protocol, bind)
+        used = held.used(protocol, bind) | self._given.used(protocol, bind) | self.named.used(protocol, bind)
         for own_protocol, public in own_ports(host):
             if own_protocol == protocol:
                 used |= port_bit(public)
@@ -154,13 +246,26 @@ _NO_PORTS = HostPorts()
 
 
 @dataclass(frozen=True)
-class FreeAddress(Filter):
-    """The host's overlay subnet has a free address."""
+class NotNames(Filter):
+    """No public port takes the port of the DNS server, which has it on one address of every host."""
 
-    remedy = "remove stopped containers or add a host"
+    remedy = HOW_TO_SERVE_NAMES
+    taken: str
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return "full" if len(allocations.addresses.get(host.id, ())) >= parse_subnet(host.subnet).places else None
+        return f"port {self.taken} in use as the DNS server of Corral"
+
+
+@dataclass(frozen=True)
+class FreeAddress(Filter):
+    """The host's overlay subnet has a free address for each container of the unit."""
+
+    remedy = "remove stopped containers or add a host"
+    count: int = 1
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        used = len(allocations.addresses.get(host.id, ()))
+        return "full" if used + self.count > parse_subnet(host.subnet).places else None
 
     def detail(self, allocations: Allocations, host: Host) -> str:
         holders = allocations.addresses.get(host.id, {}).values()
@@ -169,13 +274,23 @@ class FreeAddress(Filter):
         return f"subnet of {brief(host.name)}: {len(holders)} of {places} used, {stopped} by stopped containers"
 
 
-def filters_of(launch: LaunchConfig) -> tuple[Filter, ...]:
-    """Return what a container needs, in the order in which a refusal names it."""
-    filters: list[Filter] = [Active(), Up(), Room()]
-    if launch.requested_host_id is not None:
-        filters.insert(0, RequestedHost(launch.requested_host_id))
-    if specs := wanted_ports(launch):
-        filters.append(FreePorts(launch.ports, specs))
-    if launch.network_mode == "managed":
-        filters.append(FreeAddress())
+def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostPorts]) -> tuple[Filter, ...]:
+    """Return what a container and its sidekicks need, in the order in which a refusal names it.
+
+    `named_ports` returns the public ports of the environment's services, which are not chosen for anything else.
+    """
+    joined = join_ports(launches)
+    specs = wanted_ports(joined)
+    filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), Room()]
+    if (amounts := reserved_by(launches)) != NOTHING:
+        filters.append(Unreserved(amounts))
+    requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
+    filters[:0] = [RequestedHost(host_id) for host_id in requested]
+    filters += [HasAddress(bind) for bind in sorted({spec.bind for spec in specs} - ANY_ADDRESS)]
+    if specs:
+        must_choose = any(spec.public is None for spec in specs)
+        filters.append(FreePorts(joined.ports, specs, named_ports() if must_choose else _NO_PORTS))
+        filters += [NotNames(port_text(spec)) for spec in specs if meets_names(spec)][:1]
+    if managed := sum(each.network_mode == "managed" for each in launches):
+        filters.append(FreeAddress(managed))
     return tuple(filters)

@@ -22,22 +22,26 @@ FIRST_RETRY, LAST_RETRY = 5.0, 60.0
 GOES_ON = frozenset(
     {
         c.DeactivateService,
+        c.DrainHost,
         c.EndSession,
+        c.MoveContainer,
         c.RemoveEnvironment,
         c.RemoveHost,
         c.RemoveService,
         c.RemoveServiceLink,
         c.RemoveStack,
+        c.RestartContainer,
         c.SetAccountState,
         c.SetContainerDesired,
         c.SetHostState,
         c.SetTokenState,
         c.UpdateApiKey,
         c.UpdateHost,
+        c.UpdateService,
     }
 )
-"""Requests that are accepted all the same: they make the state smaller, end an access, or take a host out.  Planners
-use one of them to stop containers."""
+"""Requests that are accepted all the same: they make the state smaller, end an access, or take a host out.  Or planners
+use them as well, to stop and restart containers and to change scales: a plan is refused as a whole."""
 
 
 @dataclass(slots=True, eq=False)

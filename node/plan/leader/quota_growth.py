@@ -14,14 +14,28 @@ import msgspec
 from node import commands as c
 from node.commands import SingleCommand
 from node.model import ServiceConfig, State, Table, host_of_node
-from node.plan.leader.quota_usage import FREE_TEXT, LATER, LATER_BYTES, Growth, container_bytes, share_of, size_of
+from node.plan.leader.quota_usage import (
+    FREE_TEXT,
+    LATER,
+    LATER_BYTES,
+    Growth,
+    container_bytes,
+    share_of,
+    size_of,
+    unit_bytes,
+)
+from node.state.units import launches_of
 
 ROW_BYTES = 512
 """The names of a row's fields, and values that a command leaves out."""
 MEMBER_BYTES = 256
 LINK_BYTES = 64
+VERSION_BYTES = 64
+"""Of an earlier launch config, besides that."""
 REST_BYTES = 64
 """An entry that is in no table, such as a setting."""
+PUBLIC_BYTES = len("65535:")
+"""What a port gets if a service leaves its public side open."""
 PULL_BYTES = 96
 """Of a pull on one host, besides the host's name."""
 
@@ -31,10 +45,18 @@ NOTHING = Growth()
 
 def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
     """Return the most that a command may add, table by table."""
+    if isinstance(command, c.UpgradeStack) and (stack := state.stacks.get(command.id)) is not None:
+        added = (_service_of(stack.environment_id, each) for each in command.services)
+        return (growth_of(state, command), *added, *(growth_of(state, each) for each in command.changes))
     if isinstance(command, c.CreateStack) and command.services:
         services = (_service_of(command.environment_id, each) for each in command.services)
-        return (growth_of(state, msgspec.structs.replace(command, services=())), *services)
+        links = Growth(command.environment_id, _link_bytes(command.links))
+        return (growth_of(state, msgspec.structs.replace(command, services=())), links, *services)
     return (growth_of(state, command),)
+
+
+def _link_bytes(links: c.StackLinks) -> int:
+    return LINK_BYTES * sum(map(len, links.values()))
 
 
 def growth_of(state: State, command: SingleCommand) -> Growth:
@@ -136,7 +158,7 @@ def _preference(state: State, command: c.SetPreference) -> Growth:
     return Growth(command.account_id, new - (0 if old is None else size_of(old)))
 
 
-def _host_report(state: State, command: c.ReportHost) -> Growth:
+def _host_report(state: State, command: c.ReportHost | c.ClaimHost) -> Growth:
     row = host_of_node(state, command.node)
     return NOTHING if row is None else Growth(row.environment_id, _longer_by(row, command))
 
@@ -149,8 +171,16 @@ def _service(state: State, command: c.CreateService) -> Growth:
 def _service_of(environment_id: int, service: ServiceConfig) -> Growth:
     scale = max(0, service.scale)
     stored = size_of(service) + ROW_BYTES + LATER_BYTES
-    planned = scale * container_bytes(service.launch)
-    return Growth(environment_id, stored, planned, "services", 1, scale)
+    ports = sum(len(each.ports) for each in launches_of(service.launch, service.sidekicks))
+    planned = scale * (unit_bytes(service.launch, service.sidekicks) + PUBLIC_BYTES * ports)
+    return Growth(environment_id, stored, planned, "services", 1, scale * (1 + len(service.sidekicks)))
+
+
+def _stack_upgrade(state: State, command: c.UpgradeStack) -> Growth:
+    """The old files stay; `growths_of` adds the services."""
+    row = state.stacks.get(command.id)
+    stored = size_of(command.files) + size_of(command.links) + _link_bytes(command.links) + REST_BYTES
+    return NOTHING if row is None else Growth(row.environment_id, stored)
 
 
 def _service_change(state: State, command: c.UpdateService) -> Growth:
@@ -158,8 +188,20 @@ def _service_change(state: State, command: c.UpdateService) -> Growth:
     if row is None:
         return NOTHING
     more = 0 if command.scale is None else command.scale - row.scale
-    planned = more * container_bytes(row.launch)
-    return Growth(row.environment_id, _longer_by(row, command), planned, containers=more)
+    planned = more * unit_bytes(row.launch, row.sidekicks)
+    return Growth(row.environment_id, _longer_by(row, command), planned, containers=more * (1 + len(row.sidekicks)))
+
+
+def _upgrade(state: State, command: c.UpgradeService) -> Growth:
+    """The old launch config stays in the service, for a rollback and in its history, and the old containers stay beside
+    the new ones."""
+    row = state.services.get(command.id)
+    if row is None:
+        return NOTHING
+    sidekicks = {each.name.lower(): each for each in (*row.sidekicks, *command.sidekicks)}
+    planned = row.scale * unit_bytes(command.launch, sidekicks.values())
+    stored = size_of(command) + size_of(row.launch) + 2 * size_of(row.sidekicks) + VERSION_BYTES
+    return Growth(row.environment_id, stored, planned, containers=row.scale * (1 + len(sidekicks)))
 
 
 def _links(state: State, command: c.SetServiceLinks) -> Growth:
@@ -180,6 +222,11 @@ def _service_state(state: State, command: c.SetServiceState) -> Growth:
     return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.message))
 
 
+def _failed_upgrade(state: State, command: c.RollBackFailedUpgrade) -> Growth:
+    row = state.services.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.why))
+
+
 def _container(state: State, command: c.CreateContainer) -> Growth:
     stored = size_of(command) + container_bytes(command.launch) - size_of(command.launch)
     return Growth(command.environment_id, stored, table="containers", rows=1)
@@ -190,8 +237,8 @@ def _planned_container(state: State, command: c.AddContainer) -> Growth:
     row = state.services.get(command.service_id)
     if row is None:
         return NOTHING
-    size = container_bytes(row.launch)
-    return Growth(row.environment_id, size, -size, "containers", 1, -1)
+    size, count = unit_bytes(row.launch, row.sidekicks), 1 + len(row.sidekicks)
+    return Growth(row.environment_id, size, -size, "containers", count, -count)
 
 
 def _placement(state: State, command: c.PlaceContainer) -> Growth:
@@ -199,6 +246,11 @@ def _placement(state: State, command: c.PlaceContainer) -> Growth:
     if row is None or command.placement is not None:
         return NOTHING
     return Growth(row.environment_id, _beyond_free(command.why))
+
+
+def _delay(state: State, command: c.DelayMove) -> Growth:
+    row = state.containers.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.why))
 
 
 def _containers_seen(state: State, command: c.ReportContainers) -> Growth:
@@ -258,15 +310,21 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.SetSetting: _reserved(_whole),
     c.AdmitHost: _reserved(_new("hosts")),
     c.ReportHost: _reserved(_host_report),
+    c.ClaimHost: _reserved(_host_report),
     c.CreateService: _service,
     c.UpdateService: _service_change,
+    c.UpgradeService: _upgrade,
+    c.UpgradeStack: _stack_upgrade,
     c.SetServiceLinks: _links,
     c.AddServiceLink: _link,
     c.SetServiceState: _reserved(_service_state),
+    c.RollBackFailedUpgrade: _reserved(_failed_upgrade),
     c.CreateContainer: _container,
     c.AddContainer: _reserved(_planned_container),
     c.PlaceContainer: _reserved(_placement),
+    c.DelayMove: _reserved(_delay),
     c.ReportContainers: _reserved(_containers_seen),
+    c.ReportHealth: _reserved(_whole),
     c.CreatePullTask: _pull_task,
     c.ReportPull: _reserved(_pull_seen),
     c.GiveUpPull: _reserved(_pull_seen),

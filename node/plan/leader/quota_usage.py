@@ -22,10 +22,12 @@ from node.model import (
     Password,
     ProjectMember,
     Service,
+    Sidekick,
     State,
     Table,
 )
 from node.state import count_results
+from node.state.units import launches_of
 
 PIECE_ROWS = 1024
 PIECE_BYTES = 2 * 1024 * 1024
@@ -52,6 +54,11 @@ Pair = tuple[Table, Any, Any]
 def size_of(value: object) -> int:
     """Return how many bytes a value takes in a snapshot."""
     return len(_encode(value))
+
+
+def unit_bytes(launch: LaunchConfig, sidekicks: Iterable[Sidekick] = ()) -> int:
+    """Return the size of one container of a service with its sidekicks."""
+    return sum(map(container_bytes, launches_of(launch, sidekicks)))
 
 
 def container_bytes(launch: LaunchConfig) -> int:
@@ -226,7 +233,7 @@ class Usage:
 
     def _count(self, table: Table, row: Any, times: int) -> int:
         """Add or subtract a row; return its size."""
-        if row is None or table == "audit_log":  # The audit log has its own limits.
+        if row is None or table in ("audit_log", "histories"):  # They have their own limits.
             return 0
         growth = growth_of_row(table, row)
         self._add(growth, times)
@@ -260,7 +267,10 @@ def growth_of_row(table: Table, row: Any) -> Growth:
     """Return what a row counts for."""
     stored, planned, containers = size_of(row) + LATER[table], 0, 0
     if isinstance(row, Service) and row.state not in ("removing", "removed"):
-        planned, containers = row.scale * container_bytes(row.launch), row.scale
+        planned, containers = row.scale * unit_bytes(row.launch, row.sidekicks), row.scale * (1 + len(row.sidekicks))
+        if row.upgrade is not None:  # The old containers are kept beside the new ones.
+            planned += row.scale * unit_bytes(row.upgrade.previous, row.upgrade.previous_sidekicks)
+            containers *= 2
     elif isinstance(row, Container) and row.service_id is not None and row.desired != "removed" and row.removed is None:
         planned, containers = -container_bytes(row.launch), -1
     return Growth(share_of(row), stored, planned, table, 1, containers)

@@ -17,6 +17,7 @@ from node.plan.leader.quota_growth import growth_of, growths_of
 from node.plan.leader.quota_usage import Growth, Share, Usage
 from node.state import MAX_RECENT
 from node.state.audit import MAX_ROWS as MAX_AUDIT_ROWS, MAX_TEXT, MAX_WORD
+from node.state.history import EVENT_BYTES, FEW, MAX_HISTORIES, MAX_TOTAL, NAME_BYTES
 from node.state.members import all_accounts
 
 MIB = 1024 * 1024
@@ -35,6 +36,7 @@ SHOWN: dict[Table, str] = {
     "pull_tasks": "pulls of images",
     "registries": "registries",
     "registry_credentials": "logins at registries",
+    "secrets": "secrets",
     "services": "services",
     "stacks": "stacks",
     "tokens": "join tokens",
@@ -51,6 +53,7 @@ ROWS: dict[Table, int] = {
     "pull_tasks": 1_000,
     "registries": 1_000,
     "registry_credentials": 5_000,
+    "secrets": 1_000,
     "services": 30_000,
     "stacks": 20_000,
     "tokens": 2_000,
@@ -98,7 +101,8 @@ AUDIT_ROW_BYTES = 4 * (3 * MAX_TEXT + 8 * MAX_WORD) + 512
 def largest_state(quotas: Quotas = DEFAULT_QUOTAS) -> int:
     """Return an upper limit for the bytes of an encoded state."""
     beside = MAX_AUDIT_ROWS * AUDIT_ROW_BYTES + MAX_RECENT * RESULT_BYTES + MIB
-    return quotas.cluster_bytes + quotas.reserve_bytes + beside
+    histories = (MAX_TOTAL + FEW * MAX_HISTORIES) * EVENT_BYTES + MAX_HISTORIES * NAME_BYTES
+    return quotas.cluster_bytes + quotas.reserve_bytes + beside + histories
 
 
 def why_over(
@@ -126,7 +130,7 @@ def why_over(
 
 def _needed_for(state: State, command: AnyCommand) -> Sequence[tuple[SingleCommand, Growth]]:
     """Return the commands that need room, and how much."""
-    if not isinstance(command, Batch | c.CreateStack):
+    if not isinstance(command, Batch | c.CreateStack | c.UpgradeStack):
         growth = growth_of(state, command)
         return () if growth.is_none else ((command, growth),)
     singles = command.commands if isinstance(command, Batch) else (command,)

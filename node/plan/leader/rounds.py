@@ -5,7 +5,7 @@ It finds changes by comparing one state with the next, row by row, so it misses 
 everything all the same.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 from random import Random
@@ -13,14 +13,20 @@ from random import Random
 from msgspec.structs import replace
 
 from node.commands import FinishStackRemoval, SingleCommand
-from node.model import Container, Host, Row, State
+from node.model import Container, Host, Row, Service, State
+from node.plan.engine_health import is_given_up
 from node.plan.leader.agenda import Agenda, Outcome, Tries
-from node.plan.leader.builder import Failure, PlanBuilder, Steps, finish
+from node.plan.leader.balancing import plan_balance
+from node.plan.leader.builder import Failure, MoveBudget, PlanBuilder, Steps, finish
 from node.plan.leader.hosts import plan_hosts
+from node.plan.leader.placement_rules import needs_neighbours
 from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
 from node.plan.leader.services import plan_container, plan_service, plan_stacks
 from node.state import Allocations
+from node.state.affinity import is_global
+from node.state.reservations import amounts_of
+from node.state.units import launches_of
 from protocol.ids import NodeId
 
 SERVICES_PER_ROUND = 256
@@ -30,6 +36,7 @@ RETRIES_PER_ROUND = 64
 ROWS_PER_ROUND = 2048
 """Changed containers that one round reads."""
 EVERYTHING_EVERY_MS = 60_000
+BALANCE_EVERY_MS = 20_000
 PURGE_EVERY_MS = 10_000
 """Also how often unchanged pulls are checked."""
 
@@ -42,6 +49,8 @@ class ClusterView:
 
     dead_for: Mapping[NodeId, float] = field(default_factory=dict)
     """Seconds since gossip declared a node dead; nodes that are not named are alive or unknown."""
+    lost: frozenset[NodeId] = frozenset()
+    """The dead nodes whose hosts do not answer either.  On the others only the daemon is dead: containers run on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +74,19 @@ class Planner:
         self._services = Agenda()
         self._unplaced = Agenda()
         """Stand-alone containers without a host."""
+        self._dependents: dict[int, set[int]] = {}
+        """Stack → its services that wait for others."""
         self._stacks = Tries()
         self._freed: set[int] = set()
         """Environments in which something became free since the last round."""
+        self._has_placed = False
+        """Whether a container has got a host since the last round."""
+        self._moves = MoveBudget()
         self._promised: tuple[Container, ...] = ()
         """Containers that the last round placed: others were refused because of them."""
-        self._everything_at = self._purge_at = 0
+        self._given_up: frozenset[int] = frozenset()
+        """Hosts whose Docker has been silent for too long."""
+        self._everything_at = self._purge_at = self._balance_at = 0
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
 
@@ -83,7 +99,8 @@ class Planner:
         if not (yield from self._follow(state)):
             return Round((), True)
         self._take_stock(state, now)
-        plan = PlanBuilder(state, now, rng, self._allocations)
+        self._moves.refill(now)
+        plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost)
         try:
             if _is_time(
                 self._purge_at, now, PURGE_EVERY_MS
@@ -95,6 +112,9 @@ class Planner:
             yield from self._plan_unplaced(plan)
             yield from _part(plan, "stacks", self._plan_stacks(plan))
             yield from _part(plan, "pulls", self._plan_pulls(plan))
+            if _is_time(self._balance_at, now, BALANCE_EVERY_MS):
+                self._balance_at = now + BALANCE_EVERY_MS
+                yield from _part(plan, "balance", plan_balance(plan))
         finally:
             self._promised = plan.reserved
             plan.close()
@@ -112,7 +132,14 @@ class Planner:
         elif self._freed:
             self._services.free(self._freed)
             self._unplaced.free(self._freed)
-        self._freed = set()
+        if self._has_placed:
+            self._services.retry(lambda each: _needs_neighbours(state.services.get(each)))
+            self._unplaced.retry(lambda each: needs_neighbours((state.containers[each].launch,)))
+        self._freed, self._has_placed = set(), False
+        given_up = frozenset(host.id for host in state.hosts.values() if is_given_up(host, now))
+        if given_up - self._given_up:
+            self._services.add(_services_on(state, given_up - self._given_up))
+        self._given_up = given_up
         if _is_time(self._everything_at, now, EVERYTHING_EVERY_MS):
             self._services.add_all(state.services)
             self._unplaced.free()
@@ -127,6 +154,8 @@ class Planner:
                 self._services.drop(service_id)
                 continue
             awaits = yield from plan_service(plan, service)
+            if awaits == "stack":
+                self._dependents.setdefault(service.stack_id, set()).add(service_id)
             self._services.note(service_id, Outcome(service.environment_id, awaits, plan.mark != mark), plan.now)
 
     def _plan_unplaced(self, plan: PlanBuilder) -> Steps[None]:
@@ -171,27 +200,41 @@ class Planner:
         if before is None:
             self._services.add(state.services)
             return
-        self._services.add(_changed(before.services, state.services))
+        services = _changed(before.services, state.services)
+        self._services.add(services)
+        for each in services:
+            self._wake_dependents(state.services[each].stack_id)
         yield
         if stacks := set(_changed(before.stacks, state.stacks)):
             self._stacks.forget(stacks)
             self._services.add(row.id for row in state.services.values() if row.stack_id in stacks)
+        yield
+        if environments := {state.secrets[each].environment_id for each in _changed(before.secrets, state.secrets)}:
+            self._services.add(row.id for row in state.services.values() if row.environment_id in environments)
         yield
         hosts = {
             each for each in _changed(before.hosts, state.hosts) if _matters(before.hosts.get(each), state.hosts[each])
         }
         if hosts:
             self._freed |= {state.hosts[each].environment_id for each in hosts}
-            on_them = {row.service_id for row in state.containers.values() if row.host_id in hosts}
-            self._services.add(each for each in on_them if each is not None)
+            self._services.add(_services_on(state, hosts))
+            yield
+            self._services.add(row.id for row in state.services.values() if is_global(row.launch.labels))
+
+    def _wake_dependents(self, stack_id: int | None) -> None:
+        if stack_id in self._dependents:
+            self._services.add(sorted(self._dependents.pop(stack_id)))
 
     def _note_container(self, old: Container | None, new: Container | None) -> None:
         self._services.add({row.service_id for row in (old, new) if row is not None and row.service_id is not None})
+        self._wake_dependents(None if new is None else new.stack_id)
         self._allocations.replace(old, new)
         if old is not None:
             self._unplaced.drop(old.id)
             if _gives_back(old, new):
                 self._freed.add(old.environment_id)
+        if new is not None and new.host_id is not None and (old is None or old.host_id is None):
+            self._has_placed = True
         if new is not None and new.service_id is None and new.host_id is None and new.removed is None:
             self._unplaced.add((new.id,))
 
@@ -224,12 +267,23 @@ def _gives_back(old: Container, new: Container | None) -> bool:
     return new is None or new.removed is not None or (old.desired == "stopped") != (new.desired == "stopped")
 
 
+def _needs_neighbours(service: Service | None) -> bool:
+    return service is not None and needs_neighbours(launches_of(service.launch, service.sidekicks))
+
+
+def _services_on(state: State, hosts: Collection[int]) -> set[int]:
+    """Return the services with containers on these hosts."""
+    return {row.service_id for row in state.containers.values() if row.host_id in hosts and row.service_id is not None}
+
+
 def _matters(old: Host | None, new: Host) -> bool:
-    """Whether a host differs in more than the facts about its machine."""
-    return old is None or replace(old, facts=new.facts, since=new.since) != new
+    """Whether a host differs in more than those facts about its machine that the scheduler does not look at."""
+    if old is None or amounts_of(old) != amounts_of(new):
+        return True
+    return replace(old, facts=new.facts, since=new.since) != new
 
 
-def _changed(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterable[int]:
+def _changed(before: Mapping[int, Row], after: Mapping[int, Row]) -> Collection[int]:
     """Return the ids of new or changed rows."""
     return () if before is after else [each for each, row in after.items() if before.get(each) is not row]
 

@@ -1,17 +1,23 @@
-"""Chooses a host for a container: the one with the fewest containers that no filter excludes; then address and ports.
+"""Chooses a host for a container: the best in the ranking that no filter excludes; then address and ports there.
 
 Pure and deterministic.  `node.state.Allocations` says what is in use; the caller adds what it has placed itself.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from heapq import heapify, heappop, heapreplace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
 
-from node.commands import Placement
-from node.model import Host, LaunchConfig, State
-from node.plan.leader.filters import Filter, FreeAddress, FreePorts, filters_of
+from node.commands import Placement, Seat
+from node.model import Container, Host, LaunchConfig, PortBinding, Service, Sidekick, State
+from node.plan.leader.filters import Filter, FreeAddress, FreePorts, RequestedHost, Unreserved, brief, filters_of
+from node.plan.leader.placement_rules import Neighbours, OnePerHost, affinity_rules
+from node.plan.leader.ranking import Load, Ranking
+from node.plan.leader.volume_homes import VolumeHomes
 from node.state import Allocations
 from node.state.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
+from node.state.ports import HostPorts
+from node.state.service_ports import ServicePorts
+from node.state.units import launches_of, split_ports
 
 MAX_NAMED_HOSTS = 5
 """How many excluded hosts a refusal names per reason."""
@@ -34,11 +40,42 @@ class Scheduler:
         self._allocations = allocations
         self._members: dict[int, list[Host]] = {}
         """Environment → its hosts."""
+        self._service_ports: ServicePorts | None = None
+        self._volumes: dict[int, VolumeHomes] = {}
         self._refusals: dict[tuple[int, tuple[Filter, ...]], NoPlace] = {}
 
-    def search(self, environment_id: int, launch: LaunchConfig, service_id: int | None = None) -> "Search":
-        """Start to search for places for equal containers."""
-        return Search(self, self._allocations, environment_id, filters_of(launch), service_id)
+    def search(
+        self,
+        environment_id: int,
+        launch: LaunchConfig,
+        service_id: int | None = None,
+        sidekicks: Sequence[Sidekick] = (),
+        only_host: int | None = None,
+    ) -> "Search":
+        """Start to search for places for equal containers, each with its sidekicks."""
+        launches = launches_of(launch, sidekicks)
+        rules = [affinity_rules(self._state, each.labels, service_id) for each in launches]
+        hard, soft = (tuple(dict.fromkeys(chain.from_iterable(each))) for each in zip(*rules, strict=True))
+        hard += () if only_host is None else (RequestedHost(only_host),)
+        filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id)))
+        soft += self.volumes(environment_id).wishes(launches)
+        return Search(self, self._allocations, environment_id, filters, service_id, soft, launches)
+
+    def search_for(self, service: Service) -> "Search":
+        """Start to search for places for the next containers of a service."""
+        return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
+
+    def _named_ports(self, environment_id: int) -> HostPorts:
+        """Return the public ports that services of the environment name."""
+        if self._service_ports is None:
+            self._service_ports = ServicePorts(self._state.services.values())
+        return self._service_ports.by_environment[environment_id]
+
+    def volumes(self, environment_id: int) -> VolumeHomes:
+        """Return where the volumes of an environment are."""
+        if environment_id not in self._volumes:
+            self._volumes[environment_id] = VolumeHomes(self._state, self._allocations, environment_id)
+        return self._volumes[environment_id]
 
     def members(self, environment_id: int) -> list[Host]:
         """Return the hosts of an environment."""
@@ -57,7 +94,7 @@ class Scheduler:
     def refuse(self, environment_id: int, filters: tuple[Filter, ...]) -> NoPlace:
         """Say why no host fits; equal containers share the answer."""
         members = self.members(environment_id)
-        why = _explain(self._allocations, members, filters) if members else _NO_HOSTS
+        why = _explain(self._allocations, members, filters) if members else _no_hosts(environment_id)
         return self._refusals.setdefault((environment_id, filters), NoPlace(why))
 
 
@@ -71,53 +108,111 @@ class Search:
         environment_id: int,
         filters: tuple[Filter, ...],
         service_id: int | None,
+        wishes: tuple[Filter, ...],
+        launches: Sequence[LaunchConfig],
     ) -> None:
+        """`wishes` are filters that only make other hosts preferable; `launches` are those of one unit."""
+        self._wishes = wishes
+        self._launches = launches
         self._scheduler = scheduler
         self._allocations = allocations
         self._environment_id = environment_id
-        self._filters = filters
+        self._fixed = self._filters = filters
+        self._volumes = scheduler.volumes(environment_id)
         self._service_id = service_id
-        self._hosts: dict[int, Host] = {}
-        self._queue: list[tuple[int, int, int]] | None = None
-        """Hosts that are not excluded yet, least loaded first; built on first use."""
+        self._ranking: Ranking | None = None
+        """Hosts that are not excluded yet; built on first use."""
+        self._last: Host | None = None
+        """Where the last place was."""
+        self._follow_volumes()
 
-    def place(self) -> Placement | NoPlace:
-        """Choose the host with the fewest containers of the service, then of all, and an address and ports there."""
+    def _follow_volumes(self) -> None:
+        """Each place can change where the next container must be, and bring back hosts that were excluded."""
+        filters = (*self._volumes.filters(self._launches, self._service_id), *self._fixed)
+        if filters != self._filters:
+            self._filters, self._ranking, self._last = filters, None, None
+
+    def place(self, retained: str | None = None) -> Placement | NoPlace:
+        """Choose the host that suits best, and an address and ports there.
+
+        With an address to retain, take that and its host if both are free: an address cannot move to another host.
+        """
+        self._follow_volumes()
         refusal = self._scheduler.refusal(self._environment_id, self._filters)
         if refusal is not None:
             return refusal
-        queue = self._loads() if self._queue is None else self._queue
-        while queue:
-            load = self._load(queue[0][-1])
-            if load != queue[0]:
-                heapreplace(queue, load)
-                continue
-            host = self._hosts[load[-1]]
+        if retained is not None and (placement := self._place_at(retained)) is not None:
+            return placement
+        host = next(self.fitting(), None)
+        return self._scheduler.refuse(self._environment_id, self._filters) if host is None else self._placement(host)
+
+    def fitting(self) -> Iterator[Host]:
+        """Yield the hosts that no filter excludes, the best first."""
+        ranking = self._rank()
+        while (host := ranking.best()) is not None:
             if not any(each.excludes(self._allocations, host) for each in self._filters):
-                return self._placement(host)
-            heappop(queue)
-        return self._scheduler.refuse(self._environment_id, self._filters)
+                yield host
+            ranking.exclude_best()
 
-    def _loads(self) -> list[tuple[int, int, int]]:
-        self._hosts = {host.id: host for host in self._scheduler.members(self._environment_id)}
-        self._queue = [self._load(host_id) for host_id in self._hosts]
-        heapify(self._queue)
-        return self._queue
+    def load_of(self, host: Host) -> Load:
+        """Return the scores of a host."""
+        return self._rank().load_of(host)
 
-    def _load(self, host_id: int) -> tuple[int, int, int]:
-        of_service = (
-            0 if self._service_id is None else self._allocations.of_service_on_host.get((self._service_id, host_id), 0)
-        )
-        return of_service, self._allocations.on_host.get(host_id, 0), host_id
+    def against(self, host: Host) -> tuple[str, ...]:
+        """Return everything that excludes a host, with details."""
+        found = ((each.excludes(self._allocations, host), each) for each in self._filters)
+        told = ((reason, each.detail(self._allocations, host)) for reason, each in found if reason is not None)
+        return tuple(reason if detail == brief(host.name) else f"{reason} ({detail})" for reason, detail in told)
 
-    def _placement(self, host: Host) -> Placement:
-        address, ports = None, None
+    def _rank(self) -> Ranking:
+        if self._ranking is None:
+            hosts = self._scheduler.members(self._environment_id)
+            images = [each.image_uuid for each in self._launches]
+            self._ranking = Ranking(self._allocations, hosts, self._service_id, self._wishes, images)
+        elif self._last is not None:
+            self._ranking.count_again(self._last)
+        return self._ranking
+
+    def place_instead(self, old: Container, retained: str | None = None) -> Placement | NoPlace:
+        """Return a place on the host of the container that the new one replaces, or why it cannot be there.
+
+        With an address to retain, take that if it is free.
+        """
+        host = next(each for each in self._scheduler.members(self._environment_id) if each.id == old.host_id)
+        filters = [
+            replace(each, replaced=old.deployment_unit) if isinstance(each, Neighbours | Unreserved) else each
+            for each in (*self._volumes.filters(self._launches, self._service_id, in_place=True), *self._fixed)
+            if not isinstance(each, OnePerHost)
+        ]
+        if any(each.excludes(self._allocations, host) for each in filters):
+            return NoPlace(_explain(self._allocations, [host], filters))
+        return self._placement(host, None if retained in self._allocations.addresses[host.id] else retained)
+
+    def _place_at(self, address: str) -> Placement | None:
+        for host in self._scheduler.members(self._environment_id):
+            if parse_subnet(host.subnet).offset_of(address) is not None:
+                is_free = address not in self._allocations.addresses.get(host.id, {})
+                if is_free and not any(each.excludes(self._allocations, host) for each in self._filters):
+                    return self._placement(host, address)
+        return None
+
+    def _placement(self, host: Host, retained: str | None = None) -> Placement:
+        self._last = host
+        addresses: Iterator[str] = iter(())
+        ports: tuple[PortBinding, ...] = ()
         for each in self._filters:
             if isinstance(each, FreeAddress):
-                address = _free_address(self._allocations, host)
+                free = _free_addresses(self._allocations, host)
+                if self._launches[0].network_mode != "managed":
+                    retained = None  # A sidekick must not get it.
+                addresses = free if retained is None else chain((retained,), (one for one in free if one != retained))
             elif isinstance(each, FreePorts):
-                ports = each.bind(self._allocations, host)
-        return Placement(host_id=host.id, address=address, ports=ports or ())
+                ports = each.bind(self._allocations, host) or ()
+        first, *others = [
+            Seat(address=next(addresses, None) if launch.network_mode == "managed" else None, ports=bound)
+            for launch, bound in zip(self._launches, split_ports(self._launches, ports), strict=True)
+        ]
+        return Placement(host_id=host.id, address=first.address, ports=first.ports, sidekicks=tuple(others))
 
 
 def place(
@@ -127,7 +222,9 @@ def place(
     return Scheduler(state, allocations).search(environment_id, launch, service_id).place()
 
 
-_NO_HOSTS = "the environment has no hosts: join one with `node join`"
+def _no_hosts(environment_id: int) -> str:
+    command = f"`node token create --env 1a{environment_id}`"
+    return f"the environment has no hosts: {command} prints the command that joins one"
 
 
 def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[Filter]) -> str:
@@ -161,8 +258,8 @@ def _story(excluded: dict[str, list[str]]) -> str:
     return ", ".join(parts)
 
 
-def _free_address(allocations: Allocations, host: Host) -> str | None:
-    """Return the next free address after the newest container's.
+def _free_addresses(allocations: Allocations, host: Host) -> Iterator[str]:
+    """Yield the free addresses, first the next one after the newest container's.
 
     So an address that was just released is used last: caches and neighbour tables have time to forget it.
     """
@@ -173,5 +270,4 @@ def _free_address(allocations: Allocations, host: Host) -> str | None:
     for step in range(subnet.places):
         address = subnet.address(FIRST_CONTAINER_OFFSET + (start + step) % subnet.places)
         if address not in used:
-            return address
-    return None
+            yield address

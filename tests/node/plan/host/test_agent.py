@@ -1,15 +1,27 @@
 """What an agent does and reports: wanted and absent, exited, deleted by hand, strays, failures, restarts."""
 
+from random import Random
 from typing import Any
 
 import msgspec
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from node.commands import RemoveHost, ReportContainers, RestartContainer, SetContainerDesired, UpdateRegistryCredential
+from node.commands import (
+    DrainHost,
+    RemoveHost,
+    ReportContainers,
+    RestartContainer,
+    SetContainerDesired,
+    SetHostState,
+    StopDrainedHost,
+    UpdateRegistryCredential,
+    UpgradeService,
+)
 from node.model import Change, Container, State
 from node.plan.host.agent import CANNOT_PLAN, STEADY_MS, HostPlan, concerns_host, plan_host
 from node.plan.host.agent_steps import (
+    LEAVE_TIME,
     Action,
     AgentMemory,
     AnyAction,
@@ -19,7 +31,9 @@ from node.plan.host.agent_steps import (
     Restart,
     Start,
     Stop,
+    awaited_images,
     backoff_ms,
+    note_arrived,
     note_begun,
     note_done,
     note_failed,
@@ -27,10 +41,11 @@ from node.plan.host.agent_steps import (
     note_reported,
     pruned,
 )
+from node.plan.host.spec import HEALTHCHECK_LABEL, render_spec
 from node.plan.leader.builder import MAX_MESSAGE
 from node.ports import EngineContainer
 from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
-from tests.node.plan.leader.test_services import planned, shop
+from tests.node.plan.leader.test_services import planned, settled, shop
 from tests.node.state.test_containers import standalone
 from tests.node.state.test_registries import kept
 
@@ -65,6 +80,43 @@ def one(hosts: int = 1, **fields: Any) -> tuple[State, Container]:
 def desired(state: State, value: str) -> State:
     command = SetContainerDesired(id=1, desired="running", why="test")
     return done(state, msgspec.structs.replace(command, desired=value))
+
+
+def test_new_container_searches_the_domains_of_its_host() -> None:
+    state, _ = one()
+    plan = plan_host(state, 1, (), FRESH, NOW, state_is_current=True, host_search=("corp.example",))
+    [create] = plan.actions
+    assert isinstance(create, Create)
+    assert " corp.example\n" in (create.spec.resolv_conf or "")
+
+
+@pytest.mark.parametrize(("level", "paused", "health"), [(2, False, ""), (3, True, "unhealthy")])
+def test_pause_and_health_are_reported_once_all_hosts_can_read_it(level: int, paused: bool, health: str) -> None:
+    state, row = one()
+    state = msgspec.structs.replace(state, feature_level=level)
+    there = make(row, is_paused=True, health="unhealthy", health_output="curl: (7) refused")
+    plan = plan_host(state, 1, (there,), FRESH, NOW, state_is_current=True)
+    assert plan.actions == ()
+    [seen] = [each.seen for each in plan.observations]
+    assert (seen.status, seen.paused, seen.health) == ("running", paused, health)
+    assert seen.message == "unhealthy: curl: (7) refused"
+
+
+@pytest.mark.parametrize(("level", "finished", "out_of_memory"), [(2, None, False), (3, 77, True)])
+def test_end_is_reported_with_its_time_and_cause(level: int, finished: int | None, out_of_memory: bool) -> None:
+    state, row = one()
+    state = msgspec.structs.replace(state, feature_level=level)
+    there = make(row, "exited", exit_code=137, finished=77, out_of_memory=True)
+    [seen] = [each.seen for each in plan_host(state, 1, (there,), FRESH, NOW, state_is_current=True).observations]
+    assert (seen.exit_code, seen.finished, seen.out_of_memory) == (137, finished, out_of_memory)
+    assert seen.message == "exited with code 137: out of memory"
+
+
+def test_label_leaves_out_the_healthcheck_of_the_image() -> None:
+    for labels, ignores in (({}, False), ({HEALTHCHECK_LABEL: "none"}, True)):
+        [create] = planned_steps(one(launch=launch(labels=labels))[0]).actions
+        assert isinstance(create, Create)
+        assert create.spec.ignores_health == ignores
 
 
 def planned_steps(
@@ -159,6 +211,44 @@ def test_container_to_be_stopped_is_stopped_and_not_made_when_absent() -> None:
     assert planned_steps(state).actions == ()
 
 
+def test_drained_host_stops_its_containers_at_the_deadline_and_starts_them_once_it_is_activated() -> None:
+    state, row = one()
+    there = make(row, started=5001)
+    state = carried_out(done(state, DrainHost(id=1, deadline_ms=1000)))
+    assert planned_steps(state, there).actions == ()
+    state = done(state, StopDrainedHost(id=1, why="test"))
+    assert isinstance(only(planned_steps(state, there)), Stop)
+    ended = exited(row)
+    assert planned_steps(state, ended).actions == ()
+    assert planned_steps(state).actions == ()
+    state = reported(state, planned_steps(state, ended))
+    assert isinstance(only(planned_steps(done(state, SetHostState(id=1, state="active")), ended)), Start)
+
+
+def test_container_that_others_stand_in_for_leaves_their_name_before_it_stops() -> None:
+    """Clients may keep the answer with its address for a second."""
+    state = settled(shop(hosts=1, scale=2))
+    have = [make(row, started=row.seen.started) for row in state.containers.values()]
+
+    def pause_of(changed: State) -> set[float]:
+        now = max(row.since or 0 for row in changed.containers.values())
+        actions = planned_steps(changed, *have, now=now).actions
+        return {action.after for action in actions if isinstance(action, Stop | Restart)}
+
+    assert pause_of(done(state, desired_of(2, "removed"))) == {LEAVE_TIME}
+    assert pause_of(done(state, RestartContainer(id=2))) == {LEAVE_TIME}
+    # The host has been away: the names lead elsewhere since long.
+    later = planned_steps(done(state, desired_of(2, "removed")), *have, now=NOW + 60_000)
+    assert [action.after for action in later.actions if isinstance(action, Stop)] == [0.0]
+    # Nothing answers in their place: there is nothing to wait for.
+    assert pause_of(done(done(state, desired_of(1, "stopped")), desired_of(2, "stopped"))) == {0.0}
+    assert pause_of(done(done(state, RestartContainer(id=1)), RestartContainer(id=2))) == {0.0}
+
+
+def desired_of(row_id: int, value: str) -> SetContainerDesired:
+    return msgspec.structs.replace(SetContainerDesired(id=row_id, desired="running", why="test"), desired=value)
+
+
 def test_container_left_created_is_started() -> None:
     state, row = one()
     assert kinds(planned_steps(state, make(row, "created", started=None))) == [Start]
@@ -201,6 +291,22 @@ def test_exited_container_says_its_exit_code() -> None:
     state, row = one()
     seen = planned_steps(state, exited(row)).observations[0].seen
     assert (seen.status, seen.exit_code, seen.message) == ("exited", 1, "exited with code 1")
+
+
+def test_container_that_docker_cannot_start_again_is_made_again_unless_it_is_a_standalone_one() -> None:
+    state, row = one()
+    there = exited(row)
+    memory = note_failed(FRESH, only(planned_steps(state, there)), "spoiled", "mkdir …: file exists", NOW)
+    removal = only(planned_steps(state, there, memory=memory))
+    assert isinstance(removal, Remove)
+    assert kinds(planned_steps(state, memory=note_done(memory, removal))) == [Create]
+
+    state = planned(done(grown(1), standalone()))
+    there = make(state.containers[1], "created", started=None)
+    memory = note_failed(FRESH, only(planned_steps(state, there)), "spoiled", "mkdir …: file exists", NOW)
+    plan = planned_steps(state, there, memory=memory)
+    assert plan.actions == ()
+    assert "file exists" in str(plan.observations[0].seen.message)
 
 
 def test_start_once_container_stays_ended() -> None:
@@ -277,6 +383,25 @@ def test_failed_pull_is_tried_again_at_once_with_another_login_and_not_with_the_
     assert isinstance(again, Pull)
     memory = note_failed(memory, again, "image-missing", "unauthorized", NOW)
     assert memory.attempt(again.key).retry_at == NOW + 1_000
+
+
+def test_image_that_arrives_without_a_pull_is_used_at_once() -> None:
+    state = planned(shop(hosts=1, scale=2))
+    row, other = state.containers[1], state.containers[2]
+    memory = FRESH
+    for each in (row, other):
+        create = Create(key=each.uuid, spec=render_spec(each, state), why="test")
+        memory = note_failed(memory, create, "image-missing", "no such image", NOW)
+    pull = only(planned_steps(state, memory=memory))
+    memory = note_failed(memory, pull, "image-missing", "no such host", NOW)
+    assert awaited_images(memory) == (row.launch.image,)
+    memory = note_arrived(memory, "another:latest")
+    assert kinds(planned_steps(state, memory=memory)) == [Pull], "the other container's turn"
+    memory = note_arrived(memory, row.launch.image)
+    assert awaited_images(memory) == ()
+    plan = planned_steps(state, memory=memory)
+    assert kinds(plan) == [Create, Create]
+    assert {said.seen.status for said in plan.observations} <= {"none"}, "the old error is over"
 
 
 def test_image_is_pulled_first_when_the_label_says_always() -> None:
@@ -446,7 +571,7 @@ def test_container_that_cannot_be_planned_is_told_and_costs_the_others_nothing()
     odd = msgspec.structs.replace(state.containers[1], stack_id=1, launch=launch(dns_search=(7,)))
     state = msgspec.structs.replace(state, containers={**state.containers, 1: odd})
     plan = planned_steps(state)
-    assert [failure.what for failure in plan.failures] == ["container 1"]
+    assert [failure.what for failure in plan.failures] == ["container shop_web_1 (1i1)"]
     assert [action.key for action in plan.actions] == [state.containers[2].uuid]
     assert [(each.container_id, each.seen.status, each.seen.message) for each in plan.observations] == [
         (1, "error", CANNOT_PLAN)
@@ -466,3 +591,30 @@ def test_what_an_engine_says_is_cut_short() -> None:
     state, _ = one()
     memory = note_failed(FRESH, only(planned_steps(state)), "failed", "x" * 10**6, NOW)
     assert len(planned_steps(state, memory=memory).observations[0].seen.message or "") == MAX_MESSAGE
+
+
+def upgrading(*, start_first: bool = False) -> tuple[State, Container, Container]:
+    """An old container and the new one that takes its slot on the same host."""
+    state = msgspec.structs.replace(settled(shop(hosts=1, scale=1)), feature_level=3)
+    new = launch(image_uuid="docker:nginx:1.9-alpine")
+    state = planned(done(state, UpgradeService(id=1, launch=new, start_first=start_first)), Random(2))
+    return state, state.containers[1], state.containers[2]
+
+
+def test_new_container_of_an_upgrade_is_made_while_the_old_one_runs_and_starts_after_it() -> None:
+    state, old, new = upgrading()
+    action = only(planned_steps(state, make(old)))
+    assert isinstance(action, Create)
+    assert (action.key, action.starts) == (new.uuid, False)
+    assert not kinds(planned_steps(state, make(old), make(new, "created")))
+    state = desired(state, "stopped")
+    assert kinds(planned_steps(state, make(old), make(new, "created"))) == [Stop]
+    assert kinds(planned_steps(state, make(old, "exited"), make(new, "created"))) == [Start]
+
+
+def test_new_container_that_starts_first_does_not_wait_for_the_old_one() -> None:
+    state, old, new = upgrading(start_first=True)
+    action = only(planned_steps(state, make(old)))
+    assert isinstance(action, Create)
+    assert action.starts
+    assert kinds(planned_steps(state, make(old), make(new, "created"))) == [Start]

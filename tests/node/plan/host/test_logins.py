@@ -21,8 +21,11 @@ def chosen(state: State, image: str = IMAGE, **more: Any) -> str | None:
 
 
 def with_login(state: State, username: str, address: str = "quay.io") -> State:
-    state = done(state, CreateRegistry(uuid=username, environment_id=DEV, address=address))
-    return done(state, CreateRegistryCredential(uuid=username, registry_id=max(state.registries), username=username))
+    known = [row.id for row in state.registries.values() if row.address == address]
+    if not known:
+        state = done(state, CreateRegistry(uuid=username, environment_id=DEV, address=address))
+    number = known[0] if known else max(state.registries)
+    return done(state, CreateRegistryCredential(uuid=username, registry_id=number, username=username))
 
 
 def test_newest_active_login_of_the_images_registry_is_used() -> None:
@@ -32,7 +35,7 @@ def test_newest_active_login_of_the_images_registry_is_used() -> None:
     state = with_login(state, "bob")
     assert chosen(state) == "bob"
     assert chosen(done(state, UpdateRegistryCredential(id=max(state.registry_credentials), state="inactive"))) == "ann"
-    assert chosen(done(state, UpdateRegistry(id=max(state.registries), state="inactive"))) == "ann"
+    assert chosen(done(state, UpdateRegistry(id=max(state.registries), state="inactive"))) is None
 
 
 def test_login_asked_for_by_id_wins_if_it_is_for_the_images_registry() -> None:

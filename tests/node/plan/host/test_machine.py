@@ -12,6 +12,7 @@ from node.plan.host.machine import (
     decode_usage,
     encode_usage,
     known_memory,
+    read_addresses,
     read_load,
     read_places,
     read_processor,
@@ -90,3 +91,25 @@ def test_usage_survives_its_way_and_is_bounded() -> None:
     for wrong in (encode_usage(crowded), b"", b"\x93\x01\x02"):
         with pytest.raises(DecodeError):
             decode_usage(wrong)
+
+
+def test_addresses_are_those_of_the_machine_itself_without_loopback() -> None:
+    routes = """Main:
+  +-- 127.0.0.0/31 1 0 0
+     |-- 127.0.0.1
+        /32 host LOCAL
+  +-- 192.0.2.0/24 2 0 2
+     |-- 192.0.2.0
+        /24 link UNICAST
+     |-- 192.0.2.2
+        /32 host LOCAL
+     |-- 192.0.2.255
+        /32 link BROADCAST
+Local:
+     |-- 192.0.2.2
+        /32 host LOCAL
+     |-- 10.0.0.7
+        /32 host LOCAL
+"""
+    assert read_addresses(routes) == ("10.0.0.7", "192.0.2.2")
+    assert read_addresses("") == ()

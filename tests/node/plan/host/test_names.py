@@ -3,6 +3,9 @@
 from random import Random
 from typing import Any
 
+import msgspec
+import pytest
+
 from dns.zone import Aname, make_zone
 from node.commands import (
     AddContainer,
@@ -10,18 +13,24 @@ from node.commands import (
     CreateEnvironment,
     CreateStack,
     DeactivateService,
+    Observation,
     Placement,
     RemoveHost,
+    RemoveService,
+    ReportContainers,
+    RestartContainer,
     SetContainerDesired,
     SetServiceLinks,
     UpdateService,
 )
-from node.model import State, WantedLink
-from node.plan.host.names import NameTable, render_names, resolv_conf_of
+from node.model import Sidekick, State, WantedLink
+from node.plan.host.names import NameRenderer, NameTable, bridge_clients, render_names, resolv_conf_of
+from node.plan.host.spec import render_spec
 from node.state.service_kinds import NO_LAUNCH
 from tests.fakes.states import admit, carried_out, done, grown, launch, node_id, with_service, with_stack
 from tests.node.plan.leader.test_services import planned, settled, shop
 from tests.node.state.test_containers import standalone
+from tests.node.state.test_health import checked, judged
 
 
 def rendered(state: State, *, environment: int = 5, dead: tuple[int, ...] = (), local: int = 1) -> NameTable:
@@ -40,6 +49,30 @@ def test_service_and_its_containers_answer_once_they_run() -> None:
     }
 
 
+def test_sidekicks_answer_below_the_name_of_their_service() -> None:
+    shared = Sidekick(name="logs", launch=launch(network_mode="container", network_launch_config="web"))
+    state = settled(shop(hosts=2, scale=2, sidekicks=(Sidekick(name="Data", launch=launch()), shared)))
+    renderer = NameRenderer(5, 1)
+
+    def names() -> dict[str, Any]:
+        for _ in renderer.follow(state, frozenset()):
+            pass
+        return {name: answer for name, answer in renderer.table.names.items() if name.count(".") > 2}
+
+    primaries, others = ("10.42.0.2", "10.42.1.2"), ("10.42.0.3", "10.42.1.3")
+    assert names() == {
+        "web.shop.rancher.internal": primaries,
+        "data.web.shop.rancher.internal": others,
+        "logs.web.shop.rancher.internal": primaries,
+    }
+    state = settled(done(state, DeactivateService(id=1)))
+    assert set(names().values()) == {()}
+    state = done(state, UpdateService(id=1, name="www"))
+    assert sorted(names()) == [f"{part}www.shop.rancher.internal" for part in ("data.", "logs.", "")]
+    state = settled(done(state, RemoveService(id=1)))
+    assert names() == {}
+
+
 def test_names_are_lower_case() -> None:
     state = settled(with_service(with_stack(grown(1), "Shop"), "Web"))
     assert {"web.shop.rancher.internal", "shop_web_1.rancher.internal"} < set(rendered(state).names)
@@ -51,6 +84,27 @@ def test_containers_of_dead_hosts_leave_the_answers_and_the_name_stays() -> None
     assert names["web.shop.rancher.internal"] == ("10.42.1.2",)
     assert names["shop_web_1.rancher.internal"] == ()
     assert rendered(state, dead=(1, 2)).names["web.shop.rancher.internal"] == ()
+
+
+def test_paused_container_leaves_the_answers_until_it_goes_on() -> None:
+    state = settled(shop(hosts=2, scale=2))
+    renderer = NameRenderer(5, 1)
+    for paused, answers in ((True, ("10.42.1.2",)), (False, ("10.42.0.2", "10.42.1.2"))):
+        seen = msgspec.structs.replace(state.containers[1].seen, paused=paused)
+        report = ReportContainers(node=state.hosts[1].node, observations=(Observation(container_id=1, seen=seen),))
+        state = done(state, report)
+        for _ in renderer.follow(state, frozenset()):
+            pass
+        assert renderer.table.names["web.shop.rancher.internal"] == answers
+
+
+def test_container_leaves_the_answers_before_it_restarts_unless_it_is_the_last_one() -> None:
+    state = settled(shop(hosts=1, scale=2))
+    one, two = (str(row.address) for row in state.containers.values())
+    state = done(state, RestartContainer(id=1))
+    assert rendered(state).names["web.shop.rancher.internal"] == (two,)
+    state = done(state, RestartContainer(id=2))
+    assert rendered(state).names["web.shop.rancher.internal"] == (one, two)
 
 
 def test_stopped_container_leaves_the_answers_as_soon_as_it_is_to_stop() -> None:
@@ -93,10 +147,63 @@ def test_scopes_are_those_of_the_local_hosts_containers() -> None:
     assert set(rendered(state, local=2).scopes) == {"10.42.1.2"}
 
 
-def test_containers_without_an_overlay_address_have_empty_names() -> None:
-    state = settled(shop(hosts=1, scale=1, launch=launch(network_mode="host")))
+@pytest.mark.parametrize("mode", ["host", "bridge"])
+def test_names_of_containers_on_the_network_of_their_host_lead_to_the_host(mode: str) -> None:
+    state, renderer = settled(shop(hosts=2, scale=2, launch=launch(network_mode=mode))), NameRenderer(5, 1)
+    for address in (state.hosts[1].address, "192.0.2.99"):
+        # An address of a host can change.
+        moved = msgspec.structs.replace(state.hosts[1], address=address)
+        state = msgspec.structs.replace(state, hosts={**state.hosts, 1: moved})
+        for _ in renderer.follow(state, frozenset()):
+            pass
+        names = renderer.table.names
+        assert names["shop_web_1.rancher.internal"] == (address,)
+        assert names["web.shop.rancher.internal"] == tuple(sorted((address, state.hosts[2].address)))
+        assert renderer.table.scopes == {}
+
+
+def test_container_without_a_network_has_an_empty_name() -> None:
+    state = settled(shop(hosts=1, scale=1, launch=launch(network_mode="none")))
     assert rendered(state).names["web.shop.rancher.internal"] == ()
-    assert rendered(state).scopes == {}
+
+
+@pytest.mark.parametrize(
+    ("mode", "label", "asks_us"),
+    [
+        ("managed", "false", True),
+        ("host", "true", True),
+        ("host", "false", False),
+        ("bridge", "true", True),
+        ("bridge", "", False),
+        ("none", "true", False),
+    ],
+)
+def test_container_outside_of_the_overlay_asks_for_names_if_its_label_says_so(
+    mode: str, label: str, asks_us: bool
+) -> None:
+    config = launch(network_mode=mode, labels={"io.rancher.container.dns": label}, dns=("192.0.2.53",))
+    state = settled(shop(hosts=1, scale=1, launch=config))
+    spec = render_spec(state.containers[1], state)
+    assert (spec.resolv_conf is not None) is asks_us
+    if asks_us:
+        assert spec.resolv_conf is not None
+        assert spec.resolv_conf.startswith("search shop.rancher.internal web.shop.rancher.internal rancher.internal\n")
+    assert spec.launch.dns == (() if asks_us else ("192.0.2.53",))
+    scopes, resolvers = bridge_clients(state, 1, {state.containers[1].uuid: "172.17.0.2", "stranger": "172.17.0.3"})
+    assert set(scopes) == set(resolvers) == ({"172.17.0.2"} if mode == "bridge" and asks_us else set())
+
+
+def test_containers_of_one_name_share_it_and_one_without_a_name_has_none() -> None:
+    state = settled(shop(hosts=2, scale=1))
+    for count, name in enumerate(("Tool", "tool", "shop_web_1", "")):
+        state = done(state, standalone(name, uuid=f"u{count}"))
+    state = settled(state)
+    names = rendered(state).names
+    assert names["tool.rancher.internal"] == tuple(sorted(str(state.containers[each].address) for each in (2, 3)))
+    assert names["shop_web_1.rancher.internal"] == tuple(sorted(str(state.containers[each].address) for each in (1, 4)))
+    assert not [name for name in names if name.startswith(".")]
+    state = settled(done(state, SetContainerDesired(id=2, desired="removed", why="test")))
+    assert rendered(state).names["tool.rancher.internal"] == (state.containers[3].address,)
 
 
 def test_container_name_longer_than_a_label_gets_no_record() -> None:
@@ -119,6 +226,28 @@ def test_resolv_conf_puts_the_users_search_first_and_names_nothing_twice() -> No
     state = done(grown(1), standalone(launch=config))
     expected = "search example.com rancher.internal\nnameserver 169.254.169.250\n"
     assert resolv_conf_of(state.containers[1], state) == expected
+
+
+def test_hosts_search_domains_come_after_ours_unless_the_container_has_its_own() -> None:
+    office = ("corp.example", "rancher.internal")
+    state = done(grown(1), standalone(launch=launch()))
+    assert resolv_conf_of(state.containers[1], state, office).startswith("search rancher.internal corp.example\n")
+    state = done(grown(1), standalone(launch=launch(dns_search=("example.com",))))
+    assert resolv_conf_of(state.containers[1], state, office).startswith("search example.com rancher.internal\n")
+
+
+def test_resolver_of_a_launch_config_is_that_of_its_container_on_the_local_host() -> None:
+    state = settled(shop(hosts=2, scale=2, launch=launch(dns=("192.0.2.53",))))
+    assert rendered(state).resolvers == {"10.42.0.2": ("192.0.2.53",)}
+    assert rendered(state, local=2).resolvers == {"10.42.1.2": ("192.0.2.53",)}
+
+
+def test_search_line_stays_short_enough_for_musl() -> None:
+    state = done(grown(1), standalone(launch=launch()))
+    many = tuple(f"{number}{'x' * 40}.example" for number in range(9))
+    search = resolv_conf_of(state.containers[1], state, many).splitlines()[0].removeprefix("search ")
+    assert search.startswith("rancher.internal 0xxx")
+    assert 200 < len(search) <= 255
 
 
 def with_alias(state: State, name: str, *services: int, **fields: Any) -> State:
@@ -152,3 +281,22 @@ def test_aliases_of_each_other_stand_for_nothing() -> None:
     state = with_alias(with_alias(settled(shop(hosts=1, scale=1)), "a"), "b", 2)
     state = done(state, SetServiceLinks(id=2, links=(WantedLink(service_id=3),)))
     assert rendered(state).names["a.shop.rancher.internal"] == ()
+
+
+def test_unhealthy_container_leaves_the_answers_unless_all_are() -> None:
+    state = checked(hosts=4, scale=2)
+    renderer = NameRenderer(5, 1)
+    both = tuple(sorted(str(row.address) for row in state.containers.values()))
+    first, second = (str(state.containers[row].address) for row in (1, 2))
+    for row, healthy, answers in (
+        (0, True, both),  # While none is healthy yet, a check that cannot succeed must not hide them all.
+        (1, True, (first,)),
+        (2, True, both),
+        (1, False, (second,)),
+        (2, False, both),
+    ):
+        state = judged(state, healthy=healthy, row=row) if row else state
+        for _ in renderer.follow(state, frozenset()):
+            pass
+        assert renderer.table.names["web.shop.rancher.internal"] == answers
+        assert renderer.table.names["shop_web_1.rancher.internal"] == (first,)

@@ -6,7 +6,16 @@ from random import Random
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from node.plan.host.overlay import KEEPALIVE, STALE_AFTER, clamp_key, plan_overlay, report_overlay, tunnel_mtu
+from node.plan.host.overlay import (
+    KEEPALIVE,
+    STALE_AFTER,
+    Traces,
+    clamp_key,
+    find_traces,
+    plan_overlay,
+    report_overlay,
+    tunnel_mtu,
+)
 from node.plan.host.overlay_model import (
     MARK,
     Address,
@@ -89,6 +98,13 @@ def test_host_settles_in_one_round_and_none_leaves_no_trace(mode: Mode) -> None:
     host.carry_out(plan_overlay(None, host.facts, {}, NOW).actions)
     assert host.facts == bare_host()
     assert plan_overlay(None, host.facts, {}, NOW).actions == ()
+
+
+@pytest.mark.parametrize("mode", ["wireguard", "vxlan"])
+def test_traces_of_an_earlier_node_are_found_with_the_port_of_its_tunnel(mode: Mode) -> None:
+    config = make_config(mode)
+    assert find_traces(bare_host()) == Traces()
+    assert find_traces(settled(config).facts) == Traces(config.listen_port, is_any=True)
 
 
 CONFIGS = st.builds(

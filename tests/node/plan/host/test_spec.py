@@ -2,8 +2,8 @@
 
 from node.commands import UpdateStack
 from node.plan.host.spec import render_spec
-from tests.fakes.states import CLUSTER_ID, done, grown, launch
-from tests.node.plan.leader.test_services import planned, shop
+from tests.fakes.states import CLUSTER_ID, done, grown, launch, with_service, with_stack
+from tests.node.plan.leader.test_services import planned, settled, shop
 from tests.node.state.test_containers import standalone
 
 
@@ -55,10 +55,26 @@ def test_restart_policy_is_dockers_for_standalone_containers_only() -> None:
     assert by_name == {"shop_web_1": None, "tool": "always"}
 
 
+def test_container_without_a_name_is_called_by_its_uuid() -> None:
+    launched = launch(labels={"io.rancher.container.hostname_override": "container_name"})
+    state = settled(done(grown(1), standalone("", uuid="u1", launch=launched)))
+    spec = render_spec(state.containers[1], state)
+    assert (spec.name, spec.launch.hostname, "io.rancher.container.name" in spec.launch.labels) == ("u1", None, False)
+
+
 def test_hostname_is_the_containers_name_when_the_label_asks_for_it() -> None:
     labels = {"io.rancher.container.hostname_override": "container_name"}
     state = planned(shop(hosts=1, scale=1, launch=launch(labels=labels, hostname="other")))
     assert render_spec(state.containers[1], state).launch.hostname == "shop_web_1"
+
+
+def test_hostname_from_a_long_name_is_as_long_as_linux_allows_and_keeps_its_number() -> None:
+    labels = {"io.rancher.container.hostname_override": "container_name"}
+    state = with_service(with_stack(grown(1), "s" * 63), "w" * 63, launch=launch(labels=labels), scale=12)
+    names = {render_spec(row, state).launch.hostname or "" for row in planned(state).containers.values()}
+    assert len(names) == 12
+    assert {len(name) for name in names} == {64}
+    assert f"{'s' * 62}_7" in names
 
 
 def test_labels_of_a_new_container_have_the_stacks_present_name() -> None:

@@ -13,6 +13,7 @@ from node.plan.host.troubles import (
     TroubleNotice,
     read_only_nodes,
     troubled_hosts,
+    troubled_nodes,
 )
 from node.ports import MemberView
 from protocol.swim.messages import Meta, validate_meta
@@ -77,6 +78,12 @@ def test_other_host_in_trouble_is_named_with_what_to_do(trouble: str) -> None:
 def test_host_that_says_what_this_release_does_not_know_is_named_without_its_words() -> None:
     (found,) = troubled_hosts(grown(2), {node_id(2): member(2, trouble="<b>new</b>")}, (), node_id(1))
     assert found.text == "h2 says that it is in trouble: `node status` there says more"
+
+
+def test_problem_of_a_host_s_containers_costs_it_nothing_in_the_group() -> None:
+    members = {node_id(1): member(1, trouble="names"), node_id(2): member(2, trouble="room")}
+    assert troubled_nodes(members) == {node_id(2)}
+    assert [each.part for each in troubled_hosts(grown(2), members, (), node_id(3))] == ["names", "part in the group"]
 
 
 def test_host_that_was_removed_is_not_named() -> None:

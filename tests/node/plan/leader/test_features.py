@@ -11,6 +11,11 @@ from protocol.ids import NodeId
 from tests.fakes.states import done, grown, node_id
 
 
+def early(hosts: int) -> State:
+    """Return a cluster that began with the first feature level."""
+    return grown(hosts, feature_level=1)
+
+
 def why_refused(state: State, command: AnyCommand) -> str:
     result = apply(state, command, at=1000).result
     assert isinstance(result, Refused)
@@ -36,21 +41,21 @@ def heard(*levels: int) -> dict[NodeId, MemberView]:
 
 
 def test_level_rises_to_the_highest_that_all_hosts_know() -> None:
-    assert plan_feature_level(grown(3), heard(4, 3, 5)) == (RaiseFeatureLevel(level=3, hosts=(1, 2, 3)),)
+    assert plan_feature_level(early(3), heard(4, 3, 5)) == (RaiseFeatureLevel(level=3, hosts=(1, 2, 3)),)
 
 
 @pytest.mark.parametrize("levels", [(2, 1, 2), (2, 2), (1, 1, 1), (0, 0, 0)])
 def test_level_stays_while_a_host_knows_no_higher_one_or_is_not_heard_of(levels: tuple[int, ...]) -> None:
-    assert plan_feature_level(grown(3), heard(*levels)) == ()
+    assert plan_feature_level(early(3), heard(*levels)) == ()
 
 
 def test_removed_host_holds_nothing_back() -> None:
-    state = done(grown(3), RemoveHost(id=3))
+    state = done(early(3), RemoveHost(id=3))
     assert plan_feature_level(state, heard(2, 2)) == (RaiseFeatureLevel(level=2, hosts=(1, 2)),)
 
 
 def test_level_never_falls() -> None:
-    state = raised(grown(2), 3)
+    state = raised(early(2), 3)
     assert plan_feature_level(state, heard(2, 2)) == ()
     assert "is 3 already" in why_refused(state, RaiseFeatureLevel(level=2, hosts=(1, 2)))
 
@@ -60,8 +65,8 @@ def raised(state: State, level: int) -> State:
 
 
 def test_level_does_not_rise_past_a_host_that_joined_meanwhile() -> None:
-    (command,) = plan_feature_level(grown(2), heard(2, 2))
-    assert "other hosts" in why_refused(grown(3), command)
+    (command,) = plan_feature_level(early(2), heard(2, 2))
+    assert "other hosts" in why_refused(early(3), command)
 
 
 def test_host_that_knows_less_than_the_cluster_uses_is_not_admitted() -> None:
@@ -78,8 +83,8 @@ def test_host_that_knows_less_than_the_cluster_uses_is_not_admitted() -> None:
         seal_key=b"",
         feature_level=2,
     )
-    assert "install the release" in why_refused(raised(grown(2), 3), late)
-    assert done(raised(grown(2), 2), late).hosts[3].name == "h9"
+    assert "install the release" in why_refused(raised(early(2), 3), late)
+    assert done(raised(early(2), 2), late).hosts[3].name == "h9"
 
 
 @pytest.mark.parametrize(
@@ -93,15 +98,15 @@ def test_host_that_knows_less_than_the_cluster_uses_is_not_admitted() -> None:
     ],
 )
 def test_refusal_names_the_hosts_to_upgrade(levels: tuple[int, ...], text: str) -> None:
-    assert text in explain_needed_level(grown(3), heard(*levels), 3)
+    assert text in explain_needed_level(early(3), heard(*levels), 3)
 
 
 def test_refusal_does_not_list_a_thousand_hosts() -> None:
-    assert "h2, h3, h4, h5 and 5 more run" in explain_needed_level(grown(10), heard(3, *[1] * 9), 3)
+    assert "h2, h3, h4, h5 and 5 more run" in explain_needed_level(early(10), heard(3, *[1] * 9), 3)
 
 
 def test_host_put_back_to_an_earlier_release_is_named() -> None:
-    state = raised(grown(3), 3)
+    state = raised(early(3), 3)
     assert outdated_members(state, heard(3, 2, 4)) == {node_id(2)}
     (alarm,) = outdated_alarms(state, heard(3, 2, 4))
     assert alarm.startswith("h2 was put back to release 0.2")
@@ -110,4 +115,4 @@ def test_host_put_back_to_an_earlier_release_is_named() -> None:
 
 @pytest.mark.parametrize("levels", [(3, 3, 3), (3, 4, 5), (3, 3)])
 def test_no_host_is_outdated_that_knows_what_the_cluster_uses_or_says_nothing(levels: tuple[int, ...]) -> None:
-    assert outdated_alarms(raised(grown(3), 3), heard(*levels)) == ()
+    assert outdated_alarms(raised(early(3), 3), heard(*levels)) == ()

@@ -8,11 +8,11 @@ from tests.fakes.planning import plan
 from tests.fakes.states import done, grown, node_id
 
 
-def test_host_is_marked_down_once_it_has_been_dead_for_10_seconds() -> None:
+def test_host_is_marked_down_once_it_has_been_dead_for_3_seconds() -> None:
     state = grown(2)
-    assert plan(state, ClusterView(dead_for={node_id(2): 9.9}), 1, Random(1)) == ()
-    (command,) = plan(state, ClusterView(dead_for={node_id(2): 10.0}), 1, Random(1))
-    assert command == MarkHostDown(id=2, why="h2 has not answered for 10 s")
+    assert plan(state, ClusterView(dead_for={node_id(2): 2.9}), 1, Random(1)) == ()
+    (command,) = plan(state, ClusterView(dead_for={node_id(2): 3.0}), 1, Random(1))
+    assert command == MarkHostDown(id=2, why="h2 has not answered for 3 s")
     assert plan(done(state, command), ClusterView(dead_for={node_id(2): 11.0}), 1, Random(1)) == ()
 
 

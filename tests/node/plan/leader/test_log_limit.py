@@ -2,7 +2,7 @@
 
 import ast
 from pathlib import Path
-from typing import get_args
+from typing import Any, get_args
 
 import pytest
 
@@ -17,7 +17,8 @@ MADE_BY_HOSTS = ("plan/**/*.py", "host/*.py", "joining/admission.py", "operation
 
 def make(kind: type[c.Command]) -> c.SingleCommand:
     """A command without values: only its type counts here."""
-    return kind(**dict.fromkeys(kind.__struct_fields__))
+    values: Any = dict.fromkeys(kind.__struct_fields__)
+    return kind(**values)
 
 
 def is_refused(kind: type[c.Command], log_bytes: int = MAX_LOG_BYTES) -> bool:

@@ -277,7 +277,7 @@ def test_service_that_cannot_be_planned_is_told_and_costs_the_others_nothing() -
     odd = msgspec.structs.replace(state.services[1], stack_id=99)
     state = msgspec.structs.replace(state, services={**state.services, 1: odd})
     planned = planner.round(state, ClusterView(), NOW, rng)
-    assert [(each.what, type(each.error)) for each in planned.failures] == [("service 1", KeyError)]
+    assert [(each.what, type(each.error)) for each in planned.failures] == [("service web", KeyError)]
     state = play(planner, done(state, Batch(commands=planned.commands)), rng)
     assert state.services[1].message == CANNOT_PLAN
     assert [row.service_id for row in live(state)] == [2]

@@ -5,14 +5,14 @@ import time
 import msgspec
 import pytest
 
-from node.commands import MarkHostDown, Placement, SetHostState
-from node.model import Container, LaunchConfig, PortBinding, State
+from node.commands import CreateContainer, CreateService, MarkHostDown, Placement, ReportHost, SetHostState
+from node.model import Container, EngineTrouble, HostFacts, LaunchConfig, PortBinding, Refused, State
 from node.plan.leader.filters import MAX_ON_HOST
 from node.plan.leader.scheduler import NoPlace, place
-from node.state import Allocations
+from node.state import Allocations, apply
 from node.state.ports import FIRST_CHOSEN_PORT, LAST_PORT
 from node.state.rules import MAX_PORTS
-from tests.fakes.states import done, grown, launch
+from tests.fakes.states import done, grown, launch, node_id, with_stack
 
 
 def container(container_id: int, host_id: int, **fields: object) -> Container:
@@ -36,8 +36,8 @@ def chosen(
     return placement
 
 
-def refused(state: State, *rows: Container, config: LaunchConfig | None = None) -> str:
-    placement = place(state, Allocations(rows), environment_id=5, launch=config or launch())
+def refused(state: State, *rows: Container, config: LaunchConfig | None = None, service_id: int | None = None) -> str:
+    placement = place(state, Allocations(rows), environment_id=5, launch=config or launch(), service_id=service_id)
     assert isinstance(placement, NoPlace), placement
     return placement.why
 
@@ -56,7 +56,7 @@ def test_place_counts_no_container_that_is_to_be_removed() -> None:
 
 
 def test_place_says_how_to_get_hosts_when_there_are_none() -> None:
-    assert "node join" in refused(grown(0))
+    assert "`node token create --env 1a5` prints the command" in refused(grown(0))
 
 
 def test_place_counts_excluded_hosts_by_reason() -> None:
@@ -64,7 +64,7 @@ def test_place_counts_excluded_hosts_by_reason() -> None:
     port = (PortBinding(public=10086, private=80),)
     why = refused(state, container(1, 1, ports=port), container(2, 2, ports=port), config=launch(ports=("10086:80",)))
     assert why == (
-        "no host fits: 2 of 3 hosts have port 10086/tcp taken (h1, h2), 1 is inactive (h3): "
+        "no host fits: 2 of 3 hosts have port 10086/tcp taken (c1 on h1, c2 on h2), 1 is inactive (h3): "
         "free the port or add a host or activate it"
     )
 
@@ -75,15 +75,48 @@ def test_place_avoids_hosts_that_are_down() -> None:
     assert "1 of 1 host is down (h1)" in refused(done(grown(1), MarkHostDown(id=1, why="test")))
 
 
+@pytest.mark.parametrize(
+    ("trouble", "ports", "why"),
+    [
+        ("down", (), "without a working Docker"),
+        ("hangs", ("80:80",), "without a working Docker"),
+        ("no-rules", ("80:80",), "without Docker's firewall rules"),
+        ("no-rules", (), None),
+    ],
+)
+def test_place_avoids_hosts_whose_docker_cannot_run_the_container(
+    trouble: EngineTrouble, ports: tuple[str, ...], why: str | None
+) -> None:
+    state = done(grown(2), ReportHost(node=node_id(1), engine_trouble=trouble))
+    assert chosen(state, config=launch(ports=ports)).host_id == (1 if why is None else 2)
+    alone = done(grown(1), ReportHost(node=node_id(1), engine_trouble=trouble))
+    if why is not None:
+        assert refused(alone, config=launch(ports=ports)) == (
+            f"no host fits: 1 of 1 host is {why} (h1): repair Docker there: see `node host ls`"
+        )
+
+
 def test_place_keeps_to_the_requested_host() -> None:
     state = grown(3)
     assert chosen(state, config=launch(requested_host_id=3)).host_id == 3
     down = done(state, MarkHostDown(id=3, why="test"))
-    assert "not the requested host 3" in refused(down, config=launch(requested_host_id=3))
+    assert "not the requested host 1h3" in refused(down, config=launch(requested_host_id=3))
 
 
 def test_place_says_that_corral_itself_uses_a_port() -> None:
     assert "8080/tcp in use as the API of Corral" in refused(grown(1), config=launch(ports=("8080:80",)))
+
+
+@pytest.mark.parametrize("port", ["53:53/udp", "53:5353/tcp", "0.0.0.0:53:53/udp", "169.254.169.250:53:53/udp"])
+def test_port_of_the_dns_server_is_refused_with_the_way_that_works(port: str) -> None:
+    why = refused(grown(2), config=launch(ports=("80:80", port)))
+    assert "in use as the DNS server of Corral (h1, h2)" in why
+    assert "ADDRESS:53:53/udp" in why
+
+
+@pytest.mark.parametrize("port", ["192.0.2.1:53:53/udp", "5353:53/udp", "53"])
+def test_port_53_is_free_on_one_address_and_inside_a_container(port: str) -> None:
+    assert chosen(grown(1), config=launch(ports=(port,))).host_id == 1
 
 
 def test_place_names_at_most_five_hosts_of_a_reason() -> None:
@@ -145,6 +178,39 @@ def test_port_bound_to_an_address_leaves_that_of_another_address_free() -> None:
     used = container(1, 1, ports=(PortBinding(public=FIRST_CHOSEN_PORT, private=80, bind="192.0.2.1"),))
     config = launch(ports=("192.0.2.2::80", "192.0.2.1::80", "80"))
     assert [port.public - FIRST_CHOSEN_PORT for port in chosen(grown(1), used, config=config).ports] == [0, 1, 2]
+
+
+def with_addresses(hosts: int, addresses: dict[int, tuple[str, ...]]) -> State:
+    state = msgspec.structs.replace(grown(hosts), feature_level=3)
+    rows = {
+        host.id: msgspec.structs.replace(host, facts=HostFacts(addresses=addresses.get(host.id, ())))
+        for host in state.hosts.values()
+    }
+    return msgspec.structs.replace(state, hosts=rows)
+
+
+def test_port_on_one_address_is_published_on_the_host_that_has_it() -> None:
+    state = with_addresses(3, {1: ("192.0.2.1",), 2: ("192.0.2.2", "10.0.0.7"), 3: ("192.0.2.3",)})
+    assert chosen(state, config=launch(ports=("10.0.0.7:80:80",))).host_id == 2
+    assert chosen(state, config=launch(ports=("127.0.0.1:80:80",))).host_id == 1
+    why = refused(state, config=launch(ports=("10.0.0.8:80:80",)))
+    assert "3 of 3 hosts are without the address 10.0.0.8 (h1, h2, h3): publish the port on an address" in why
+    unknown = with_addresses(2, {1: ("192.0.2.1",)})
+    assert chosen(unknown, config=launch(ports=("10.0.0.8:80:80",))).host_id == 2
+
+
+def test_port_on_an_address_that_no_host_has_is_refused_with_those_there_are() -> None:
+    state = with_stack(with_addresses(2, {1: ("192.0.2.1",), 2: ("192.0.2.2", "10.0.0.7")}))
+    config = launch(ports=("10.0.0.8:80:80",))
+    for command in (
+        CreateContainer(uuid="u", environment_id=5, name="one", launch=config),
+        CreateService(uuid="u", stack_id=1, name="web", launch=config),
+    ):
+        result = apply(state, command, at=1).result
+        assert isinstance(result, Refused)
+        assert result.message == (
+            "no host has the address 10.0.0.8: there are 192.0.2.1 on h1; 192.0.2.2, 10.0.0.7 on h2"
+        )
 
 
 def test_refusal_stays_short_when_each_host_has_its_own_reason() -> None:

@@ -20,7 +20,9 @@ from node.commands import (
     RemoveService,
     RemoveStack,
     ReportContainers,
+    ReportHost,
     SetContainerDesired,
+    SetServiceState,
     UpdateService,
     UpdateStack,
 )
@@ -31,25 +33,26 @@ from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
 
 NOW = 10_000
+ALL_UP = ClusterView()
 
 
-def planned(state: State, rng: Random | None = None) -> State:
+def planned(state: State, rng: Random | None = None, view: ClusterView = ALL_UP) -> State:
     """Apply what is planned, all of which must be taken, until nothing is."""
     rng = rng or Random(1)
     for _ in range(20):
-        commands = plan(state, ClusterView(), NOW, rng)
+        commands = plan(state, view, NOW, rng)
         if not commands:
             return state
         state = done(state, Batch(commands=commands), at=NOW)
     raise AssertionError(f"the plan does not come to an end: {commands}")
 
 
-def settled(state: State, rng: Random | None = None) -> State:
+def settled(state: State, rng: Random | None = None, view: ClusterView = ALL_UP) -> State:
     """Plan, let the hosts do it, and so on until both have nothing to do."""
     rng = rng or Random(1)
     for _ in range(10):
         before = state
-        state = carried_out(planned(state, rng))
+        state = carried_out(planned(state, rng, view))
         if state is before:
             return state
     raise AssertionError("the cluster does not settle")
@@ -116,9 +119,9 @@ def test_slot_waits_for_its_old_container_to_be_gone_so_that_the_name_stays() ->
     assert state.services[1].state == "updating-active"
 
 
-def test_slot_of_a_container_on_a_dead_host_is_passed_over() -> None:
+def test_slot_of_a_container_on_a_dead_host_is_passed_over_below_feature_level_3() -> None:
     rng = Random(1)
-    state = settled(shop(hosts=2, scale=2), rng)
+    state = settled(with_service(with_stack(grown(2, feature_level=2)), scale=2), rng)
     state = done(state, MarkHostDown(id=1, why="test"))
     lost = next(row for row in live(state) if row.host_id == 1)
     dead = ClusterView(dead_for={node_id(1): 100.0})
@@ -127,10 +130,12 @@ def test_slot_of_a_container_on_a_dead_host_is_passed_over() -> None:
     assert numbers(state) == [1, 2, 3]
 
 
-def test_nothing_moves_off_a_host_that_is_only_down() -> None:
-    state = settled(shop(hosts=2, scale=2))
+def test_nothing_moves_off_a_dead_host_while_an_earlier_release_is_in_the_cluster() -> None:
+    state = msgspec.structs.replace(settled(shop(hosts=2, scale=2)), feature_level=2)
     state = done(state, MarkHostDown(id=1, why="test"))
-    assert plan(state, ClusterView(dead_for={node_id(1): 100.0}), NOW, Random(1)) == ()
+    (told,) = plan(state, ClusterView({node_id(1): 100.0}, frozenset({node_id(1)})), NOW, Random(1))
+    assert isinstance(told, SetServiceState)
+    assert told.state == "updating-active"
 
 
 def test_containers_of_a_removed_host_are_replaced_elsewhere() -> None:
@@ -147,7 +152,7 @@ def test_service_says_why_it_waits_when_no_host_fits_and_goes_on_when_one_does()
     state = settled(shop(hosts=1, scale=2, launch=launch(ports=("10086:80",))), rng)
     assert state.services[1].state == "activating"
     assert state.services[1].message is not None
-    assert "port 10086/tcp taken (h1)" in state.services[1].message
+    assert "port 10086/tcp taken (shop_web_1 on h1)" in state.services[1].message
     state = settled(done(state, UpdateService(id=1, scale=1)), rng)
     assert (state.services[1].state, state.services[1].message) == ("active", None)
 
@@ -160,12 +165,34 @@ def test_service_says_what_its_hosts_report_when_a_container_does_not_run(status
     assert state.services[1].message == "shop_web_1: no such image"
 
 
+def test_active_service_says_why_a_container_does_not_keep_running_until_it_does() -> None:
+    state = settled(shop(scale=2))
+    runs = live(state)[0].seen
+    ended = msgspec.structs.replace(runs, status="exited", message="exited with code 3")
+    state = planned(report(state, live(state)[0], ended))
+    assert (state.services[1].state, state.services[1].message) == ("active", "shop_web_1: exited with code 3")
+    state = planned(report(state, live(state)[0], runs))
+    assert (state.services[1].state, state.services[1].message) == ("active", None)
+
+
 def test_service_says_that_a_host_is_down_when_it_waits_for_its_container() -> None:
     state = planned(shop(hosts=1, scale=1))
     state = done(state, MarkHostDown(id=1, why="test"))
     dead = ClusterView(dead_for={node_id(1): 100.0})
     state = done(state, Batch(commands=plan(state, dead, NOW, Random(1))))
     assert "h1, which is down" in (state.services[1].message or "")
+
+
+def test_container_is_replaced_elsewhere_while_docker_on_its_host_is_silent_and_the_service_says_why() -> None:
+    state = done(settled(shop(hosts=2, scale=2)), ReportHost(node=node_id(2), engine_trouble="hangs"))
+    (row,) = (row for row in live(state) if row.host_id == 2)
+    state = planned(report(state, row, ContainerStatus(status="exited")))
+    assert [each.host_id for each in live(state)] == [1, 2], "it stays there, and starts again with Docker"
+    state = done(state, SetContainerDesired(id=row.id, desired="removed", why="test"))
+    added = [each for each in plan(state, ClusterView(), NOW, Random(2)) if isinstance(each, AddContainer)]
+    assert [each.placement.host_id for each in added] == [1]
+    state = planned(done(shop(hosts=1, scale=1), ReportHost(node=node_id(1), engine_trouble="down")))
+    assert "without a working Docker (h1)" in (state.services[1].message or "")
 
 
 def test_start_once_containers_that_have_ended_count_as_settled() -> None:
@@ -210,11 +237,17 @@ def test_service_of_scale_0_is_active_at_once() -> None:
     assert planned(shop(scale=0)).services[1].state == "active"
 
 
-def test_container_name_taken_by_somebody_is_said_and_never_planned() -> None:
-    state = settled(shop(scale=1))
+def test_slot_is_filled_whatever_other_containers_are_called() -> None:
+    state = done(settled(shop(scale=1)), UpdateService(id=1, name="old"))
+    state = settled(with_service(state, "web"), Random(2))
+    assert [(row.service_id, row.name) for row in live(state)] == [(1, "shop_web_1"), (2, "shop_web_1")]
+
+
+def test_container_name_that_is_taken_is_said_and_never_planned_below_feature_level_3() -> None:
+    state = settled(with_service(with_stack(grown(1, feature_level=2)), scale=1))
     state = done(state, UpdateService(id=1, name="old"))
     state = planned(with_service(state, "web"))
-    assert "shop_web_1 is taken by container 1" in (state.services[2].message or "")
+    assert "shop_web_1 is taken by container 1i1" in (state.services[2].message or "")
     state = settled(done(state, RemoveService(id=1)), Random(2))
     assert state.services[2].state == "active"
 
@@ -224,9 +257,46 @@ def test_containers_keep_their_name_when_the_stack_is_renamed() -> None:
     assert live(state)[0].name == "shop_web_1"
 
 
+def test_container_of_a_service_that_is_not_to_start_stays_stopped_until_it_is_started_by_hand() -> None:
+    state = settled(shop(scale=2, launch=launch(start_on_create=False)))
+    assert [row.desired for row in live(state)] == ["stopped", "stopped"]
+    assert state.services[1].state == "active"
+    started = settled(done(state, SetContainerDesired(id=1, desired="running", why="test")))
+    assert [row.desired for row in live(started)] == ["running", "stopped"]
+    again = settled(done(settled(done(started, DeactivateService(id=1))), ActivateService(id=1)))
+    assert [row.desired for row in live(again)] == ["stopped", "stopped"]
+
+
+@pytest.mark.parametrize(("retain_ip", "hosts"), [(True, 3), (False, 1)])
+def test_replacement_has_the_address_of_its_slot_only_if_the_service_retains_it(retain_ip: bool, hosts: int) -> None:
+    state = msgspec.structs.replace(shop(hosts=hosts, scale=3, retain_ip=retain_ip), feature_level=3)
+    rng = Random(1)
+    state = settled(state, rng)
+    before = {row.number: row.address for row in live(state)}
+    for row in live(state)[:2]:
+        state = done(state, SetContainerDesired(id=row.id, desired="removed", why="test"))
+    state = settled(state, rng)
+    assert ({row.number: row.address for row in live(state)} == before) is retain_ip
+    state = settled(done(state, UpdateService(id=1, scale=1)), rng)
+    state = settled(done(state, UpdateService(id=1, scale=3)), rng)
+    assert ({row.number: row.address for row in live(state)} == before) is retain_ip
+
+
+def test_replacement_goes_elsewhere_if_the_host_of_its_address_is_gone() -> None:
+    state = msgspec.structs.replace(shop(hosts=2, scale=1, retain_ip=True), feature_level=3)
+    rng = Random(1)
+    state = settled(state, rng)
+    first = live(state)[0]
+    assert first.host_id is not None
+    state = settled(done(state, SetContainerDesired(id=first.id, desired="removed", why="test")), rng)
+    state = settled(done(state, RemoveHost(id=first.host_id)), rng)
+    assert [row.host_id for row in live(state)] == [3 - first.host_id]
+    assert state.services[1].state == "active"
+
+
 def test_standalone_container_is_placed_or_says_why_not() -> None:
     create = CreateContainer(uuid="u", environment_id=5, name="tool", launch=launch())
-    assert "node join" in (planned(done(grown(0), create)).containers[1].message or "")
+    assert "node token create" in (planned(done(grown(0), create)).containers[1].message or "")
     assert planned(done(grown(1), create)).containers[1].host_id == 1
 
 

@@ -1,0 +1,45 @@
+"""What keeps a host's Docker from running containers, as the host reports it, and what to do about it.  Pure."""
+
+from collections.abc import Mapping
+
+from node.model import SILENT_ENGINE, EngineTrouble, Host, State
+
+GRACE = 120.0
+"""Seconds for which Docker may be silent before the containers that have ended there start on other hosts.  A restart
+of Docker takes less, and so does an upgrade."""
+
+WORDS: Mapping[EngineTrouble, tuple[str, str]] = {
+    "down": ("Docker does not run", "start it there with `systemctl start docker`"),
+    "hangs": ("Docker hangs", "restart it there with `systemctl restart docker`"),
+    "no-rules": (
+        "Docker's firewall rules are gone",
+        "restart Docker there with `systemctl restart docker`; published ports are dead until then",
+    ),
+}
+"""What is wrong, and what to do."""
+
+
+def answers(host: Host) -> bool:
+    """Whether the host's Docker can start and stop containers."""
+    return host.engine_trouble not in SILENT_ENGINE
+
+
+def is_given_up(host: Host, now: int) -> bool:
+    """Whether the host's Docker has been silent for too long; `now` in milliseconds."""
+    return host.engine_silent_since is not None and now - host.engine_silent_since >= GRACE * 1000
+
+
+def explain_engine(host: Host) -> tuple[str, str] | None:
+    """Return what is wrong with the host's Docker and what to do; None if it works, or if the host is down."""
+    return WORDS.get(host.engine_trouble) if host.up else None
+
+
+def tell_engine(host: Host) -> str | None:
+    """Return the same as one text."""
+    said = explain_engine(host)
+    return None if said is None else ": ".join(said)
+
+
+def hosts_without_engine(state: State) -> list[Host]:
+    """Return the hosts that report trouble with Docker."""
+    return [host for host in state.hosts.values() if host.removed is None and explain_engine(host) is not None]

@@ -1,0 +1,95 @@
+"""Containers that have the volumes or the network of others of their unit: what they need, and when they start again.
+
+An engine knows the others by ids that change when they are made again.  So each such container has a label with the ids
+that it was made for.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import msgspec
+
+from node.model import Container
+from node.plan.host.names import uses_names
+from node.ports import USES_LABEL, ContainerSpec, EngineContainer
+from node.state.units import part_named, uses_of
+
+
+@dataclass(frozen=True, slots=True)
+class Bond:
+    """What one container has of others."""
+
+    volumes_from: tuple[str, ...]
+    """The engine's ids."""
+    owner: Container | None
+    """The container whose network it shares."""
+    network: EngineContainer | None
+    """The same in the engine."""
+    is_complete: bool
+    """Whether all others are there."""
+
+    @property
+    def uses(self) -> str:
+        """The label that says for which containers it was made."""
+        return " ".join((*self.volumes_from, *((self.network.external_id,) if self.network else ())))
+
+    @property
+    def may_start(self) -> bool:
+        """Whether the network runs that it shares, if any."""
+        return self.owner is None or (self.network is not None and self.network.status == "running")
+
+    def fits(self, there: EngineContainer) -> bool:
+        """Whether a container was made for the others as they are now; if some are missing, it has to wait anyway."""
+        return not self.is_complete or there.uses == self.uses
+
+    def has_lost_network(self, there: EngineContainer) -> bool:
+        """Whether the network that a container shares was started again after it: it has none then."""
+        return (
+            self.network is not None
+            and self.network.status == there.status == "running"
+            and (there.started or 0) < (self.network.started or 0)
+        )
+
+
+def bonds_of(rows: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> dict[str, Bond]:
+    """Return the bonds of a host's containers, by uuid; `known` are those that the engine has."""
+    users = [row for row in rows.values() if row.removed is None and uses_of(row.launch)]
+    if not users:
+        return {}
+    units: dict[str, dict[str, Container]] = defaultdict(dict)
+    for row in rows.values():
+        if row.removed is None:
+            units[row.deployment_unit][row.sidekick] = row
+    return {row.uuid: _bond(row, units[row.deployment_unit], known) for row in users}
+
+
+def _bond(row: Container, unit: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> Bond:
+    others = {name: unit.get(part_named(name, unit)) for name in uses_of(row.launch)}
+    there = {name: known[each.uuid] for name, each in others.items() if each is not None and each.uuid in known}
+    network = row.launch.network_launch_config or ""
+    return Bond(
+        volumes_from=tuple(
+            there[name].external_id for name in row.launch.data_volumes_from_launch_configs if name in there
+        ),
+        owner=others.get(network),
+        network=there.get(network),
+        is_complete=len(there) == len(others),
+    )
+
+
+def with_bond(spec: ContainerSpec, bond: Bond) -> ContainerSpec:
+    """Return the container with what it has of the others; the agent writes its resolv.conf if it has one."""
+    labels = {**spec.launch.labels, USES_LABEL: bond.uses}
+    changed = msgspec.structs.replace(
+        spec, volumes_from=bond.volumes_from, launch=msgspec.structs.replace(spec.launch, labels=labels)
+    )
+    if bond.network is None:
+        return changed
+    # Docker shares its own resolv.conf of the other container, but not the one that we mount there.
+    has_names = bond.owner is not None and uses_names(bond.owner.launch)
+    return msgspec.structs.replace(
+        changed,
+        network=f"container:{bond.network.external_id}",
+        resolv_conf="" if has_names else None,
+    )

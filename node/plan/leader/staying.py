@@ -1,0 +1,53 @@
+"""What ties a container to its host: such a container waits when its host is down.  All others move."""
+
+from collections.abc import Collection
+
+from node.model import Container, LaunchConfig, Service
+from node.state.affinity import is_global
+from node.state.health import START_ONCE
+from node.state.volumes import MOVE_LABEL, is_on_network
+
+_OF_THE_SYSTEM = ("/dev", "/etc", "/lib/modules", "/proc", "/run", "/sys", "/usr", "/var/run")
+"""Folders of a host that are the same on every host: mounting them is no reason to stay."""
+
+
+def why_it_stays(row: Container) -> str | None:
+    """Return why a container must wait for its host, None if it can be replaced elsewhere."""
+    if is_global(row.launch.labels):
+        return "its service has one container on each host"
+    label = row.launch.labels.get(MOVE_LABEL)
+    if label == "no":
+        return f"its label {MOVE_LABEL} is no"
+    if row.launch.requested_host_id is not None:
+        return "it was requested there"
+    data = next(filter(None, (_own_data(row.launch, each) for each in row.launch.data_volumes)), None)
+    if data is not None and label != "always":
+        return f"it has data there in {data}; the label {MOVE_LABEL}=always would start it elsewhere without"
+    return None
+
+
+def why_none_moves(service: Service | None, unit: Collection[Container]) -> str | None:
+    """Return why a container and its sidekicks stay on a host that is drained, None if they can be replaced elsewhere.
+
+    Besides what keeps them on a host that is down: no other host would go on with what they have begun.
+    """
+    if service is None:
+        return "it belongs to no service, which would start another one"
+    first = next((row for row in unit if not row.sidekick), None)
+    if first is not None and first.launch.labels.get(START_ONCE) == "true":
+        return "it runs only once, and would begin again elsewhere"
+    upgrade = service.upgrade
+    if upgrade is not None and any(
+        upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
+    ):
+        return f"the upgrade of {service.name} would replace it: finish that or roll it back"
+    return next(filter(None, map(why_it_stays, unit)), None)
+
+
+def _own_data(launch: LaunchConfig, volume: str) -> str | None:
+    """Return the source of a mount that holds data of this host only, such as a named volume."""
+    source, colon, inside = volume.partition(":")
+    if not source.startswith("/"):
+        return None if is_on_network(launch, source) else source
+    is_shared = any(source == each or source.startswith(f"{each}/") for each in _OF_THE_SYSTEM)
+    return None if not colon or is_shared or "ro" in inside.partition(":")[2].split(",") else source
