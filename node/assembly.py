@@ -4,9 +4,11 @@ Starts nothing; node.daemon does.  Parts know each other only through what is pa
 """
 
 import random
+import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -26,28 +28,37 @@ from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
 from node.host.certificate_renewal import CertificateRenewal
+from node.host.claims import Claims, find_place
 from node.host.doctor import Doctor
+from node.host.engine_health import EngineHealth
+from node.host.health_checks import HealthChecks
 from node.host.host_reporter import HostReporter
 from node.host.image_puller import ImagePuller
+from node.host.join_secrets import JoinSecrets
 from node.host.local_identity import LocalIdentity
+from node.host.lookups import Lookups
 from node.host.machine import Machine
 from node.host.names import Names
+from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
+from node.host.resolvers import HostResolvers
+from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.usage import Usages
 from node.joining.addresses import AddressUnclear, local_interfaces, pick_advertise_address
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
+from node.overlay.docker_firewall import has_lost_rules
 from node.overlay.overlay import Overlay
 from node.peers.credentials import Credentials
 from node.peers.gossip import Gossip
 from node.peers.invalid_input import InvalidInputLog
-from node.peers.link import Link
+from node.peers.link import Handler, Link
 from node.peers.reachability import HostReachability
 from node.peers.streams import Streams
 from node.plan.api_names import api_names
-from node.plan.host.troubles import TroubleNotice
+from node.plan.host.troubles import Trouble, TroubleNotice
 from node.plan.host.waking import Part, loops_to_wake
 from node.ports import StreamingEngine
 from node.store.identity import DataFolder, Identity
@@ -113,6 +124,8 @@ class Parts:
     leader_loop: LeaderLoop
     overlay_loop: OverlayLoop | None
     agent: Agent
+    engine_health: EngineHealth
+    health_checks: HealthChecks
     image_puller: ImagePuller
     names: Names
     local_identity: LocalIdentity
@@ -122,10 +135,14 @@ class Parts:
     doctor: Doctor
     streams: Streams
     usages: Usages
+    lookups: Lookups
+    join_secrets: JoinSecrets
+    comparer: SecretComparer
     api_certificate: SignedByCluster | OwnFiles
     audit_writer: AuditWriter
     key_distributor: KeyDistributor
     supervisor: Supervisor
+    claims: Claims
 
 
 def now_ms() -> int:
@@ -140,6 +157,7 @@ def assemble(identity: Identity, folder: DataFolder, options: Options) -> Parts:
     engine = _make_engine(identity, folder, options)
     overlay_loop = _make_overlay_loop(identity, consensus, engine, options)
     machine = Machine()
+    agent = _make_agent(identity, consensus, engine, overlay_loop)
     local_identity = LocalIdentity(folder, identity)
     renewal = CertificateRenewal(local_identity, consensus, base.link, base.admission, base.credentials, now=time.time)
     names = _make_names(identity, base, folder, options)
@@ -152,13 +170,16 @@ def assemble(identity: Identity, folder: DataFolder, options: Options) -> Parts:
             identity.node,
             consensus,
             dead_since=gossip.dead_since,
+            lost=lambda: names.lost,
             plan_seals=base.admission.plan_seals,
             now_ms=consensus.time_ms,
             rng=random.SystemRandom(),
             wanted_voters=options.voters,
         ),
         overlay_loop=overlay_loop,
-        agent=_make_agent(identity, consensus, engine, overlay_loop),
+        agent=agent,
+        engine_health=_make_engine_health(identity, consensus, engine, agent, options),
+        health_checks=HealthChecks(identity.node, consensus, random.SystemRandom().random),
         image_puller=ImagePuller(identity.node, consensus, engine, seal_private=identity.seal_private),
         names=names,
         local_identity=local_identity,
@@ -168,10 +189,14 @@ def assemble(identity: Identity, folder: DataFolder, options: Options) -> Parts:
         doctor=_make_doctor(base, options, local_identity, engine, overlay_loop, names),
         streams=Streams(identity.node, consensus, engine, base.link),
         usages=Usages(identity.node, machine, base.link, now_ms),
+        lookups=Lookups(identity.node, consensus, engine, base.link, lambda: names.resolvers.current().servers),
+        comparer=SecretComparer(identity.node, identity.seal_private, lambda: consensus.state, base.link),
+        join_secrets=JoinSecrets(identity.node, identity.seal_private, lambda: consensus.state, base.link),
         api_certificate=_make_api_certificate(folder, renewal),
         audit_writer=AuditWriter(identity.node, consensus),
         key_distributor=KeyDistributor(identity.node, identity.seal_private, consensus, random.SystemRandom()),
         supervisor=consensus.supervisor,
+        claims=_make_claims(local_identity, base, folder, overlay_loop),
     )
     _connect(parts)
     return parts
@@ -215,6 +240,24 @@ def _assemble_base(identity: Identity, folder: DataFolder, options: Options) -> 
     return Base(store, credentials, link, gossip, probes, consensus, admission, invalid_inputs)
 
 
+def _handlers_of(parts: Parts) -> Mapping[Kind, Handler]:
+    """Return who answers which requests of other nodes."""
+    base, consensus = parts.base, parts.base.consensus
+    return {
+        Kind.PREFLIGHT: base.admission.answer_preflight,
+        Kind.JOIN: base.admission.answer_join,
+        Kind.ADMIT: base.admission.answer_admit,
+        Kind.RENEW: base.admission.answer_renew,
+        Kind.PROBE: parts.doctor.answer_probe,
+        Kind.USAGE: parts.usages.answer,
+        Kind.LOOKUP: parts.lookups.answer,
+        Kind.CLAIM: parts.claims.answer,
+        Kind.JOIN_SECRET: parts.join_secrets.answer,
+        Kind.COMPARE_SECRET: parts.comparer.answer,
+        **consensus.handlers,
+    }
+
+
 def _connect(parts: Parts) -> None:
     """Connect the parts: handlers of the link, and the wakeups after changes."""
     base = parts.base
@@ -227,15 +270,7 @@ def _connect(parts: Parts) -> None:
         feature_level=lambda: consensus.state.feature_level if consensus.has_state else 1,
         on_message=consensus.deliver,
         on_lost=consensus.peer_lost,
-        handlers={
-            Kind.PREFLIGHT: base.admission.answer_preflight,
-            Kind.JOIN: base.admission.answer_join,
-            Kind.ADMIT: base.admission.answer_admit,
-            Kind.RENEW: base.admission.answer_renew,
-            Kind.PROBE: parts.doctor.answer_probe,
-            Kind.USAGE: parts.usages.answer,
-            **consensus.handlers,
-        },
+        handlers=_handlers_of(parts),
         takers=consensus.takers,
         streamer=parts.streams.serve,
     )
@@ -258,6 +293,7 @@ def _connect(parts: Parts) -> None:
         parts.overlay_loop.on_news = parts.host_reporter.wakeup.set
     consensus.listen(_waker(parts))
     consensus.on_unreadable = link.drop
+    consensus.before_part = parts.claims.before_part
 
     def on_group() -> None:
         link.drop_removed()
@@ -267,10 +303,16 @@ def _connect(parts: Parts) -> None:
         parts.leader_loop.wakeup.set()
 
     consensus.listen_group(on_group)
+    parts.names.bridge_addresses = lambda: parts.agent.bridge_addresses
     notice = TroubleNotice()
-    base.gossip.labels = lambda now: notice.labels(consensus.trouble, now)
+    base.gossip.labels = lambda now: notice.labels(_trouble_of(parts), now)
     base.gossip.listen(on_member)
     base.gossip.know_hosts(_host_check(consensus))
+
+
+def _trouble_of(parts: Parts) -> Trouble | None:
+    """Return the worst problem of this host, which gossip tells the others."""
+    return parts.base.consensus.trouble or parts.names.trouble or parts.claims.trouble
 
 
 def _host_check(consensus: Consensus) -> Callable[[NodeId], bool]:
@@ -295,8 +337,8 @@ def _waker(parts: Parts) -> Applied:
     overlay_loop = (parts.overlay_loop.wakeup,) if parts.overlay_loop else ()
     wakeups: dict[Part, tuple[Wakeup, ...]] = {
         "planners": (parts.leader_loop.wakeup,),
-        "hosts": (parts.host_reporter.wakeup, parts.api_certificate.wakeup, *overlay_loop),
-        "names": (parts.names.wakeup,),
+        "hosts": (parts.host_reporter.wakeup, parts.api_certificate.wakeup, parts.claims.wakeup, *overlay_loop),
+        "names": (parts.names.wakeup, parts.health_checks.wakeup),
         "pulls": (parts.image_puller.wakeup,),
         "secrets": (parts.key_distributor.wakeup,),
         "agent": (parts.agent.wakeup,),
@@ -347,10 +389,19 @@ def meta_of(identity: Identity) -> Meta:
     )
 
 
+def _make_claims(identity: LocalIdentity, base: Base, folder: DataFolder, overlay_loop: OverlayLoop | None) -> Claims:
+    claims = Claims(
+        identity, base.consensus, base.link, secrets.token_hex(16), find_place(folder.path), folder.starts_file
+    )
+    if overlay_loop is not None:
+        claims.cut = overlay_loop.cut
+    return claims
+
+
 def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:
     if options.engine == "memory":
         return MemoryEngine(now_ms)
-    return DockerEngine(identity.cluster_id, resolv_dir=folder.path / "resolv")
+    return DockerEngine(identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=options.folders.secrets)
 
 
 def _make_overlay_loop(
@@ -390,7 +441,25 @@ def _make_agent(
     ready = overlay_loop.ready if overlay_loop else trio.Event()
     if overlay_loop is None:
         ready.set()
-    return Agent(identity.node, consensus, engine, ready=ready, now_ms=now_ms, seal_private=identity.seal_private)
+    resolvers = HostResolvers()
+    return Agent(
+        identity.node,
+        consensus,
+        engine,
+        ready=ready,
+        now_ms=now_ms,
+        seal_private=identity.seal_private,
+        host_search=lambda: resolvers.current().search,
+    )
+
+
+def _make_engine_health(
+    identity: Identity, consensus: Consensus, engine: StreamingEngine, agent: Agent, options: Options
+) -> EngineHealth:
+    health = EngineHealth(identity.node, consensus, engine, agent)
+    if options.has_overlay:
+        health.has_lost_rules = partial(trio.to_thread.run_sync, has_lost_rules)
+    return health
 
 
 def _make_names(identity: Identity, base: Base, folder: DataFolder, options: Options) -> Names:
@@ -426,6 +495,7 @@ def _make_doctor(
         overlay_is_probed=options.has_overlay,
         now=time.time,
         names_alarms=lambda: names.alarms,
+        ask_names=partial(ask_names, options.dns_listen),
         part_alarms=lambda: base.consensus.supervisor.alarms,
     )
 

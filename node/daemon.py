@@ -20,7 +20,7 @@ import resource
 import signal
 import socket
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -35,6 +35,7 @@ from node.api.http_server.listeners import open_tcp_listeners, open_unix_listene
 from node.api.http_server.server import Server, serve
 from node.api.routes import make_routes
 from node.api.sockets.feed import Feed
+from node.api.sockets.merged_logs import MergedLogs
 from node.api.sockets.proxying import Proxying
 from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.streaming import stream_routes
@@ -46,10 +47,12 @@ from node.config import DATA_DIR, RUN_DIR, Folders, api_url, sends_keys_in_clear
 from node.error_groups import first_error
 from node.logs import name_error, set_up
 from node.operations import NodeOperations
+from node.ports import ConsensusView
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
 from node.tasks.supervisor import CANNOT_RUN, CannotRunError, PartName
 from node.tasks.watchdog import Watchdog
+from protocol.ids import NodeId
 from protocol.seal import Keyring
 
 STOP_TIMEOUT = 8.0
@@ -147,6 +150,8 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
            |- leader loop      the leader's plans
            |- overlay_loop     bridge, tunnel, routes, rules
            |- agent            creates, starts, stops and removes containers
+           |- engine_health    asks Docker whether it works
+           |- health_checks    checks containers of other hosts
            |- image_puller     pulls images in advance
            |- names            feeds the DNS server
            |- host_reporter    reports this host to the cluster
@@ -167,6 +172,7 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
         async with trio.open_nursery() as outer:
             outer.start_soon(_stop_on_signal, stop)
             async with trio.open_nursery() as base:
+                base.start_soon(_stop_early, stop, parts, outer.cancel_scope)
                 await _start_base(parts, base)
                 api_stop = trio.Event()
                 async with trio.open_nursery() as work:
@@ -192,6 +198,10 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
             log.info("this host has left the cluster; nothing of it remains here")
     finally:
         parts.base.store.close()
+    _report_slow_steps(watchdog)
+
+
+def _report_slow_steps(watchdog: Watchdog) -> None:
     if watchdog.slow_steps:
         longest = watchdog.longest * 1000
         log.info("%d slow steps, the longest %.0f ms, of %s", watchdog.slow_steps, longest, watchdog.longest_of)
@@ -200,6 +210,13 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
 async def _cancel_at(event: trio.Event, scope: trio.CancelScope) -> None:
     await event.wait()
     scope.cancel()
+
+
+async def _stop_early(stop: trio.Event, parts: Parts, scope: trio.CancelScope) -> None:
+    """End everything if a signal comes while this node waits for permission to take part: nothing runs yet."""
+    await stop.wait()
+    if not parts.claims.takes_part:
+        scope.cancel()
 
 
 async def _run_work(
@@ -268,6 +285,8 @@ async def _start_work(parts: Parts, operations: NodeOperations, work: trio.Nurse
     if parts.overlay_loop:
         await start("overlay", parts.overlay_loop.run)
     await start("agent", parts.agent.run)
+    await start("engine health", parts.engine_health.run)
+    await start("health checks", parts.health_checks.run)
     await start("image puller", parts.image_puller.run)
     await start("names", parts.names.run)
     await start("host facts", parts.host_reporter.run)
@@ -276,12 +295,23 @@ async def _start_work(parts: Parts, operations: NodeOperations, work: trio.Nurse
     await start("known hosts", parts.address_tracker.track_others)
     await start("audit writer", parts.audit_writer.run)
     await start("secret keys", parts.key_distributor.run)
+    await start("claim", parts.claims.run)
     await parts.base.consensus.wait_state()
     await start("API certificate", parts.api_certificate.run)
-    feed = Feed(now_ms)
+    feed = Feed(now_ms, lambda: parts.base.consensus.applied_index)
     parts.base.consensus.listen(feed.note)
+    parts.base.consensus.listen_group(feed.note_group)
     await start("feed", feed.run)
     await start("API", _make_server(parts, operations, feed, api_stop).run)
+
+
+def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
+    """Tell a voter that was removed while it was down: there is no leader for it, and all other voters refuse it."""
+    others = {*view.voters} - {view.node}
+    if view.stale_since is None or not others or not others <= {*refused_by}:
+        return ()
+    advice = "`node leave --force` removes what is left of it here; then join again"
+    return (f"THE OTHER HOSTS REFUSE THIS ONE: it was removed from the cluster; {advice}",)
 
 
 def _make_server(parts: Parts, operations: NodeOperations, feed: Feed, stop: trio.Event) -> Server:
@@ -295,12 +325,23 @@ def _make_server(parts: Parts, operations: NodeOperations, feed: Feed, stop: tri
         now_ms=now_ms,
         rng=rng,
         join_info=parts.base.admission.join_info,
-        alarms=lambda: (*parts.base.consensus.alarms, *parts.names.alarms, *parts.supervisor.alarms),
+        alarms=lambda: (
+            *parts.base.consensus.alarms,
+            *parts.names.alarms,
+            *parts.claims.alarms,
+            *parts.supervisor.alarms,
+            *removal_alarms(parts.base.link.refused_by, parts.base.consensus.consensus),
+        ),
         quota_alarms=lambda: parts.base.consensus.quotas.alarms,
         read_barrier=parts.base.consensus.read_barrier,
         refusals=parts.base.invalid_inputs.counts,
         keys=keys,
         usages=parts.usages,
+        lookups=parts.lookups,
+        join_secrets=parts.join_secrets,
+        comparer=parts.comparer,
+        lost=lambda: parts.names.lost,
+        logs=MergedLogs(parts.streams, parts.base.consensus),
         audit=parts.audit_writer.note,
         sockets={
             "subscribe": SocketRoute(subscribing(feed)),

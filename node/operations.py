@@ -44,7 +44,7 @@ class NodeOperations:
 
     async def doctor(self) -> Sequence[Mapping[str, Any]]:
         """Return the findings about this host and its paths to others."""
-        findings = [*await self._parts.doctor.examine(), *self._examine_api()]
+        findings = [*await self._parts.doctor.examine(), *self._examine_api(), *self._parts.claims.findings]
         return [
             {"check": each.check, "level": each.level, "detail": each.detail, "try": each.try_} for each in findings
         ]
@@ -86,7 +86,8 @@ class NodeOperations:
                 await consensus.step_down()
                 self._note_wish(True)
                 await self._tell_of_leaving(host)
-                await consensus.submit(RemoveHost(id=host.id))
+                who = f"root on {host.name}" if consensus.state.feature_level >= 3 else ""
+                await consensus.submit(RemoveHost(id=host.id, who=who))
                 await self._hand_over()
             except (Unavailable, ApiError):
                 if not force:

@@ -7,7 +7,7 @@ error is replaced in the same way.
 """
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from math import inf
 from random import Random
@@ -77,6 +77,9 @@ log = logging.getLogger("corral.consensus")
 
 class Consensus(LocalReplica):
     """This node's member of the Raft group, and the state it has applied."""
+
+    before_part: Callable[[], Awaitable[None]] = staticmethod(trio.lowlevel.checkpoint)
+    """Awaited once, with the state from the disk, before this node sends or answers anything in the group."""
 
     def __init__(
         self,
@@ -200,6 +203,7 @@ class Consensus(LocalReplica):
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Load the disk and drive the core until cancelled; start again after each failure of the disk or the core."""
         raft = await self._make_core()
+        await self.before_part()
         if self.crash_loop.bars():
             self._stay_read_only(raft)
         task_status.started()
@@ -226,9 +230,11 @@ class Consensus(LocalReplica):
         self._group.read_index.fail()
         await trio.sleep(self._core.pause)
         try:
-            return await self._make_core()
+            raft = await self._make_core()
         except StoreFailedError as error:
             return await self._recover(raft, error)
+        notify(self._group_listeners)  # Without a leader until one is heard.
+        return raft
 
     async def _drive(self, raft: Raft) -> StoreFailedError | None:
         """Run the core until it stops; return the error if the disk failed.

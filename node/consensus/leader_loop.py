@@ -43,6 +43,8 @@ HAND_OVER_AGAIN = 10.0
 FAREWELL = 1.0
 """Seconds for which a removed host stays in the group, so that it learns of its removal."""
 
+JOINING = 5.0
+"""Seconds that a host may take from its admission to its first gossip before it counts as dead."""
 SILENT = 2.0
 """Seconds without a reply after which a member counts as missing; heartbeats are much more frequent."""
 
@@ -62,7 +64,10 @@ class LeaderLoop:
         now_ms: Callable[[], int],
         rng: Random,
         wanted_voters: int | None = None,
+        lost: Callable[[], Collection[NodeId]] | None = None,
     ) -> None:
+        """`lost` returns the dead nodes whose hosts do not answer either; without it, these are all dead nodes."""
+        self._lost = lost
         self._wanted_voters = wanted_voters
         self._me = me
         self._consensus = consensus
@@ -108,8 +113,10 @@ class LeaderLoop:
         except Exception as error:
             self._errors.note((Failure("who belongs to the Raft group", error),))
         await self._raise_feature_level(state)
-        ages = {node: now - since for node, since in (self._absent_since | dict(dead_since)).items()}
-        planned = await self._plan_state(state, ClusterView(dead_for=ages))
+        ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
+        ages |= {node: now - since for node, since in dead_since.items()}
+        lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
+        planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         commands = fitting(self._consensus.quotas.usage, state, (*self._plan_seals(state), *planned.commands))
         if not commands:
             return planned.more
@@ -216,7 +223,7 @@ class LeaderLoop:
                 me=self._me,
                 dead_since={node: since for node, since in missed.items() if node in hosts},
                 caught_up=caught_up,
-                zones={node: host.labels["zone"] for node, host in hosts.items() if "zone" in host.labels},
+                zones={node: host.zone for node, host in hosts.items() if host.zone},
                 lost_log={node for node, status in peers.items() if status.has_lost_log},
                 drained=drained | {node for node, host in hosts.items() if host.labels.get(VOTE_LABEL) == "no"},
                 preferred={node for node, host in hosts.items() if host.labels.get(VOTE_LABEL) == "yes"},

@@ -7,7 +7,7 @@ of any size.  At most one header and one bounded line for each source are buffer
 
 import re
 
-from node.ports import BOTH, LogLine
+from node.ports import BOTH, UNFINISHED, LogLine
 
 HEAD_BYTES = 8
 MAX_LINE_BYTES = 64 * 1024
@@ -63,8 +63,9 @@ class LineCutter:
         *whole, self._held = (self._held + data).split(b"\n")
         lines = [self._line(each) for each in whole]
         while len(self._held) > MAX_LINE_BYTES:
-            part, rest = self._held[:MAX_LINE_BYTES], self._held[MAX_LINE_BYTES:]
-            lines.append(self._line(part))
+            end = character_start(self._held, MAX_LINE_BYTES)
+            part, rest = self._held[:end], self._held[end:]
+            lines.append(self._parse(part, self._kind | UNFINISHED))
             stamp = _STAMP.match(part)
             self._held = (stamp[0] + b" " if stamp else b"") + rest
         return lines
@@ -77,10 +78,18 @@ class LineCutter:
     def _line(self, text: bytes) -> LogLine:
         if self._kind == BOTH:
             text = text.removesuffix(b"\r")  # Terminals add a carriage return.
+        return self._parse(text, self._kind)
+
+    def _parse(self, text: bytes, kind: int) -> LogLine:
         stamp = _STAMP.match(text)
         if stamp is None:
-            return LogLine(self._kind, "", text)
-        return LogLine(self._kind, stamp[0].decode("ascii"), text[stamp.end() + 1 :])
+            return LogLine(kind, "", text)
+        return LogLine(kind, stamp[0].decode("ascii"), text[stamp.end() + 1 :])
+
+
+def character_start(text: bytes, at: int) -> int:
+    """Return the last place up to `at` where a UTF-8 character begins; `at` itself if the text is no UTF-8."""
+    return next((place for place in range(at, max(at - 4, 0), -1) if text[place] & 0xC0 != 0x80), at)
 
 
 def _without_stamp(data: bytes) -> bytes:

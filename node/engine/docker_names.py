@@ -12,6 +12,7 @@ HOST_CONFIG = {
     "dns": "Dns",
     "dnsSearch": "DnsSearch",
     "memory": "Memory",
+    "memoryReservation": "MemoryReservation",
     "memorySwap": "MemorySwap",
     "pidMode": "PidMode",
     "privileged": "Privileged",
@@ -21,6 +22,29 @@ HOST_CONFIG = {
     "volumeDriver": "VolumeDriver",
 }
 """Fields of Docker's HostConfig."""
+
+NEWER_HOST_CONFIG = {
+    "cgroupParent": "CgroupParent",
+    "cpuPeriod": "CpuPeriod",
+    "cpuQuota": "CpuQuota",
+    "deviceCgroupRules": "DeviceCgroupRules",
+    "dnsOpt": "DnsOptions",
+    "groupAdd": "GroupAdd",
+    "ipcMode": "IpcMode",
+    "memorySwappiness": "MemorySwappiness",
+    "oomKillDisable": "OomKillDisable",
+    "oomScoreAdj": "OomScoreAdj",
+    "pidsLimit": "PidsLimit",
+    "runInit": "Init",
+    "runtime": "Runtime",
+    "shmSize": "ShmSize",
+    "storageOpt": "StorageOpt",
+    "sysctls": "Sysctls",
+    "tmpfs": "Tmpfs",
+    "usernsMode": "UsernsMode",
+    "uts": "UTSMode",
+}
+"""More of them, which `POST scripts/transform` leaves out: clients hash its answer, so it must never change."""
 
 CONFIG = {
     "command": ("Cmd", "command"),
@@ -34,3 +58,6 @@ CONFIG = {
     "workingDir": ("WorkingDir", "working_dir"),
 }
 """Fields of Docker's Config, with the argument of `docker.APIClient.create_container` that sets each."""
+
+NEWER_ARGUMENTS = {"platform": "platform", "stopSignal": "stop_signal", "stopTimeout": "stop_timeout"}
+"""More arguments of `create_container`, which `POST scripts/transform` leaves out, too."""

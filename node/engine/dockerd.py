@@ -7,27 +7,33 @@ Only containers with this cluster's label are listed or changed.  A list needs o
 import hashlib
 import logging
 import math
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, closing, suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, get_args
 
 import docker
 import docker.errors
 import msgspec
 import trio
-from docker.constants import MINIMUM_DOCKER_API_VERSION
-from docker.types import LogConfig
+from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERSION
+from docker.types import HostConfig, LogConfig
 from docker.utils import parse_repository_tag
 
-from node.engine.docker_names import CONFIG, HOST_CONFIG
-from node.engine.errors import code_of_words, engine_error
-from node.engine.raw import connect_raw, reach_port
+from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
+from node.engine.errors import engine_error, pull_error, tell_holder
+from node.engine.processes import find_containers
+from node.engine.raw import ask_raw, connect_raw, reach_port
+from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
+from node.engine.volumes import ensure_volumes
 from node.error_groups import first_error
+from node.model import EngineHealth
 from node.ports import (
+    USES_LABEL,
     Connection,
+    ContainerNetwork,
     ContainerSpec,
     EngineContainer,
     EngineError,
@@ -37,10 +43,13 @@ from node.ports import (
     Login,
     LogLine,
     NetworkSpec,
+    SecretFiles,
 )
 from node.store.files import write_private
 
 CLUSTER_LABEL = "io.corral.cluster"
+LEAST_SHARES = 2
+"""Linux takes no fewer."""
 UUID_LABEL = "io.rancher.container.uuid"
 NAME_LABEL = "io.rancher.container.name"
 MTU_OPTION = "com.docker.network.driver.mtu"
@@ -48,7 +57,16 @@ DEFAULT_URL = "unix:///var/run/docker.sock"
 CALL_TIMEOUT = 120
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
+STOPS_AT_ONCE = 64
+"""They mostly wait, some for hours, and must not take the threads of other calls."""
 RECONNECT_AFTER = 1.0
+OPEN_TIMEOUT = 5.0
+"""For an answer on a new connection; systemd accepts these while it restarts Docker."""
+MAX_RESOLV_CONF = 16_384
+"""Characters; a container can write its own."""
+NANOS_PER_MILLI = 10**6
+MAX_COMPLAINT = 200
+"""Characters of what a HEALTHCHECK has written."""
 
 T = TypeVar("T")
 
@@ -58,17 +76,21 @@ log = logging.getLogger("corral.engine")
 class DockerEngine:
     """The StreamingEngine port for a Docker daemon."""
 
-    def __init__(self, cluster_id: str, *, resolv_dir: Path, url: str = DEFAULT_URL) -> None:
+    def __init__(
+        self, cluster_id: str, *, resolv_dir: Path, secrets_dir: Path | None = None, url: str = DEFAULT_URL
+    ) -> None:
         self._cluster_id = cluster_id
         self._resolv_dir = resolv_dir
+        self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
         self._url = url
         self._client: docker.APIClient | None = None
         self._calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         self._pulls = trio.CapacityLimiter(PULLS_AT_ONCE)
+        self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
-        self._writing = trio.Lock()
-        """Containers of a service share a resolv.conf and may be created in parallel; only one task writes the file."""
+        self._has_swept = False
+        """Whether files of containers that were removed while no daemon ran are gone."""
         self._kept_mtu: tuple[str, int] | None = None
         """The network's MTU and the wanted one, when they last differed."""
         self._known: dict[str, EngineContainer] = {}
@@ -84,20 +106,33 @@ class DockerEngine:
                 raise
         return await trio.to_thread.run_sync(_version_of_old, self._url, limiter=self._calls, abandon_on_cancel=True)
 
+    async def ping(self) -> None:
+        """Ask for the cheapest answer, on the event loop: a hung engine must not take a thread."""
+        async with ask_raw(self._url, "/_ping", {}):
+            pass
+
+    async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
+        """Look for the containers' processes on this host."""
+        return await trio.to_thread.run_sync(find_containers, frozenset(external_ids))
+
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         """List this cluster's containers."""
+        if not self._has_swept:
+            # Before the first container is created: its file must not look like one that is left over.
+            await self._call(lambda client: _sweep(client, self._cluster_id, self._resolv_dir))
+            self._has_swept = True
         listed, found = await self._call(lambda client: _list(client, self._cluster_id))
         self._known = {external_id: known for external_id, known in self._known.items() if external_id in listed}
         stale = [
             external_id
             for external_id, state in listed.items()
             if external_id not in found
-            and ((known := self._known.get(external_id)) is None or known.status != _STATUS.get(state, "exited"))
+            and ((known := self._known.get(external_id)) is None or not _is_in(known, state))
         ]
         found = self._known | found
         if stale:
             self._touched.clear()
-            for container in await self._call(lambda client: [_inspect(client, each) for each in stale]):
+            for container in await self._call(lambda client: [_inspect(client, each, self._secrets) for each in stale]):
                 if container is None:
                     continue
                 found[container.external_id] = container
@@ -115,37 +150,59 @@ class DockerEngine:
             raise
         return True
 
-    async def pull(self, image: str, login: Login | None = None) -> None:
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         """Pull an image; `image-missing` with the registry's reason if that fails."""
         auth = None if login is None else {"username": login.username, "password": login.password}
         repository, tag = parse_repository_tag(image)
 
         def pull(client: docker.APIClient) -> None:
-            for line in client.pull(repository, tag=tag or "latest", stream=True, decode=True, auth_config=auth):
+            lines = client.pull(
+                repository, tag or "latest", stream=True, decode=True, auth_config=auth, platform=platform
+            )
+            for line in lines:
                 if "error" in line:
-                    raise EngineError(code_of_words(str(line["error"])) or "image-missing", str(line["error"])[:1000])
+                    raise pull_error(str(line["error"]))
 
         try:
             await self._call(pull, limiter=self._pulls)
         except EngineError as error:
             # Registries name hosts and digests in their errors, but rarely the image.
-            raise EngineError(error.code, f"{image} is not here and cannot be pulled: {error}") from error
+            what = (
+                "is here, but cannot be pulled again"
+                if await self.has_image(image)
+                else "is not here and cannot be pulled"
+            )
+            raise EngineError(error.code, f"{image} {what}: {error}") from error
+
+    async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
+        """Write the files that a container has mounted."""
+        await trio.to_thread.run_sync(self._secrets.write, uuid, secrets)
+
+    async def drop_secrets(self, besides: Collection[str]) -> None:
+        """Delete the files of other containers; most hosts have none, and need no thread."""
+        if self._secrets.path.exists():
+            await trio.to_thread.run_sync(self._secrets.drop, besides)
 
     async def create(self, spec: ContainerSpec) -> str:
         """Create a container."""
-        async with self._writing:
-            resolv_conf = await self._call(lambda client: self._write_resolv_conf(spec.resolv_conf))
-        return await self._call(lambda client: _create(client, spec, resolv_conf))
+        return await self._call(lambda client: _create(client, spec, self._write_resolv_conf(spec), self._secrets))
 
     async def start(self, external_id: str) -> None:
         """Start a container; starting a running one is no error."""
-        await self._call(lambda client: client.start(external_id))
+        await self._check_stays()
+        try:
+            await self._call(lambda client: client.start(external_id))
+        except EngineError as error:
+            if error.code != "address-taken":
+                raise
+            said = await self._call(lambda client: _find_address_holder(client, external_id))
+            raise EngineError(error.code, said or str(error)) from error
         self._forget(external_id)
 
     async def stop(self, external_id: str, timeout: float) -> None:
         """Stop a container."""
         try:
-            await self._call(lambda client: client.stop(external_id, timeout=math.ceil(timeout)))
+            await self._call(lambda client: client.stop(external_id, timeout=math.ceil(timeout)), limiter=self._stops)
         except EngineError as error:
             if error.code != "not-found":
                 raise
@@ -153,12 +210,22 @@ class DockerEngine:
 
     async def remove(self, external_id: str) -> None:
         """Remove a container and its anonymous volumes."""
+
+        def remove(client: docker.APIClient) -> None:
+            found = client.inspect_container(external_id)
+            client.remove_container(external_id, v=True, force=True)
+            _delete(self._resolv_conf_of(found["Config"].get("Labels") or {}))
+
         try:
-            await self._call(lambda client: client.remove_container(external_id, v=True, force=True))
+            await self._call(remove)
         except EngineError as error:
             if error.code != "not-found":
                 raise
         self._forget(external_id)
+
+    async def find_network(self, external_id: str) -> ContainerNetwork:
+        """Return a running container's process and its resolv.conf."""
+        return await self._call(lambda client: _network_of(client, external_id))
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         """Create or replace the overlay's bridge network; a network in use keeps its MTU."""
@@ -179,7 +246,7 @@ class DockerEngine:
         await self._call(remove)
 
     async def watch(self, wake: Callable[[], None]) -> None:
-        """Call `wake` at each event of our containers, and when the engine starts or stops, until cancelled."""
+        """Call `wake` at each event of images and of our containers, and when the engine starts or stops."""
         while True:
             try:
                 await self._pump_events(wake)
@@ -188,6 +255,8 @@ class DockerEngine:
             except* Exception:
                 # Without events, the agent still polls the engine, so the daemon goes on.
                 log.exception("watching the engine's events failed")
+            # The next engine may be another release, which does not know this client's version of the API.
+            self._client = None
             self._known.clear()
             wake()
             await trio.sleep(RECONNECT_AFTER)
@@ -214,17 +283,43 @@ class DockerEngine:
         """Connect to a port of a container."""
         return reach_port(address, port)
 
+    async def _check_stays(self) -> None:
+        """Raise EngineError if Docker is about to end.
+
+        It closes its socket before it stops its containers, but goes on to answer on open connections.  A container
+        that is started then can keep remains with which it never starts again (Docker 20.10: "mkdir …: file exists").
+        """
+        try:
+            with trio.fail_after(OPEN_TIMEOUT):
+                await self.ping()
+        except (EngineError, trio.TooSlowError) as error:
+            raise EngineError("unavailable", "Docker is stopping, and takes no new connections") from error
+
     def _forget(self, external_id: str) -> None:
         self._known.pop(external_id, None)
         self._touched.add(external_id)
 
     async def _pump_events(self, wake: Callable[[], None]) -> None:
-        filters = {"type": "container", "label": f"{CLUSTER_LABEL}={self._cluster_id}"}
-        stream: Any = await self._call(lambda client: client.events(decode=True, filters=filters))
+        """Pump until one of the streams ends.  There are two, since a filter by label would apply to images, too."""
+        ours = {"type": "container", "label": f"{CLUSTER_LABEL}={self._cluster_id}"}
 
         def heard(event: dict[str, Any]) -> None:
+            if str(event.get("status", "")).startswith("exec_"):
+                return  # Each run of a HEALTHCHECK causes three, and changes nothing; its result has its own event.
             self._forget(str(event.get("id", "")))
             wake()
+
+        async def pump(filters: dict[str, str], heard: Callable[[dict[str, Any]], None]) -> None:
+            await self._pump(filters, heard)
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(pump, ours, heard)
+            nursery.start_soon(pump, {"type": "image"}, lambda event: wake())
+
+    async def _pump(self, filters: dict[str, str], heard: Callable[[dict[str, Any]], None]) -> None:
+        """Pass on the engine's events until it stops."""
+        stream: Any = await self._call(lambda client: client.events(decode=True, filters=filters))
 
         def read() -> None:
             try:
@@ -257,9 +352,11 @@ class DockerEngine:
 
     def _in_thread(self, call: Callable[[docker.APIClient], T]) -> T:
         try:
-            if self._client is None:
-                self._client = docker.APIClient(base_url=self._url, version="auto", timeout=CALL_TIMEOUT)
-            return call(self._client)
+            client = self._client
+            if client is None:
+                version = choose_api(_told_version(self._url))
+                client = self._client = docker.APIClient(base_url=self._url, version=version, timeout=CALL_TIMEOUT)
+            return call(client)
         except EngineError:
             raise
         except Exception as error:
@@ -267,16 +364,21 @@ class DockerEngine:
             # cannot parse.
             raise engine_error(error) from error
 
-    def _write_resolv_conf(self, text: str | None) -> Path | None:
-        """Write the text to a file named after its content, so that containers can share it; it survives a reboot."""
-        if text is None:
+    def _write_resolv_conf(self, spec: ContainerSpec) -> Path | None:
+        """Write a container's own file: the container may change it, as VPN clients do, and it survives a reboot."""
+        if spec.resolv_conf is None:
             return None
-        path = self._resolv_dir / f"{hashlib.sha256(text.encode()).hexdigest()[:32]}.conf"
-        if not path.exists():
-            self._resolv_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
-            write_private(path, text.encode())
-            path.chmod(0o644)
+        path = self._resolv_conf_of(spec.launch.labels)
+        _delete(path)
+        self._resolv_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
+        write_private(path, spec.resolv_conf.encode())
+        path.chmod(0o644)
         return path
+
+    def _resolv_conf_of(self, labels: Mapping[str, str]) -> Path:
+        """Return where the file of the container with these labels is; the uuid in them is a stranger's text."""
+        name = hashlib.sha256(labels.get(UUID_LABEL, "").encode()).hexdigest()[:32]
+        return self._resolv_dir / f"{name}.conf"
 
 
 # The answers are parsed in the thread, too, so that an unexpected format also becomes an EngineError.
@@ -296,13 +398,30 @@ def _version(client: docker.APIClient) -> EngineVersion:
     )
 
 
-def _version_of_old(url: str) -> EngineVersion:
+def _told_version(url: str) -> Mapping[str, Any]:
     """Request the version without an API version in the path, which every engine answers."""
+    with closing(docker.APIClient(base_url=url, version=MINIMUM_DOCKER_API_VERSION, timeout=CALL_TIMEOUT)) as client:
+        told: Mapping[str, Any] = client.version(api_version=False)
+        return told
+
+
+def choose_api(told: Mapping[str, Any]) -> str:
+    """Return the newest version of the API that both the engine and the client library know.
+
+    An engine that knows only newer ones gets its oldest: what Corral uses has hardly changed since 1.24.
+    """
+    newest = min(str(told["ApiVersion"]), DEFAULT_DOCKER_API_VERSION, key=_parts)
+    return max(newest, str(told.get("MinAPIVersion") or newest), key=_parts)
+
+
+def _parts(version: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in version.split("."))
+
+
+def _version_of_old(url: str) -> EngineVersion:
+    """Return the version of an engine that the client library refuses."""
     try:
-        with closing(
-            docker.APIClient(base_url=url, version=MINIMUM_DOCKER_API_VERSION, timeout=CALL_TIMEOUT)
-        ) as client:
-            told = client.version(api_version=False)
+        told = _told_version(url)
         version, api = str(told["Version"]), str(told["ApiVersion"])
         return EngineVersion(version=version, api=api, kernel="", os="", cpus=0, memory_bytes=0)
     except Exception as error:
@@ -316,6 +435,23 @@ def _list(client: docker.APIClient, cluster_id: str) -> tuple[dict[str, str], di
     return listed, {str(row["Id"]): never_started(row) for row in rows if row["State"] == "created"}
 
 
+def _sweep(client: docker.APIClient, cluster_id: str, resolv_dir: Path) -> None:
+    """Delete the resolv.conf files that no container has mounted."""
+    rows = client.containers(all=True, filters={"label": [f"{CLUSTER_LABEL}={cluster_id}"]})
+    mounted = {str(mount.get("Source")) for row in rows for mount in row.get("Mounts") or ()}
+    for path in resolv_dir.glob("*.conf"):
+        if str(path) not in mounted:
+            _delete(path)
+
+
+def _delete(path: Path) -> None:
+    """Delete a resolv.conf, or the folder that Docker made for a mount whose file was missing."""
+    if path.is_dir():
+        path.rmdir()
+    else:
+        path.unlink(missing_ok=True)
+
+
 def never_started(row: Mapping[str, Any]) -> EngineContainer:
     """Return a container that was never started; its row in the list has all details."""
     labels = row.get("Labels") or {}
@@ -323,6 +459,7 @@ def never_started(row: Mapping[str, Any]) -> EngineContainer:
         external_id=str(row["Id"]),
         uuid=labels.get(UUID_LABEL, ""),
         given_name=labels.get(NAME_LABEL, ""),
+        uses=labels.get(USES_LABEL, ""),
         # Names such as `/other/alias` come from links of other containers.
         name=next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), ""),
         status="created",
@@ -332,10 +469,26 @@ def never_started(row: Mapping[str, Any]) -> EngineContainer:
     )
 
 
+def _find_address_holder(client: docker.APIClient, external_id: str) -> str | None:
+    """Return which container has an address that another one should have."""
+    wanted = client.inspect_container(external_id)["NetworkSettings"]["Networks"]
+    for name, endpoint in wanted.items():
+        address = (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
+        for holder in (client.inspect_network(name).get("Containers") or {}).values() if address else ():
+            if str(holder["IPv4Address"]).partition("/")[0] == address:
+                return tell_holder(address, str(holder["Name"]))
+    return None
+
+
 _STATUS = {"created": "created", "running": "running", "paused": "running", "restarting": "running"}
 
 
-def _inspect(client: docker.APIClient, external_id: str) -> EngineContainer | None:
+def _is_in(known: EngineContainer, state: str) -> bool:
+    """Return whether what we know of a container is still true, now that Docker lists it with `state`."""
+    return (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
+
+
+def _inspect(client: docker.APIClient, external_id: str, secrets: SecretFolder) -> EngineContainer | None:
     try:
         found: dict[str, Any] = client.inspect_container(external_id)
     except docker.errors.NotFound:
@@ -343,16 +496,38 @@ def _inspect(client: docker.APIClient, external_id: str) -> EngineContainer | No
     state = found["State"]
     status = _STATUS.get(state["Status"], "exited")
     labels = found["Config"].get("Labels") or {}
+    health = str((state.get("Health") or {}).get("Status", ""))
+    health = health if health in get_args(EngineHealth) else ""
     return EngineContainer(
         external_id=found["Id"],
         uuid=labels.get(UUID_LABEL, ""),
         given_name=labels.get(NAME_LABEL, ""),
+        uses=labels.get(USES_LABEL, ""),
         name=found["Name"].lstrip("/"),
         status=status,  # type: ignore[arg-type]
+        address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
+        is_paused=state["Status"] == "paused",
+        health=health if status == "running" else "",  # type: ignore[arg-type]
+        health_output=_complaint_in(state) if health == "unhealthy" else "",
         exit_code=int(state["ExitCode"]) if status == "exited" else None,
         started=_milliseconds(state.get("StartedAt")),
         finished=_milliseconds(state.get("FinishedAt")),
+        out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
+        secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
+        stop_timeout=found["Config"].get("StopTimeout"),
     )
+
+
+def _complaint_in(state: Mapping[str, Any]) -> str:
+    """Return what the last HEALTHCHECK wrote, as one short line."""
+    log = state["Health"].get("Log") or [{}]
+    return " ".join(str(log[-1].get("Output", "")).split())[:MAX_COMPLAINT]
+
+
+def _bridge_address(found: Mapping[str, Any]) -> str | None:
+    """Return the address on Docker's own bridge where Docker 29 and later have it."""
+    bridge = (found["NetworkSettings"].get("Networks") or {}).get("bridge") or {}
+    return bridge.get("IPAddress") or None
 
 
 def _milliseconds(text: str | None) -> int | None:
@@ -364,22 +539,50 @@ def _milliseconds(text: str | None) -> int | None:
     return int(whole * 1000) + int((fraction + "000")[:3] if fraction else 0)
 
 
-def _create(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None) -> str:
+def _network_of(client: docker.APIClient, external_id: str) -> ContainerNetwork:
+    found = client.inspect_container(external_id)
+    if not found["State"]["Running"]:
+        raise EngineError("failed", "the container does not run")
+    # Read outside of the container: inside, the file may be a link to anything.
+    mounts = (mount["Source"] for mount in found["Mounts"] if mount["Destination"] == "/etc/resolv.conf")
+    path = Path(next(mounts, found["ResolvConfPath"]))
+    return ContainerNetwork(pid=found["State"]["Pid"], resolv_conf=path.read_text(errors="replace")[:MAX_RESOLV_CONF])
+
+
+def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None) -> HostConfig:
     launch = spec.launch
     binds = [volume for volume in launch.data_volumes if ":" in volume]
     if resolv_conf is not None:
-        binds.append(f"{resolv_conf}:/etc/resolv.conf:ro")
+        binds.append(f"{resolv_conf}:/etc/resolv.conf:{'ro' if launch.read_only else 'rw'}")
     host_config = client.create_host_config(
         binds=binds,
+        volumes_from=list(spec.volumes_from) or None,
         port_bindings=_port_bindings(spec),
         devices=list(launch.devices) or None,
-        extra_hosts=dict(each.split(":", 1) for each in launch.extra_hosts) or None,
+        extra_hosts=list(launch.extra_hosts) or None,
         network_mode=spec.network,
         restart_policy=_restart_policy(launch.restart_policy),
-        log_config=LogConfig(type=launch.log_driver, config=launch.log_options) if launch.log_driver else None,
+        # Options without a driver are for the engine's default one.
+        log_config=LogConfig(type=launch.log_driver or "", config=launch.log_options),
     )
     said = msgspec.to_builtins(launch)
-    host_config |= {theirs: said[ours] for ours, theirs in HOST_CONFIG.items() if ours in said}
+    host_config |= {theirs: said[ours] for ours, theirs in (HOST_CONFIG | NEWER_HOST_CONFIG).items() if ours in said}
+    if launch.ulimits:
+        host_config["Ulimits"] = [{"Name": each.name, "Soft": each.soft, "Hard": each.hard} for each in launch.ulimits]
+    if launch.milli_cpu_reservation and launch.cpu_shares is None:
+        # When processors are busy, each container gets at least what it has reserved: a whole one is 1024 shares.
+        host_config["CpuShares"] = max(LEAST_SHARES, launch.milli_cpu_reservation * 1024 // 1000)
+    return host_config
+
+
+def _create(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None, secrets: SecretFolder) -> str:
+    launch = spec.launch
+    said = msgspec.to_builtins(launch)
+    host_config = _host_config(client, spec, resolv_conf)
+    inherited = [mount for other in spec.volumes_from for mount in client.inspect_container(other)["Mounts"]]
+    if mounts := secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited):
+        host_config["Mounts"] = mounts
+    ensure_volumes(client, launch)
     networking = None
     if spec.address is not None:
         networking = client.create_networking_config(
@@ -394,9 +597,25 @@ def _create(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | N
         name=spec.name,
         host_config=host_config,
         networking_config=networking,
+        **_health_check(spec),
+        **{argument: said[ours] for ours, argument in NEWER_ARGUMENTS.items() if ours in said},
         **{argument: said[ours] for ours, (_, argument) in CONFIG.items() if ours in said},
     )
     return str(created["Id"])
+
+
+def _health_check(spec: ContainerSpec) -> dict[str, Any]:
+    """Return the argument for Docker's own check; Docker takes what is left out from the image."""
+    launch = spec.launch
+    check = {
+        "Test": ["NONE"] if spec.ignores_health else list(launch.health_cmd),
+        "Interval": (launch.health_interval_millis or 0) * NANOS_PER_MILLI,
+        "Timeout": (launch.health_timeout_millis or 0) * NANOS_PER_MILLI,
+        "StartPeriod": (launch.health_start_period_millis or 0) * NANOS_PER_MILLI,
+        "Retries": launch.health_retries,
+    }
+    given = {name: value for name, value in check.items() if value}
+    return {"healthcheck": given} if given else {}
 
 
 def _port(text: str) -> tuple[int, str]:

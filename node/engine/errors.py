@@ -5,6 +5,7 @@ The code depends on the HTTP status and, where Docker uses one status for severa
 """
 
 import http.client
+import re
 
 import docker.errors
 import requests.exceptions
@@ -13,17 +14,50 @@ import urllib3.exceptions
 from node.logs import tell_error
 from node.ports import EngineError, EngineErrorCode
 
+MAX_TEXT = 2000
 _WORDS: tuple[tuple[str, EngineErrorCode], ...] = (
     ("port is already allocated", "port-taken"),
     ("bind: address already in use", "port-taken"),
     ("address already in use", "address-taken"),
     ("is already in use by container", "name-taken"),
+    ("does not match the specified platform", "other-platform"),
+    ("does not provide the specified platform", "other-platform"),
     ("no such image", "image-missing"),
     ("pull access denied", "image-missing"),
     ("manifest unknown", "image-missing"),
     ("not found: manifest", "image-missing"),
     ("no basic auth credentials", "image-missing"),
 )
+
+_REMAINS = re.compile(
+    r"io\.containerd\.runtime\.v2\.task[^\s:]{0,256}+: file exists|container with id exists|task \S+: already exists"
+)
+"""What containerd says when it did not clean up after a run that ended together with it."""
+
+HOW_TO_CLEAN = "Docker kept remains of an earlier run; `systemctl restart containerd docker` removes them"
+
+_WRAPPERS = re.compile(
+    r"(?:(?:failed to create (?:task for container|shim task|shim)|OCI runtime create failed|runc create failed"
+    r"|(?:container|process)_linux\.go:\d+|starting container process caused|container init caused"
+    r"|unable to start container process|error during container init): )+"
+)
+"""What each layer below Docker puts in front of the reason why a container does not start."""
+
+_ID_NAMES = "(?:request|host|correlation|trace|tracking|ray)"
+_CHANGING: tuple[tuple[re.Pattern[str], str], ...] = tuple(
+    (re.compile(pattern, re.IGNORECASE), kept)
+    for pattern, kept in (
+        (rf"<{_ID_NAMES}-?id>[^<]*</[a-z-]+>", ""),
+        (rf"[,;.]?\s?\(?\b{_ID_NAMES}[ _-]?id\b[\"']?\s?[:=]?\s?[\"']?[\w/+=-]{{6,}}[\"']?\)?", ""),
+        (r"(https?://[^\s\"'?]+)\?[^\s\"']+", r"\1"),  # Signatures and tokens.
+        (r"\s?\((?:[0-9a-f]{64}|[0-9a-f]{12})\)", ""),
+        (r"(?<!sha256:)\b[0-9a-f]{64}\b", "…"),
+        (r"(\b(?:tcp|udp) [0-9a-f.:\[\]]+):\d+->", r"\1->"),  # The port of the asking side.
+        (r"(/tmp/[a-z._-]*)\d+", r"\1…"),
+        (r"\b0x[0-9a-f]{6,}\b", "…"),
+    )
+)
+"""What differs each time in messages about the same cause."""
 
 _AWAY = (
     requests.exceptions.RequestException,
@@ -44,9 +78,10 @@ _OURS = (
 def engine_error(error: Exception) -> EngineError:
     """Return the EngineError for an exception of the client library."""
     if isinstance(error, docker.errors.ImageNotFound):
-        return EngineError("image-missing", _explain(error))
+        return EngineError(code_of_words(_explain(error)) or "image-missing", _explain(error))
     if isinstance(error, docker.errors.APIError):
-        return EngineError(_code_of(error), _explain(error))
+        code, text = _code_of(error), _explain(error)
+        return EngineError(code, f"{HOW_TO_CLEAN}: {text}" if code == "spoiled" else text)
     if isinstance(error, _OURS):
         return EngineError("invalid", f"Docker cannot be asked for this: {str(error)[:1000] or type(error).__name__}")
     if isinstance(error, _AWAY):
@@ -56,9 +91,29 @@ def engine_error(error: Exception) -> EngineError:
     return EngineError("failed", f"Docker's client failed: {tell_error(error)}"[:1000])
 
 
+def pull_error(text: str) -> EngineError:
+    """Return the EngineError for what the engine says during a pull."""
+    return EngineError(code_of_words(text) or "image-missing", without_ids(text)[:1000])
+
+
+def without_ids(text: str) -> str:
+    """Return a message without what changes at each attempt: people compare such lines, and each new one is stored."""
+    text = text[:MAX_TEXT]
+    for pattern, kept in _CHANGING:
+        text = pattern.sub(kept, text)
+    return text
+
+
+def tell_holder(address: str, name: str) -> str:
+    """Return the message for an address that another container has."""
+    return f"the container {name} has the address {address} already"
+
+
 def code_of_words(text: str) -> EngineErrorCode | None:
     """Return the code for a message of the engine, or None if it contains no known phrase."""
     lowered = text.lower()
+    if _REMAINS.search(lowered) is not None:
+        return "spoiled"
     return next((code for words, code in _WORDS if words in lowered), None)
 
 
@@ -75,7 +130,16 @@ def _code_of(error: docker.errors.APIError) -> EngineErrorCode:
 
 
 def _explain(error: docker.errors.APIError) -> str:
-    return str(error.explanation or error).strip()[:1000]
+    text = without_ids(_without_mount_options(str(error.explanation or error))).strip()
+    wrapped = _WRAPPERS.match(text)
+    return (text if wrapped is None else text[wrapped.end() :].removesuffix(": unknown"))[:1000]
+
+
+def _without_mount_options(text: str) -> str:
+    """Docker repeats the options of a volume that it cannot mount, with the password; the reason follows them."""
+    before, found, rest = text.partition(", data: ")
+    _, colon, reason = rest.rpartition(": ")
+    return f"{before}: {reason}" if found and colon else before
 
 
 def _cause(error: BaseException) -> str:

@@ -1,22 +1,28 @@
 """A container engine in memory, for tests, simulations and the light demo.
 
-It has the same rules as Docker (names, addresses and published ports are unique on a host), but starts nothing.  Tests
-can request errors by name.
+It has the same rules as Docker (names, addresses and published ports are unique on a host), but starts nothing.  Logs
+have what the commands of node.engine.memory_shell print.  Tests can request errors by name.
 """
 
 import itertools
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+import os
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import msgspec
 import trio
 
+from node.engine.errors import tell_holder
+from node.engine.memory_shell import Exit, Print, Sleep, Step, run_script
 from node.engine.memory_streams import MemoryExec, MemoryLog, MemoryServer, make_stats, read_log
+from node.model import EngineHealth
 from node.ports import (
     BOTH,
+    USES_LABEL,
+    ContainerNetwork,
     ContainerSpec,
     EngineContainer,
     EngineError,
@@ -25,14 +31,17 @@ from node.ports import (
     Login,
     LogLine,
     NetworkSpec,
+    SecretFiles,
 )
 
 UUID_LABEL = "io.rancher.container.uuid"
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
 """The port on which each running container serves its address."""
+EMPTY_IMAGE = "docker:scratch"
+"""Has no programs, so that no command runs in its containers; they run all the same."""
 PRIVATE_REGISTRY = "private.invalid"
-"""A registry that has every image; the password is the user's name reversed."""
+"""A registry that has every image, but only for users.  At all registries the password is the user's name reversed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,10 +63,20 @@ class MemoryEngine:
     _logs: dict[str, MemoryLog] = field(default_factory=dict)
     _watchers: list[Callable[[], None]] = field(default_factory=list)
     networks: dict[str, NetworkSpec] = field(default_factory=dict)
+    secrets: dict[str, SecretFiles] = field(default_factory=dict)
+    """By the uuid of their container."""
 
     async def version(self) -> EngineVersion:
         await self._reach()
-        return EngineVersion(version="memory", api="1.41", kernel="", os="in memory", cpus=1, memory_bytes=0)
+        return EngineVersion(version="memory", api="1.41", kernel="", os="in memory", cpus=2, memory_bytes=2**32)
+
+    async def ping(self) -> None:
+        await self._reach()
+
+    async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
+        await trio.lowlevel.checkpoint()
+        running = (each for each, held in self._held.items() if held.seen.status == "running")
+        return frozenset(external_ids).intersection(running)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         await self._reach()
@@ -67,20 +86,33 @@ class MemoryEngine:
         await self._reach()
         return self.images is None or image in self.images
 
-    async def pull(self, image: str, login: Login | None = None) -> None:
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         await self._reach()
-        if image.startswith(f"{PRIVATE_REGISTRY}/"):
-            if login is None or login.password != login.username[::-1]:
-                raise EngineError("image-missing", f"{image} cannot be pulled: unauthorized: authentication required")
-        elif self.images is not None and image not in self.pullable:
+        if login is None and image.startswith(f"{PRIVATE_REGISTRY}/"):
+            raise EngineError("image-missing", f"{image} cannot be pulled: unauthorized: authentication required")
+        if login is not None and login.password != login.username[::-1]:
+            raise EngineError(
+                "image-missing", f"{image} cannot be pulled: unauthorized: incorrect username or password"
+            )
+        is_there = self.images is None or image in self.pullable or image.startswith(f"{PRIVATE_REGISTRY}/")
+        if not is_there:
             raise EngineError("image-missing", f"manifest for {image} not found")
         if self.images is not None:
             self.images = {*self.images, image}
+
+    async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
+        self.secrets[uuid] = secrets
+
+    async def drop_secrets(self, besides: Collection[str]) -> None:
+        self.secrets = {uuid: files for uuid, files in self.secrets.items() if uuid in besides}
 
     async def create(self, spec: ContainerSpec) -> str:
         await self._reach()
         if not await self.has_image(spec.launch.image):
             raise EngineError("image-missing", f"no such image: {spec.launch.image}")
+        network = spec.network.removeprefix("container:") if spec.network.startswith("container:") else None
+        for other in (*spec.volumes_from, *filter(None, (network,))):
+            self._find(other)
         if any(held.spec.name == spec.name for held in self._held.values()):
             raise EngineError("name-taken", f"the container name {spec.name} is already in use by container")
         external_id = f"{next(self._numbers):064x}"
@@ -88,11 +120,13 @@ class MemoryEngine:
             external_id=external_id,
             uuid=spec.launch.labels.get(UUID_LABEL, ""),
             given_name=spec.launch.labels.get(NAME_LABEL, ""),
+            uses=spec.launch.labels.get(USES_LABEL, ""),
             name=spec.name,
             status="created",
             exit_code=None,
             started=None,
             finished=None,
+            stop_timeout=spec.launch.stop_timeout,
         )
         self._put(external_id, _Held(spec, seen))
         return external_id
@@ -101,8 +135,16 @@ class MemoryEngine:
         await self._reach()
         held = self._find(external_id)
         self._check_free(held)
+        if held.spec.network.startswith("container:"):
+            self._find_running(held.spec.network.removeprefix("container:"))
         seen = msgspec.structs.replace(held.seen, status="running", started=self.now_ms(), exit_code=None)
+        if held.spec.launch.secrets:
+            if seen.uuid not in self.secrets:
+                raise EngineError("invalid", "bind source path does not exist")
+            seen = msgspec.structs.replace(seen, secrets_version=self.secrets[seen.uuid].version)
         self._put(external_id, replace(held, seen=seen))
+        if (steps := run_script(held.spec.launch.command or ())) is not None:
+            await self._run(external_id, steps)
 
     async def stop(self, external_id: str, timeout: float) -> None:
         await self._reach()
@@ -115,6 +157,10 @@ class MemoryEngine:
         if (log := self._logs.pop(external_id, None)) is not None:
             log.wake()
         self._wake()
+
+    async def find_network(self, external_id: str) -> ContainerNetwork:
+        await self._reach()
+        return ContainerNetwork(pid=os.getpid(), resolv_conf=self._find_running(external_id).spec.resolv_conf or "")
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         await self._reach()
@@ -149,8 +195,8 @@ class MemoryEngine:
     @asynccontextmanager
     async def exec(self, external_id: str, spec: ExecSpec) -> AsyncIterator[MemoryExec]:
         await self._reach()
-        self._find_running(external_id)
-        session = MemoryExec(spec)
+        image = self._find_running(external_id).spec.launch.image_uuid
+        session = MemoryExec(spec, partial(self._write, external_id), is_empty=image == EMPTY_IMAGE)
         try:
             yield session
         finally:
@@ -186,19 +232,60 @@ class MemoryEngine:
 
     def say(self, external_id: str, line: bytes, *, kind: int = 1) -> None:
         """Write a line to a container's log; with a terminal, all lines have the same source."""
+        self._write(external_id, kind, line + b"\n")
+
+    def _write(self, external_id: str, kind: int, data: bytes) -> None:
         held = self._find(external_id)
-        at = datetime.fromtimestamp(self.now_ms() / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
         log = self._logs.setdefault(external_id, MemoryLog())
-        log.say(self.now_ms(), LogLine(BOTH if held.spec.launch.tty else kind, at, line))
+        log.write(self.now_ms(), BOTH if held.spec.launch.tty else kind, data)
+
+    async def _run(self, external_id: str, steps: Iterator[Step]) -> None:
+        """Write what a container's command prints, and end it with the command."""
+        for step in steps:
+            match step:
+                case Print(kind=kind, data=data):
+                    self._write(external_id, kind, data)
+                    await trio.lowlevel.checkpoint()
+                case Sleep():
+                    return
+                case Exit(code=code):
+                    self.exit(external_id, code)
+
+    def load(self, image: str) -> None:
+        """Have an image without a pull, as after `docker load`."""
+        if self.images is not None:
+            self.images = {*self.images, image}
+        self._wake()
 
     def exit(self, external_id: str, code: int) -> None:
         """End a container, as if it had exited by itself."""
         held = self._find(external_id)
         if held.seen.status == "running":
-            seen = msgspec.structs.replace(held.seen, status="exited", exit_code=code, finished=self.now_ms())
+            seen = msgspec.structs.replace(
+                held.seen,
+                status="exited",
+                is_paused=False,
+                health="",
+                health_output="",
+                exit_code=code,
+                finished=self.now_ms(),
+            )
             self._put(external_id, replace(held, seen=seen))
             if external_id in self._logs:
+                self._logs[external_id].end(self.now_ms())
                 self._logs[external_id].wake()
+
+    def pause(self, external_id: str, *, paused: bool = True) -> None:
+        """Pause a running container, or let it go on."""
+        held = self._find_running(external_id)
+        self._put(external_id, replace(held, seen=msgspec.structs.replace(held.seen, is_paused=paused)))
+
+    def set_health(self, external_id: str, health: EngineHealth, output: str = "") -> None:
+        """Find a running container healthy or not, as the HEALTHCHECK of its image would."""
+        held = self._find_running(external_id)
+        self._put(
+            external_id, replace(held, seen=msgspec.structs.replace(held.seen, health=health, health_output=output))
+        )
 
     def _find_running(self, external_id: str) -> _Held:
         held = self._find(external_id)
@@ -217,7 +304,7 @@ class MemoryEngine:
             if held is wanted or held.seen.status != "running":
                 continue
             if wanted.spec.address is not None and held.spec.address == wanted.spec.address:
-                raise EngineError("address-taken", f"address already in use: {wanted.spec.address}")
+                raise EngineError("address-taken", tell_holder(wanted.spec.address, held.spec.name))
             taken = {(port.public, port.protocol) for port in held.spec.ports}
             for port in wanted.spec.ports:
                 if (port.public, port.protocol) in taken:

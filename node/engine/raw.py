@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 import trio
 
-from node.engine.errors import code_of_words
+from node.engine.errors import code_of_words, without_ids
 from node.ports import EngineError, EngineErrorCode
 
 HEAD_BYTES = 64 * 1024
@@ -173,7 +173,7 @@ async def _failure(stream: trio.SocketStream, status: int, body: bytes) -> Engin
                 break
             body += chunk
     text = _message_in(body) or f"Docker answered with status {status}"
-    return EngineError(code_of_words(text) or _CODES.get(status, "failed"), text[:1000])
+    return EngineError(code_of_words(text) or _CODES.get(status, "failed"), without_ids(text)[:1000])
 
 
 def _message_in(body: bytes) -> str:

@@ -5,7 +5,9 @@ different containers run in parallel; node.plan.host.agent decides which and in 
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext, suppress
+from math import inf
 
 import trio
 
@@ -14,26 +16,33 @@ from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.logs import tell_error
 from node.model import Host, RefusedError, host_of_node
-from node.plan.host.agent import cut_report, host_steps, pick_own
+from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids
 from node.plan.host.agent_steps import (
+    STOP_TIMEOUT,
     AgentMemory,
     AnyAction,
     Create,
+    Launch,
     Pull,
     Remove,
     Restart,
     Start,
     Stop,
+    awaited_images,
+    has_other_way,
+    note_arrived,
     note_begun,
     note_done,
     note_failed,
     note_report_lost,
     note_reported,
     pruned,
+    time_to_stop,
 )
-from node.plan.host.logins import SealedLogin, explain_pull, how_to_log_in
-from node.ports import Engine, EngineContainer, EngineError, Login, Unavailable
-from node.sealing import open_copy, open_secret, password_purpose
+from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
+from node.plan.host.secret_files import SealedFile, SealedFiles
+from node.ports import Engine, EngineContainer, EngineError, Login, SecretFiles, Unavailable
+from node.sealing import file_purpose, open_bytes, open_copy, open_secret, password_purpose
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
@@ -44,6 +53,12 @@ APART = 0.02
 """The shortest time between two rounds."""
 AT_LEAST_EVERY = 30.0
 ENGINE_RETRY = 2.0
+CATCH_UP_TIMEOUT = 15.0
+"""Seconds after its start for which a host without the latest state starts no container: others may run it by now.
+After that it starts what it knows of, since there may be no majority that could tell."""
+CATCH_UP_POLL = 0.25
+IMAGES_APART = 0.5
+"""The shortest time between two searches for images that have arrived without a pull."""
 STEPS_AT_ONCE = 6
 """More parallel steps make an engine slower."""
 REMOVE_TIMEOUT = 5.0
@@ -65,29 +80,45 @@ class Agent:
         ready: trio.Event,
         now_ms: Callable[[], int],
         seal_private: bytes = b"",
+        host_search: Callable[[], tuple[str, ...]] = tuple,
     ) -> None:
-        """`seal_private` opens the registry passwords for image pulls."""
+        """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
+        domains."""
         self._me = me
         self._consensus = consensus
         self._engine = engine
         self._ready = ready
         self._now_ms = now_ms
         self._seal_private = seal_private
+        self._host_search = host_search
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
         self._reporting = trio.Lock()
         self._errors = ErrorLog(log)
         self._is_leaving: bool = False
+        self._trust_state_at = inf
+        self._pulls: dict[str, trio.CancelScope] = {}
+        """Running pulls, by the key of their container."""
+        self._images = Wakeup()
         self.wakeup = Wakeup()
-        self.trouble: str | None = None
-        """Why the engine cannot be used, for `node status`."""
+        self.bridge_addresses: Mapping[str, str] = {}
+        """The addresses of containers on Docker's own bridge, by uuid, for the DNS server."""
+        self._trouble: str | None = None
+        """Why the engine cannot be used; logged once."""
+        self._listing_since: float | None = None
+
+    @property
+    def lists_for(self) -> float:
+        """Seconds for which the engine has not answered a request for the list of containers."""
+        return 0.0 if self._listing_since is None else trio.current_time() - self._listing_since
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run rounds until cancelled."""
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._engine.watch, self.wakeup.set)
+                nursery.start_soon(self._engine.watch, self._wake)
                 nursery.start_soon(self._wake_when_ready)
+                nursery.start_soon(self._notice_images)
                 task_status.started()
                 await self._follow(nursery)
         finally:
@@ -96,17 +127,39 @@ class Agent:
 
     async def _follow(self, nursery: trio.Nursery) -> None:
         await self._consensus.wait_state()
+        self._trust_state_at = trio.current_time() + CATCH_UP_TIMEOUT
         while True:
             wait = AT_LEAST_EVERY
             try:
                 wait = await self._look(nursery)
-                self.trouble = None
+                self._trouble = None
             except EngineError as error:
-                if self.trouble is None:
+                if self._trouble is None:
                     log.warning("the engine cannot be used: %s", error)
-                self.trouble = str(error)
+                self._trouble = str(error)
                 wait = ENGINE_RETRY
             await self.wakeup.wait(at_most=wait, settle=SETTLE, apart=APART)
+
+    def _wake(self) -> None:
+        self.wakeup.set()
+        self._images.set()
+
+    async def _notice_images(self) -> None:
+        """Use awaited images that arrive without our pull, for example by `docker load`, and end the pull."""
+        while True:
+            await self._images.wait(at_most=AT_LEAST_EVERY, apart=IMAGES_APART)
+            for image in awaited_images(self._memory):
+                with suppress(EngineError):
+                    if await self._engine.has_image(image):
+                        self._use_image(image)
+
+    def _use_image(self, image: str) -> None:
+        waiting = [key for key, one in self._memory.attempts.items() if one.missing_image == image]
+        self._memory = note_arrived(self._memory, image)
+        for key in waiting:
+            if (pull := self._pulls.get(key)) is not None:
+                pull.cancel()
+        self.wakeup.set()
 
     async def _wake_when_ready(self) -> None:
         await self._ready.wait()
@@ -120,13 +173,14 @@ class Agent:
         for _ in range(REMOVE_ROUNDS):
             left = await self._list_own()
             if not left:
-                return
+                break
             async with trio.open_nursery() as nursery:
                 for container in left:
                     nursery.start_soon(self._remove_one, container)
         if left := await self._list_own():
             names = ", ".join(sorted(one.name for one in left))
             raise EngineError("failed", f"these containers are still here: {names}; `docker rm -f` them")
+        await self._engine.drop_secrets(besides=())
 
     async def _wait_last_steps(self) -> None:
         """Wait for steps that create or start a container.  A pull does neither, and may take long."""
@@ -137,9 +191,10 @@ class Agent:
         return pick_own(self._consensus.state, await self._engine.list_containers())
 
     async def _remove_one(self, container: EngineContainer) -> None:
-        async with self._limit:
+        timeout = time_to_stop(container, REMOVE_TIMEOUT)
+        async with nullcontext() if timeout > STOP_TIMEOUT else self._limit:
             try:
-                await self._engine.stop(container.external_id, REMOVE_TIMEOUT)
+                await self._engine.stop(container.external_id, timeout)
                 await self._engine.remove(container.external_id)
             except EngineError as error:
                 log.warning("container %s is not removed yet: %s", container.name, error)
@@ -151,13 +206,27 @@ class Agent:
             return AT_LEAST_EVERY
         # Taken before the listing: a step that ends meanwhile may not show in the list, and must still count as busy.
         memory = self._memory
-        have = await self._engine.list_containers()
+        have = await self._list()
+        busy = {key for key, attempt in memory.attempts.items() if attempt.busy is not None}
+        await self._engine.drop_secrets(besides=busy | {one.uuid for one in have})
         # Read after the listing: otherwise a container whose row is new would look like a stray.
         state, now = self._consensus.state, self._now_ms()
         self._forget_what_is_gone(host, have)
-        is_current, may_run = self._consensus.is_current, self._ready.is_set()
+        self.bridge_addresses = {one.uuid: one.address for one in have if one.address is not None}
+        is_current = self._consensus.is_current
+        knows_enough = is_current or trio.current_time() >= self._trust_state_at
+        may_run = self._ready.is_set() and knows_enough
         plan = await in_slices(
-            host_steps(state, host.id, have, memory, now, state_is_current=is_current, may_run=may_run)
+            host_steps(
+                state,
+                host.id,
+                have,
+                memory,
+                now,
+                state_is_current=is_current,
+                may_run=may_run,
+                host_search=self._host_search(),
+            )
         )
         self._errors.note(plan.failures)
         if plan.observations:
@@ -167,7 +236,28 @@ class Agent:
             log.info("%s: %s", type(action).__name__.lower(), action.why)
             self._memory = note_begun(self._memory, action)
             nursery.start_soon(self._act, action)
+        if not knows_enough:
+            return CATCH_UP_POLL
         return AT_LEAST_EVERY if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
+
+    async def _list(self) -> tuple[EngineContainer, ...]:
+        self._listing_since = trio.current_time()
+        try:
+            return await self._engine.list_containers()
+        finally:
+            self._listing_since = None
+
+    async def report_ended(self) -> None:
+        """While the engine does not answer, report the containers whose processes have ended."""
+        host = host_of_node(self._consensus.state, self._me)
+        if host is None:
+            return
+        ids = running_ids(self._consensus.state, host.id)
+        alive = await self._engine.find_running(ids)
+        ended = plan_ended(self._consensus.state, host.id, ids - alive, self._memory)
+        if ended:
+            self._memory = note_reported(self._memory, ended)
+            await self._report(ended)
 
     def _forget_what_is_gone(self, host: Host, have: tuple[EngineContainer, ...]) -> None:
         rows = [row for row in self._consensus.state.containers.values() if row.host_id == host.id]
@@ -175,18 +265,29 @@ class Agent:
         self._memory = pruned(self._memory, keys, {row.id for row in rows})
 
     async def _act(self, action: AnyAction) -> None:
-        async with self._limit:
+        if isinstance(action, Stop | Restart) and action.after:
+            await trio.sleep(action.after)
+        # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
+        is_slow = isinstance(action, Pull) or (isinstance(action, Stop | Restart) and action.timeout > STOP_TIMEOUT)
+        async with nullcontext() if is_slow else self._limit:
+            warning = None
             try:
-                await carry_out(self._engine, action, self._seal_private)
+                with trio.CancelScope() as scope:
+                    if isinstance(action, Pull):
+                        self._pulls[action.key] = scope
+                    warning = await carry_out(self._engine, action, self._seal_private)
             except EngineError as error:
-                log.warning("%s failed: %s", action.why, error)
+                level = logging.DEBUG if has_other_way(self._memory, action, error.code) else logging.WARNING
+                log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
                 self._memory = note_failed(self._memory, action, error.code, str(error), self._now_ms())
             except Exception as error:
                 # For example a full disk: this container has to wait, and the daemon goes on.
-                log.exception("%s failed", action.why)
+                log.exception("%s; %s failed", action.why, type(action).__name__.lower())
                 self._memory = note_failed(self._memory, action, "failed", tell_error(error), self._now_ms())
             else:
-                self._memory = note_done(self._memory, action)
+                self._memory = note_done(self._memory, action, without_login=warning is not None)
+            finally:
+                self._pulls.pop(action.key, None)
         self.wakeup.set()
 
     async def _report(self, observations: tuple[Observation, ...]) -> None:
@@ -202,26 +303,80 @@ class Agent:
                 self.wakeup.set()
 
 
-async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b"") -> None:
-    """Carry out one step, or raise EngineError; `seal_private` opens the registry password for a pull."""
+async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b"") -> str | None:
+    """Carry out one step, or raise EngineError; `seal_private` opens registry passwords and secrets.
+
+    Return a warning if an image could only be pulled without its login.
+    """
+    # First of all: a container whose new secrets cannot be opened keeps running with the old ones.
+    secrets = await _open_files(action.secrets, seal_private) if isinstance(action, Launch) and action.secrets else None
+    if isinstance(action, Restart):
+        await engine.stop(action.external_id, action.timeout)
+    if secrets is not None:
+        await engine.write_secrets(action.key, secrets)
     match action:
-        case Pull(image=image, login=login):
-            opened = None if login is None else open_login(login, seal_private)
-            try:
-                await engine.pull(image, opened)
-            except EngineError as error:
-                raise EngineError(error.code, explain_pull(image, login, str(error))) from error
-        case Create(spec=spec):
-            await engine.start(await engine.create(spec))
-        case Start(external_id=external_id):
+        case Pull():
+            return await _pull(engine, action, seal_private)
+        case Create(spec=spec, starts=starts):
+            made = await engine.create(spec)
+            if starts:
+                await _start_new(engine, made)
+        case Start(external_id=external_id) | Restart(external_id=external_id):
             await engine.start(external_id)
         case Stop(external_id=external_id, timeout=timeout):
             await engine.stop(external_id, timeout)
-        case Restart(external_id=external_id, timeout=timeout):
-            await engine.stop(external_id, timeout)
-            await engine.start(external_id)
         case Remove(external_id=external_id):
             await engine.remove(external_id)
+    return None
+
+
+async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
+    """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too."""
+    image, login = action.image, action.login
+    try:
+        await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
+    except EngineError as error:
+        reason = explain_pull(image, login, str(error))
+        if login is None or login.secret is None or not is_refusal(str(error)):
+            raise EngineError(error.code, reason) from error
+        try:
+            await engine.pull(image, None, action.platform)
+        except EngineError:
+            raise EngineError(error.code, reason) from error
+        log.warning("%s was pulled without a login: %s", image, reason)
+        return warn_of_login(login)
+    return None
+
+
+async def _start_new(engine: Engine, external_id: str) -> None:
+    """Start a new container; if its address is taken, remove it, for it is made again with another."""
+    try:
+        await engine.start(external_id)
+    except EngineError as error:
+        if error.code == "address-taken":
+            await engine.remove(external_id)
+        raise
+
+
+async def _open_files(sealed: SealedFiles, seal_private: bytes) -> SecretFiles:
+    files = []
+    for file in sealed.files:
+        files.append((file.mount, _open_file(file, seal_private)))
+        await trio.lowlevel.checkpoint()
+    return SecretFiles(tuple(files), sealed.version)
+
+
+def _open_file(file: SealedFile, seal_private: bytes) -> bytes:
+    row = file.row
+    again = f"set it again with `node secret update {row.name} FILE`"
+    if row.secret is None:
+        raise EngineError("failed", f"the value of the secret {row.name} is lost: {again}")
+    if file.key is None:
+        raise EngineError("failed", f"this host cannot read the secret {row.name} yet; another host gives it the key")
+    try:
+        return open_bytes(open_copy(seal_private, file.key), row.secret, file_purpose(row.uuid))
+    except AuthenticityError:
+        raise EngineError("failed", f"this host cannot read the secret {row.name}: {again}") from None
 
 
 def open_login(login: SealedLogin, seal_private: bytes) -> Login | None:
@@ -234,9 +389,9 @@ def open_login(login: SealedLogin, seal_private: bytes) -> Login | None:
     if login.secret is None:
         return None
     if login.key is None:
-        raise EngineError("failed", f"this host cannot read the password of {who} yet; another host gives it the key")
+        raise EngineError("failed", f"{CANNOT_READ} of {who} yet; another host gives it the key")
     try:
         private = open_copy(seal_private, login.key)
         return Login(login.username, open_secret(private, login.secret, password_purpose(login.registry)))
     except AuthenticityError:
-        raise EngineError("failed", f"the password of {who} cannot be read: set it again with {again}") from None
+        raise EngineError("failed", f"{CANNOT_READ} of {who}: set it again with {again}") from None

@@ -5,7 +5,7 @@ and gossip.  Changes nothing.
 """
 
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -18,6 +18,7 @@ from node.joining.probes import ProbeService
 from node.logs import tell_error
 from node.model import Host, host_of_node
 from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.plan.engine_health import explain_engine, hosts_without_engine
 from node.plan.host.troubles import troubled_hosts
 from node.ports import Engine
 from node.store.identity import Identity
@@ -67,6 +68,8 @@ class Doctor:
     now: Callable[[], float]
     names_alarms: Callable[[], Sequence[str]] = tuple
     """Returns problems with the DNS names of this host's containers."""
+    ask_names: Callable[[], Awaitable[Finding]] | None = None
+    """Asks this host's DNS server a question, as a container does."""
     part_alarms: Callable[[], Sequence[str]] = tuple
     """Returns the failing parts of this daemon."""
 
@@ -104,14 +107,16 @@ class Doctor:
         return msgspec.msgpack.encode(ProbeReply(report.findings, self.now()))
 
     async def _examine_self(self) -> list[Finding]:
-        docker, _ = await ask_docker(self.engine.version)
+        docker, version = await ask_docker(self.engine.version)
         certificate = check_certificate(certificate_from_pem(self.identity().certificate_pem.encode()), self.now())
         findings = [docker, self._examine_consensus(), certificate, *self._examine_others()]
+        findings += self._examine_engines(is_own_known=version is None)
         findings += [
             Finding("snapshots", "fail", alarm[:1000], "then the node goes on by itself")
             for alarm in self.consensus.snapshot_alarms
         ]
         findings += [Finding("quota", "warn", each.detail, each.advice) for each in self.consensus.quotas.alarms]
+        findings += [await self.ask_names()] if self.ask_names else []
         findings += [Finding("names", "fail", alarm[:1000], "see the daemon's log") for alarm in self.names_alarms()]
         findings += [Finding("daemon", "fail", alarm, "see the daemon's log") for alarm in self.part_alarms()]
         if self.overlay_loop is not None:
@@ -122,7 +127,16 @@ class Doctor:
         """Return a finding for each host that reports a problem."""
         view, me = self.consensus.consensus, self.identity().node
         troubled = troubled_hosts(self.consensus.state, self.consensus.members, view.voters, me)
-        return [Finding(f"{each.host.name}: part in the group", "fail", each.detail, each.advice) for each in troubled]
+        return [Finding(f"{each.host.name}: {each.part}", "fail", each.detail, each.advice) for each in troubled]
+
+    def _examine_engines(self, *, is_own_known: bool) -> list[Finding]:
+        """Return a finding for each host that reports trouble with Docker, this one only if it has no finding yet."""
+        me, findings = self.identity().node, []
+        for host in hosts_without_engine(self.consensus.state):
+            said = explain_engine(host)
+            if said is not None and not (is_own_known and host.node == me):
+                findings.append(Finding(f"{host.name}: docker", "fail", *said))
+        return findings
 
     def _examine_consensus(self) -> Finding:
         view, loop = self.consensus.consensus, self.consensus.crash_loop

@@ -12,8 +12,8 @@ from node.config import VERSION
 from node.consensus.driver import Consensus
 from node.host.local_identity import LocalIdentity
 from node.host.machine import Hardware, Machine
-from node.model import Host, HostFacts, host_of_node
-from node.ports import Engine, EngineError, EngineVersion, RefusedError, Unavailable
+from node.model import Host, HostFacts, RefusedError, host_of_node
+from node.ports import Engine, EngineError, EngineVersion, Unavailable
 from node.store.identity import Identity
 from node.tasks.wakeup import Wakeup
 
@@ -62,6 +62,8 @@ class HostReporter:
             self._note_removed()
             return
         facts = _facts(await self.engine.version(), await self.machine.hardware(), *self.overlay_facts())
+        if state.feature_level < 3:
+            facts = msgspec.structs.replace(facts, addresses=())
         wanted = _host_as_it_is(host, identity, facts)
         if wanted != host:
             await self.consensus.submit(
@@ -103,6 +105,7 @@ def _facts(engine: EngineVersion, hardware: Hardware, kind: str, mtu: int) -> Ho
         node_version=VERSION,
         overlay_kind=kind,
         mtu=mtu,
+        addresses=hardware.addresses,
     )
 
 

@@ -7,6 +7,7 @@ import logging
 from typing import Protocol
 
 import trio
+from msgspec.structs import replace
 
 from node.commands import AnyCommand, ReportPull
 from node.host.agent import carry_out
@@ -16,6 +17,7 @@ from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import find_login
 from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG, pulls_of_host
 from node.ports import Engine, EngineError, Unavailable
+from node.state.pull_tasks import MAX_ERROR
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
@@ -66,16 +68,17 @@ class ImagePuller:
                 await self.wakeup.wait(at_most=AT_LEAST_EVERY)
 
     async def _do(self, task: PullTask) -> None:
-        error: str | None = TOO_LONG
+        report = ReportPull(node=self._me, id=task.id, error=TOO_LONG)
         async with self._limit:
             # By then the leader has given up this pull; it must not delay others.
             with trio.move_on_after(LONGEST_MS / 1000):
-                error = await self._try(task)
-        await self._report(ReportPull(node=self._me, id=task.id, error=error))
+                report = await self._try(task)
+        await self._report(report)
         self._busy.discard(task.id)
 
-    async def _try(self, task: PullTask) -> str | None:
-        """Pull the image; return the reason if that failed.  In mode `cached`, hosts without the image do nothing."""
+    async def _try(self, task: PullTask) -> ReportPull:
+        """Pull the image.  In mode `cached`, hosts without the image do nothing; in mode `all`, having it is enough."""
+        done = self._done(task)
         try:
             if task.mode == "all" or await self._engine.has_image(task.image):
                 why = f"{task.image} is pulled in advance"
@@ -84,15 +87,27 @@ class ImagePuller:
                 host = host_of_node(state, self._me)
                 login = None if host is None else find_login(state, task.environment_id, task.image, host)
                 pull = Pull(key=task.uuid, image=task.image, why=why, login=login)
-                await carry_out(self._engine, pull, self._seal_private)
+                return self._done(task, await carry_out(self._engine, pull, self._seal_private))
         except EngineError as error:
             log.warning("the pull of %s failed: %s", task.image, error)
-            return str(error)
+            if task.mode == "all" and await self._has(task.image):
+                return self._done(task, str(error))
+            return replace(done, error=str(error))
         except Exception as error:
             # If raised, the error would end all other pulls, too.
             log.exception("the pull of %s failed: please report this", task.image)
-            return f"{name_error(error)}: see this host's log"
-        return None
+            return replace(done, error=f"{name_error(error)}: see this host's log")
+        return done
+
+    def _done(self, task: PullTask, warning: str | None = None) -> ReportPull:
+        is_known = self._replica.state.feature_level >= 3
+        return ReportPull(node=self._me, id=task.id, warning=warning[:MAX_ERROR] if warning and is_known else None)
+
+    async def _has(self, image: str) -> bool:
+        try:
+            return await self._engine.has_image(image)
+        except EngineError:
+            return False
 
     async def _report(self, report: ReportPull) -> None:
         """Report the result, however long there is no leader; the leader may have given up this pull meanwhile."""

@@ -16,6 +16,7 @@ from node.plan.host.machine import (
     busy_times,
     core_shares,
     known_memory,
+    read_addresses,
     read_load,
     read_places,
     read_processor,
@@ -34,6 +35,7 @@ class Hardware:
     cpu_mhz: int
     has_kvm: bool
     file_systems: dict[str, int]
+    addresses: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, eq=False)
@@ -60,7 +62,12 @@ class Machine:
             self._processor = read_processor(self._read("cpuinfo"))
         spaces = self._spaces()
         sizes = {device: space.total for device, space in spaces.items()}
-        return Hardware(*self._processor, has_kvm=(self.dev / "kvm").exists(), file_systems=sizes)
+        try:
+            addresses = read_addresses(self._read("net/fib_trie"))
+        except OSError:
+            addresses = ()  # A kernel without it: then any address may be this machine's.
+        has_kvm = (self.dev / "kvm").exists()
+        return Hardware(*self._processor, has_kvm=has_kvm, file_systems=sizes, addresses=addresses)
 
     def _read_usage(self) -> Usage:
         before = self._sample

@@ -5,11 +5,10 @@ after a failure the next attempt comes later each time, and a lasting failure is
 """
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from math import inf
-from pathlib import Path
-from typing import Protocol
+from typing import Literal, Protocol
 
 import trio
 
@@ -17,8 +16,9 @@ from dns.control import ControlError, ServerOptions, end_server, ensure_server
 from dns.messages import StatusReply
 from dns.zone import NAMESERVER_ADDRESS, Zone, is_prefix
 from node.consensus.driver import Consensus
+from node.host.resolvers import HostResolvers
 from node.model import host_of_node
-from node.plan.host.names import NameRenderer
+from node.plan.host.names import NameRenderer, bridge_clients
 from node.state.service_links import MAX_ENVIRONMENT_LINKS
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
@@ -34,44 +34,13 @@ ALARM_AFTER = 5.0
 """Failures that last longer are an alarm; replacing the server takes a moment."""
 MAX_TOLD = 5
 """Omitted names that one log line lists."""
-MAX_RESOLVERS = 16
 MAX_WHY = 500
 ASK_EVERY = 1.0
 """How often to check that the server still runs."""
 REACHABILITY_EVERY = 1.0
 """How often to check hosts whose daemon is silent."""
-RESOLV_CONF = Path("/etc/resolv.conf")
 
 log = logging.getLogger("corral.names")
-
-
-def parse_upstreams(resolv_conf: str) -> tuple[str, ...]:
-    """Return the name servers of a resolv.conf (resolv.conf(5)), without our own."""
-    servers = [
-        line.split()[1] for line in resolv_conf.splitlines() if line.split()[:1] == ["nameserver"] and line.split()[1:]
-    ]
-    return tuple(server for server in dict.fromkeys(servers) if server != NAMESERVER_ADDRESS)[:MAX_RESOLVERS]
-
-
-class HostResolvers:
-    """This host's own name servers, read again when their file changes."""
-
-    def __init__(self, path: Path = RESOLV_CONF) -> None:
-        self._path = path
-        self._seen: tuple[int, int, int] | None = None
-        self._upstreams: tuple[str, ...] = ()
-
-    def current(self) -> tuple[str, ...]:
-        """Return the name servers, or none without a file."""
-        try:
-            file = self._path.stat()
-            seen = (file.st_ino, file.st_mtime_ns, file.st_size)
-            if seen != self._seen:
-                self._upstreams = parse_upstreams(self._path.read_text(errors="replace"))
-                self._seen = seen
-        except OSError:
-            self._seen, self._upstreams = None, ()
-        return self._upstreams
 
 
 class ZoneServer(Protocol):
@@ -106,6 +75,10 @@ class Trouble:
     def note_mended(self) -> None:
         self.since, self.failures = inf, 0
 
+    def is_serious(self, now: float) -> bool:
+        """Whether containers of this host get wrong answers, or none."""
+        return now >= self.since + ALARM_AFTER or bool(self.server)
+
     def alarms(self, now: float) -> tuple[str, ...]:
         """Return the current problems, each with advice."""
         found = []
@@ -137,7 +110,11 @@ class Names:
     find_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     unreachable: Callable[[frozenset[NodeId]], Awaitable[frozenset[NodeId]]] | None = None
     """Returns which dead members have an unreachable host; None: all of them."""
+    lost: frozenset[NodeId] = frozenset()
+    """The members whose containers answer no more, as far as this host knows."""
     resolvers: HostResolvers = field(default_factory=HostResolvers)
+    bridge_addresses: Callable[[], Mapping[str, str]] = dict
+    """Returns the addresses of containers on Docker's own bridge, by uuid."""
     _doubtful: bool = False
     """Whether a host is reachable without its daemon: it may go away at any time, and only polling would show that."""
     _client: ZoneServer | None = None
@@ -154,6 +131,11 @@ class Names:
     def alarms(self) -> tuple[str, ...]:
         """The current problems with names on this host, each with advice."""
         return self._trouble.alarms(trio.current_time())
+
+    @property
+    def trouble(self) -> Literal["names"] | None:
+        """What other hosts are told about the names of this host: node.plan.host.troubles."""
+        return "names" if self._trouble.is_serious(trio.current_time()) else None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Publish zones until cancelled, or until `stop_server` is called; when cancelled, leave the server running."""
@@ -215,7 +197,7 @@ class Names:
 
     async def _find_lost(self) -> frozenset[NodeId]:
         dead = self.dead() - {self.me}
-        lost = dead if self.unreachable is None else await self.unreachable(dead)
+        lost = self.lost = dead if self.unreachable is None else await self.unreachable(dead)
         self._doubtful = lost != dead
         return lost
 
@@ -234,15 +216,16 @@ class Names:
         self._renderer = renderer
         self._trouble.unserved_links = renderer.services.unserved_links
         _tell_left_out(renderer)
-        previous = self._zone
+        previous, (scopes, resolvers) = self._zone, bridge_clients(state, host.id, self.bridge_addresses())
         # The serial must grow over restarts of the daemon, since the server outlives them.
         zone = Zone(
             serial=max(previous.serial + 1 if previous else 0, self.now_ms()),
             names=renderer.table.names,
-            scopes=renderer.table.scopes,
-            upstreams=self.resolvers.current(),
-            # An invalid prefix would make the server refuse the whole zone.
-            allow=tuple(filter(is_prefix, (host.subnet, *self.also_allow))),
+            scopes={**renderer.table.scopes, **scopes},
+            upstreams=self.resolvers.current().servers,
+            resolvers={**renderer.table.resolvers, **resolvers},
+            # The host itself asks from our own address.  An invalid prefix would make the server refuse the whole zone.
+            allow=tuple(filter(is_prefix, (host.subnet, NAMESERVER_ADDRESS, *self.also_allow))),
             networks=tuple(filter(is_prefix, (state.cluster.overlay_network,))),
         )
         return previous if previous is not None and _same(previous, zone) else zone

@@ -71,14 +71,7 @@ class OverlayLoop:
 
         After some attempts, EngineError says what remains.
         """
-        # Stop the loop first, or it would create everything again.  Wait for its current attempt: the engine carries
-        # out a request even if the client has gone, and might create the network after its removal.
-        self._is_ending = True
-        self.wakeup.set()
-        with trio.move_on_after(ATTEMPT_TIMEOUT):
-            await self._ended.wait()
-        self._loop.cancel()
-        await self._ended.wait()
+        await self._end()
         left = 0
         # The engine detaches a container from the network a moment after its removal.
         while not await self._attempt(lambda: self.engine.remove_network(NETWORK_NAME)):
@@ -90,6 +83,24 @@ class OverlayLoop:
         if left == REMOVE_ROUNDS:
             what = f"the Docker network {NETWORK_NAME} is still here: {self.trouble}"
             raise EngineError("failed", f"{what}; `docker network rm {NETWORK_NAME}`")
+
+    async def cut(self) -> None:
+        """Remove tunnel, routes and rules for good; the containers keep running on their bridge."""
+        await self._end()
+        await self.overlay.apply(None)
+
+    async def _end(self) -> None:
+        """End the loop, or it would create everything again.
+
+        Wait for its current attempt: the engine carries out a request even if the client has gone, and might create the
+        network after its removal.
+        """
+        self._is_ending = True
+        self.wakeup.set()
+        with trio.move_on_after(ATTEMPT_TIMEOUT):
+            await self._ended.wait()
+        self._loop.cancel()
+        await self._ended.wait()
 
     async def _watch(self) -> None:
         while True:

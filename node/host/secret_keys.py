@@ -4,7 +4,7 @@ Runs on every host.  Does not keep, log or store any secret that it opens.
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from random import Random
 
 import trio
@@ -12,11 +12,31 @@ import trio
 from node.commands import AddEnvironmentKey, Resealed, ResealSecrets, ShareEnvironmentKey, SingleCommand
 from node.commands.secrets import SecretTable
 from node.consensus.driver import Consensus
-from node.model import EnvironmentKey, Host, RefusedError, RegistryCredential, SealedSecret, State
+from node.model import (
+    Certificate,
+    EnvironmentKey,
+    Host,
+    JoinToken,
+    RefusedError,
+    RegistryCredential,
+    SealedSecret,
+    Secret,
+    State,
+)
 from node.plan.host.secret_keys import AnyDuty, MakeKey, Reseal, ShareKey, secrets_steps
 from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
-from node.sealing import certificate_purpose, copy_key, draw_key, open_key, open_secret, password_purpose, seal_secret
+from node.sealing import (
+    certificate_purpose,
+    copy_key,
+    draw_key,
+    file_purpose,
+    open_bytes,
+    open_key,
+    password_purpose,
+    seal_secret,
+    token_purpose,
+)
 from node.state.secrets import SecretRow
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
@@ -74,7 +94,7 @@ class KeyDistributor:
             if command is None:
                 return AT_LEAST_EVERY
             await self._consensus.submit(command)
-            log.log(logging.INFO if isinstance(duty, MakeKey) and duty.after else logging.DEBUG, "done: %s", duty.why)
+            log.log(logging.INFO if isinstance(duty, MakeKey) and duty.after else logging.DEBUG, "%s: done", duty.why)
         except AuthenticityError as error:
             log.error("%s, and this host cannot help: %s", duty.why, error)
             return AT_LEAST_EVERY
@@ -129,17 +149,29 @@ def _copy_steps(private: bytes, hosts: Iterable[Host], rng: Random) -> Steps[dic
 def _reseal(
     row: SecretRow, secret: SealedSecret, private: bytes, to: EnvironmentKey, purpose: str, rng: Random
 ) -> Resealed:
-    table: SecretTable = "registry_credentials" if isinstance(row, RegistryCredential) else "certificates"
+    table = _TABLES[type(row)]
     try:
-        again = seal_secret(to, open_secret(private, secret, purpose), purpose, rng)
+        again = seal_secret(to, open_bytes(private, secret, purpose), purpose, rng)
     except AuthenticityError:
         log.error("the secret of row %d of %s cannot be opened and is dropped", row.id, table)
         return Resealed(table=table, id=row.id, before=secret, secret=None)
     return Resealed(table=table, id=row.id, before=secret, secret=again)
 
 
+_TABLES: Mapping[type[SecretRow], SecretTable] = {
+    RegistryCredential: "registry_credentials",
+    Certificate: "certificates",
+    JoinToken: "tokens",
+    Secret: "secrets",
+}
+
+
 def purpose_of(state: State, row: SecretRow) -> str:
     """Return the purpose that the secret of a row is sealed for."""
     if isinstance(row, RegistryCredential):
         return password_purpose(state.registries[row.registry_id].address)
+    if isinstance(row, JoinToken):
+        return token_purpose(row.token_id)
+    if isinstance(row, Secret):
+        return file_purpose(row.uuid)
     return certificate_purpose(row.uuid)

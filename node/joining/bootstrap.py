@@ -11,6 +11,7 @@ from random import Random, SystemRandom
 
 from node.auth.keys import ApiKeySecret, new_api_key
 from node.commands import (
+    AddEnvironmentKey,
     AdmitHost,
     CreateApiKey,
     CreateToken,
@@ -22,8 +23,9 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL, USUAL_API_TLS, ApiTls
 from node.joining.admission import ROLE, seal_ca_key
-from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, OverlayMode
+from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, OverlayMode, SealedSecret
 from node.plan.tokens import Maker, new_token_uuid
+from node.sealing import draw_key, seal_key_to, seal_text, token_purpose
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
@@ -41,7 +43,10 @@ from protocol.pki import (
 from protocol.raft.messages import Entry, EntryKind
 from protocol.raft.vocabulary import SavedState, bootstrap
 from protocol.seal import new_private_key, public_of
-from protocol.tokens import new_join_token, render_token, token_secret_hash
+from protocol.tokens import JoinToken, new_join_token, render_token, token_secret_hash
+
+FIRST_KEY_ID = 1
+"""The id that a new cluster gives to its first key of an environment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,12 +112,7 @@ def bootstrap_cluster(
         _init_cluster(cluster_id, certificate_to_der(ca), settings),
         _admit_first_host(identity, settings),
         SealCaKey(node=node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private))),
-        CreateToken(
-            uuid=new_token_uuid(Maker(), rng),
-            environment_id=DEFAULT_ENVIRONMENT_ID,
-            token_id=token.token_id,
-            secret_hash=token_secret_hash(token.secret),
-        ),
+        *_first_token(token, public_of(identity.seal_private), rng),
         CreateApiKey(
             uuid=str(uuid.uuid4()),
             environment_id=None,
@@ -124,6 +124,26 @@ def bootstrap_cluster(
     _write_log(folder, node, commands, now)
     folder.save(identity)
     return NewCluster(identity, render_token(token), admin_key)
+
+
+def _first_token(token: JoinToken, seal_key: bytes, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
+    """Make the first environment's key, and its join token, which is sealed to that key."""
+    private, public = draw_key(rng)
+    key = AddEnvironmentKey(
+        uuid=str(uuid.uuid4()),
+        environment_id=DEFAULT_ENVIRONMENT_ID,
+        after=0,
+        public=public,
+        copies={seal_key.hex(): seal_key_to(seal_key, private, rng)},
+    )
+    made = CreateToken(
+        uuid=new_token_uuid(Maker(), rng),
+        environment_id=DEFAULT_ENVIRONMENT_ID,
+        token_id=token.token_id,
+        secret_hash=token_secret_hash(token.secret),
+        secret=SealedSecret(FIRST_KEY_ID, seal_text(public, token.secret, token_purpose(token.token_id), rng)),
+    )
+    return key, made
 
 
 def _init_cluster(cluster_id: str, ca: bytes, settings: ClusterSettings) -> InitCluster:

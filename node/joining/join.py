@@ -6,9 +6,12 @@ the cluster's CA; its secret is sent only over TLS, to a member with a certifica
 
 import os
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import ip_address
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -53,6 +56,9 @@ from protocol.probe import ProbeKeys, derive_probe_key
 from protocol.seal import new_private_key, public_of
 from protocol.tokens import parse_token
 
+if TYPE_CHECKING:
+    from node.joining.leftovers import Leftovers
+
 PROBE_SECONDS = 60.0
 NONCE_BYTES = 16
 
@@ -85,8 +91,12 @@ class Joining:
     bind: str = "0.0.0.0"
     """The address that the daemon will listen on."""
     api_tls: ApiTls = USUAL_API_TLS
+    dns_listen: tuple[str, ...] = ()
+    """Where the DNS server will listen."""
     has_overlay: bool = True
     """False with the in-memory engine, which needs no kernel."""
+    leftovers: "Leftovers | None" = None
+    """What a former membership left here, to be removed before the cluster admits this host."""
 
 
 def probe_address(joining: Joining) -> str:
@@ -140,24 +150,17 @@ async def join_cluster(
     say(own)
     _stop_if_refused(refusal_of(own), own)
     attempt = _Attempt(joining, node, facts, own=own, now=now, host_io=host_io)
-    try:
-        # Trust only the certificate that the digest covers: a man in the middle could have appended a CA of its own.
-        conversation = await host_io.connect(info.peers, certificate_to_pem(ca).decode())
-    except ProtocolError as error:
-        advice = "open the peer port (TCP 8090) on the members and see that they are up: `node status` there"
-        raise JoinRefusedError(str(error), advice, own) from None
-    try:
+    # Trust only the certificate that the digest covers: a man in the middle could have appended a CA of its own.
+    talk = partial(_conversation, host_io, info, certificate_to_pem(ca).decode(), own)
+    async with talk() as conversation:
         found = await attempt.preflight(conversation, proof_of(token))
         say(found)
         _stop_if_refused(refusal_of(found), found)
+    if joining.leftovers is not None and (cleared := await _clear(joining.leftovers)) is not None:
+        say((cleared,))
+    # Members do not wait for the end of that on one connection.
+    async with talk() as conversation:
         joined = await attempt.join(conversation, proof_of(token), ca_digest(ca))
-    except (ProtocolError, trio.TooSlowError, *NETWORK_ERRORS) as error:
-        raise JoinRefusedError(
-            f"the conversation with {conversation.address} broke off: {error}", "try again"
-        ) from None
-    finally:
-        with trio.CancelScope(shield=True):
-            await trio.aclose_forcefully(conversation.stream)
     try:
         await host_io.write(DataFolder(folders.data), joined.identity)
     except (OSError, StoreFailedError) as error:
@@ -165,6 +168,36 @@ async def join_cluster(
         why = f"the cluster admitted this host, and that could not be written down here: {error}"
         raise JoinRefusedError(why, advice) from None
     return joined
+
+
+@asynccontextmanager
+async def _conversation(
+    host_io: JoinHostIO, info: JoinInfo, ca_pem: str, own: tuple[Finding, ...]
+) -> AsyncIterator[Conversation]:
+    """Connect to a member; errors in between become a JoinRefusedError."""
+    try:
+        conversation = await host_io.connect(info.peers, ca_pem)
+    except ProtocolError as error:
+        advice = "open the peer port (TCP 8090) on the members and see that they are up: `node status` there"
+        raise JoinRefusedError(str(error), advice, own) from None
+    try:
+        yield conversation
+    except (ProtocolError, trio.TooSlowError, *NETWORK_ERRORS) as error:
+        raise JoinRefusedError(
+            f"the conversation with {conversation.address} broke off: {error}", "try again"
+        ) from None
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.aclose_forcefully(conversation.stream)
+
+
+async def _clear(leftovers: "Leftovers") -> Finding | None:
+    from node.joining.leftovers import LeftoversError
+
+    try:
+        return await leftovers.remove()
+    except LeftoversError as error:
+        raise JoinRefusedError(f"a former membership is in the way: {error}", "that, then join again") from None
 
 
 @dataclass(slots=True)
@@ -289,11 +322,16 @@ async def _check_this_host(
         overlay_mode=info.overlay_mode,
         overlay_network=info.overlay_network,
         range_in_use=in_use,
+        tunnel_port=joining.leftovers.overlay.port if joining.leftovers else None,
         # The engine in memory asks nothing of the kernel, nor of a user.
         euid=os.geteuid() if joining.has_overlay else 0,
         address=joining.bind,
+        dns_listen=joining.dns_listen,
+        dns_socket=folders.dns_socket,
     )
     findings = await host_io.look(local, ask_version)
+    former = joining.leftovers.check(folders.data, is_joining=True) if joining.leftovers else None
+    findings = (*findings, *((former,) if former else ()))
     _, version = await ask_docker(ask_version)
     facts = Facts(
         name=joining.name,

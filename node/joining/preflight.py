@@ -15,6 +15,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from dns.control import ControlClient, ControlError
+from dns.listen import bind_socket
+from dns.upstream import parse_server
 from node.joining.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
 from node.logs import tell_error
 from node.ports import EngineVersion
@@ -50,9 +53,17 @@ class Local:
     overlay_mode: str
     overlay_network: str
     range_in_use: tuple[str, ...] = ()
+    tunnel_port: int | None = None
+    """The UDP port of a tunnel that a former membership left here: it becomes free."""
     euid: int = 0
     address: str = "0.0.0.0"
     """The address that the daemon will listen on."""
+
+    dns_listen: tuple[str, ...] = ()
+    """Where the DNS server will listen."""
+
+    dns_socket: Path | None = None
+    """The control socket of a DNS server that may run already: it outlives the daemon."""
 
 
 async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, ...]:
@@ -68,10 +79,11 @@ async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, .
     ]
     if local.overlay_port is not None:
         findings += [
-            check_port("overlay port", "UDP", local.address, local.overlay_port, "--overlay-port"),
+            _check_overlay_port(local, local.overlay_port),
             check_overlay(local.kernel, local.overlay_mode),
             check_firewall(local.kernel),
             check_range(local.range_in_use, local.overlay_network),
+            *[await check_names(each, local.dns_socket) for each in local.dns_listen],
         ]
     return tuple(findings)
 
@@ -114,6 +126,39 @@ def check_port(what: str, kind: str, address: str, port: int, option: str) -> Fi
         except OSError as error:
             return Finding(check, "fail", *_why_not(error, kind, address, port, option))
     return Finding(check, "ok", "free on this host")
+
+
+async def check_names(listen: str, control: Path | None) -> Finding:
+    """Fail if another program than our DNS server has the address where containers ask for names."""
+    address = parse_server(listen)
+    check = f"DNS port {address[1]}"
+    try:
+        for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
+            # The address appears only later, with the overlay's bridge.
+            bind_socket(kind, address, any_free=True).close()
+    except OSError as error:
+        if await _has_our_server(control, f"udp {address[0]}:{address[1]}"):
+            return Finding(check, "ok", f"{address[0]} has this host's DNS server already")
+        find = f"see who holds it: `ss -lntup 'sport = :{address[1]}'`"
+        advice = f"{find}; stop that, or have it listen on single addresses only: containers ask {address[0]} for names"
+        return Finding(check, "fail", f"{address[0]} cannot be used: {error.strerror or error}", advice)
+    return Finding(check, "ok", f"free on {address[0]}")
+
+
+async def _has_our_server(control: Path | None, label: str) -> bool:
+    if control is None:
+        return False
+    try:
+        async with await ControlClient.connect(control) as client:
+            return label in (await client.status()).listening
+    except ControlError:
+        return False
+
+
+def _check_overlay_port(local: Local, port: int) -> Finding:
+    if port == local.tunnel_port:
+        return Finding(f"overlay port UDP {port}", "ok", "held by the tunnel of the former membership")
+    return check_port("overlay port", "UDP", local.address, port, "--overlay-port")
 
 
 def _why_not(error: OSError, kind: str, address: str, port: int, option: str) -> tuple[str, str]:

@@ -176,7 +176,7 @@ class ProbeListener:
         self.overlay_port = overlay_port
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Bind all three ports, or raise OSError, and answer until cancelled; then the ports are free again."""
+        """Bind all ports, or raise OSError, and answer until cancelled; then the ports are free again."""
         peer_port, overlay_port = self._wanted
         with ExitStack() as opened:
             listener = opened.enter_context(_socket(self._address, socket.SOCK_STREAM))
@@ -186,14 +186,27 @@ class ProbeListener:
             gossip = opened.enter_context(_socket(self._address, socket.SOCK_DGRAM))
             await gossip.bind((self._address, self.peer_port))
             overlay = opened.enter_context(_socket(self._address, socket.SOCK_DGRAM))
-            await overlay.bind((self._address, overlay_port))
-            self.overlay_port = overlay.getsockname()[1]
+            has_overlay = await self._bind_overlay(overlay, overlay_port)
             listener.listen(MAX_TCP_PROBES)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._answer_datagrams, gossip)
-                nursery.start_soon(self._answer_datagrams, overlay)
+                if has_overlay:
+                    nursery.start_soon(self._answer_datagrams, overlay)
+                else:
+                    await nursery.start(answer_overlay, self._keys, overlay_port)
                 nursery.start_soon(self._answer_connections, listener, nursery)
                 task_status.started()
+
+    async def _bind_overlay(self, sock: trio.socket.SocketType, port: int) -> bool:
+        """Bind the overlay's port; return False if a tunnel has it, which a former membership of this host left."""
+        try:
+            await sock.bind((self._address, port))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            return False
+        self.overlay_port = sock.getsockname()[1]
+        return True
 
     async def _answer_datagrams(self, sock: trio.socket.SocketType) -> None:
         while True:

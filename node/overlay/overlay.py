@@ -19,7 +19,7 @@ from pyroute2 import IPRoute, NetlinkError
 
 from node.overlay import firewall, netlink, wireguard
 from node.overlay.probe import probe_host
-from node.plan.host.overlay import OverlayPlan, kind_in_use, plan_overlay, report_overlay
+from node.plan.host.overlay import OverlayPlan, Traces, find_traces, kind_in_use, plan_overlay, report_overlay
 from node.plan.host.overlay_model import (
     MARK,
     TUNNELS,
@@ -128,6 +128,12 @@ class Overlay:
             for family, groups in WATCHED.items():
                 await nursery.start(_watch_family, family, groups, wake, quiet)
             task_status.started()
+
+    async def find_traces(self) -> Traces:
+        """Return what an earlier node left of its overlay on this host; change nothing."""
+        async with self._turn:
+            facts = await trio.to_thread.run_sync(read_facts, None)
+            return find_traces(facts)
 
     async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> Findings:
         """Return what this host supports; links named in `ours`, and those of the overlay, are no conflict."""

@@ -117,6 +117,9 @@ class _Peer:
     connected: bool = False
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     kick: trio.Event = field(default_factory=trio.Event)
+    where: tuple[str, int] | None = None
+    """The address of the connection."""
+    conversation: trio.CancelScope = field(default_factory=trio.CancelScope)
 
 
 class Link:
@@ -211,6 +214,25 @@ class Link:
             raise LinkDownError(f"node {node[:8]} cannot be reached")
         return channel
 
+    async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
+        """Ask one question of the node at an address, on a connection of its own; None without a reply."""
+        channel = await self._connect_to(node, where)
+        if channel is None:
+            return None
+        reader = FrameReader()
+        try:
+            await channel.send_all(encode_frame(Frame(kind, 1, payload)))
+            while data := await channel.receive():
+                for frame in reader.feed(data):
+                    if frame.number == 1:
+                        return frame.payload if frame.kind == Kind.REPLY else None
+        except (ProtocolError, *NETWORK_ERRORS) as error:
+            log.debug("no reply from %s at %s:%s: %s", node[:8], *where, error)
+        finally:
+            with trio.CancelScope(shield=True):
+                await channel.close()
+        return None
+
     def keep_warm(self, nodes: Iterable[NodeId]) -> None:
         """Connect to `nodes` in advance: a new leader's first messages to an unconnected peer would be lost."""
         for node in nodes:
@@ -222,9 +244,14 @@ class Link:
         return peer is not None and peer.connected
 
     def hint_changed(self, node: NodeId) -> None:
-        """Connect to `node` now instead of after the back-off, since gossip has news of it."""
+        """Connect to `node` now instead of after the back-off, since gossip has news of it.
+
+        If it has another address by now, the old connection ends: its other side may hang, and never close it.
+        """
         if peer := self._peers.get(node):
             peer.kick.set()
+            if peer.connected and self._resolve(node) not in (None, peer.where):
+                peer.conversation.cancel()
 
     def drop(self, node: NodeId, why: str) -> None:
         """Close a member's connection after invalid input: what follows may be invalid, too."""
@@ -256,6 +283,7 @@ class Link:
             while True:
                 since = inf
                 try:
+                    peer.where = self._resolve(peer.node)
                     if (channel := await self._connect(peer.node)) is not None:
                         since = trio.current_time()
                         await self._converse(peer, channel)
@@ -273,8 +301,9 @@ class Link:
 
     async def _connect(self, node: NodeId) -> Channel | None:
         where = self._resolve(node)
-        if where is None:
-            return None
+        return None if where is None else await self._connect_to(node, where)
+
+    async def _connect_to(self, node: NodeId, where: tuple[str, int]) -> Channel | None:
         tcp: trio.SocketStream | None = None
         with trio.move_on_after(CONNECT_TIMEOUT):
             try:
@@ -295,6 +324,7 @@ class Link:
         peer.connected = True
         try:
             async with trio.open_nursery() as nursery:
+                peer.conversation = nursery.cancel_scope
                 nursery.start_soon(peer.outbox.write_all, channel, nursery.cancel_scope)
                 reader = FrameReader()
                 with suppress(*NETWORK_ERRORS):
@@ -311,7 +341,9 @@ class Link:
                 await channel.close()
 
     def _take_reply(self, peer: _Peer, frame: Frame) -> None:
-        if frame.kind == Kind.FAILED and frame.number == 0 and peer.node not in self.refused_by:
+        if frame.kind != Kind.FAILED or frame.number != 0:
+            self.refused_by.discard(peer.node)  # It had not heard of us yet, and has now.
+        elif peer.node not in self.refused_by:
             self.refused_by.add(peer.node)
             if self.is_leaving:
                 log.info("node %s closed the connection: this node is leaving", peer.node[:8])

@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from node.error_groups import first_error
-from node.model import Container, State, host_of_node
+from node.model import Container, Host, State, host_of_node
 from node.peers.channel import Channel
 from node.peers.link import Caller, LinkDownError, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
@@ -106,7 +106,7 @@ class Streams:
                     await channel.close()
                 raise
         except (LinkDownError, RequestFailedError) as error:
-            raise StreamFailed(f"host {host.name}: {error}") from None
+            raise StreamFailed(_tell(host, error)) from None
         async with run_stream_end(channel, reader, early) as stream:
             yield stream
 
@@ -267,6 +267,12 @@ class Streams:
             (self.proc / name).read_text() for name in ("stat", "meminfo", "net/dev", "diskstats")
         )
         return host_row(stat, memory, net, disks, _now())
+
+
+def _tell(host: Host, error: Exception) -> str:
+    """Explain a failure on the way to a host, which the link knows by its node."""
+    text, node = str(error), f"node {host.node[:8]}"
+    return text.replace(node, f"host {host.name}") if text.startswith(node) else f"host {host.name}: {text}"
 
 
 def _stats_of(kind: str, row_id: int, row: Row) -> Stats:

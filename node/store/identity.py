@@ -88,6 +88,11 @@ class DataFolder:
         return self.path / "applying"
 
     @property
+    def starts_file(self) -> Path:
+        """The place of this folder, and its latest starts."""
+        return self.path / "starts"
+
+    @property
     def zone_file(self) -> Path:
         """The DNS server's last zone."""
         return self.path / "zone"

@@ -24,6 +24,8 @@ PartName = Literal[
     "leader loop",
     "overlay",
     "agent",
+    "engine health",
+    "health checks",
     "image puller",
     "names",
     "host facts",
@@ -43,6 +45,7 @@ PartName = Literal[
     "timer",
     "gossip",
     "probes",
+    "claim",
 ]
 """All supervised parts; tests/node/test_parts.py lets each of them fail."""
 

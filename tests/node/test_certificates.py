@@ -4,6 +4,7 @@ import hashlib
 import ssl
 import time
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -15,6 +16,8 @@ from tests.fakes.sealed import NOW, certificate
 WWW = certificate("www.example", "Middle CA", names=("example",))
 MIDDLE = certificate("Middle CA", "Root CA", days=900)
 ROOT = certificate("Root CA", days=900)
+OLD = Path(__file__).parent / "old_certificates"
+END = "-----END CERTIFICATE-----\n"
 CHAIN = MIDDLE.cert + ROOT.cert
 
 
@@ -34,6 +37,21 @@ def test_key_and_chain_that_fit_are_taken_also_with_the_certificate_in_the_chain
     check_pair(WWW.cert, WWW.key, WWW.cert + CHAIN)
     check_pair(WWW.cert, WWW.key, WWW.cert)
     assert warnings_of(WWW.cert, WWW.cert + CHAIN, NOW) == []
+
+
+@pytest.mark.parametrize("algorithm", ["MD5withRSA", "SHA1withECDSA", "SHA1withRSA"])
+def test_old_signature_is_checked_and_taken_with_a_warning(algorithm: str) -> None:
+    """The files have a certificate and its issuer, as old authorities in companies still make them."""
+    text = (OLD / f"{algorithm}.pem").read_text()
+    leaf, issuer = (f"{part}{END}" for part in text.split(END)[:2])
+    assert describe(leaf).algorithm == algorithm
+    check_chain(leaf, issuer)
+    [warning] = warnings_of(leaf, issuer, describe(leaf).begins)
+    assert "browsers refuse" in warning
+    for other in OLD.iterdir():  # All issuers have the same name.
+        if other.stem != algorithm:
+            with pytest.raises(BadCertificate):
+                check_chain(leaf, other.read_text().split(END)[1] + END)
 
 
 def encrypted() -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.images import read_registry, registry_of
+from node.images import find_fault, read_registry, registry_of
 
 
 @pytest.mark.parametrize(
@@ -46,3 +46,66 @@ def test_what_is_no_registry_is_refused_with_an_example(text: str) -> None:
 def test_registry_without_tls_is_refused_with_what_docker_needs() -> None:
     with pytest.raises(ValueError, match=r"'registry\.example:5000' without http://.*insecure-registries"):
         read_registry("http://registry.example:5000")
+
+
+HEX = "0123456789abcdef" * 4
+
+
+@pytest.mark.parametrize(
+    "image",
+    [
+        "nginx",
+        "nginx:1.8-alpine",
+        "team/web__shop/a.b-c--d:V1_x",
+        "localhost/web",
+        "localhost:5000/web:_",
+        "Quay.IO/team/web",
+        "127.0.0.1:5000/web",
+        "[fd00::1]:5000/web:1",
+        f"web@sha256:{HEX}",
+        f"quay.io/web:1@sha512:{HEX * 2}",
+        HEX,
+        f"sha256:{HEX}",  # Images that are there can be named by their id.
+        "x" * 255,
+        "web:" + "t" * 128,
+    ],
+)
+def test_names_that_engines_take_have_no_fault(image: str) -> None:
+    assert find_fault(image) is None
+
+
+@pytest.mark.parametrize(
+    ("image", "advice"),
+    [
+        ("NGINX:latest", "nginx:latest"),
+        ("quay.io/Team/Web:V1", "quay.io/team/web:V1"),
+        ("library/NGINX", "library/nginx"),
+        ("Team/web", "team/web"),
+        ("https://quay.io/web", "without https://"),
+        ("", "such as"),
+        ("nginx:", "tag"),
+        ("nginx:1.8+build", "tag"),
+        ("nginx:-1", "tag"),
+        ("nginx:1:2", "tag"),
+        ("nginx\n", "such as"),
+        ("nginx:1\n", "tag"),
+        ("web:" + "t" * 129, "tag"),
+        ("x" * 256, "255"),
+        ("/web", "such as"),
+        ("team//web", "such as"),
+        ("web/", "such as"),
+        ("-web", "such as"),
+        ("web-", "such as"),
+        ("web___shop", "such as"),
+        ("web..shop", "such as"),
+        ("wéb", "such as"),
+        ("reg_istry.example/web", "registry"),
+        ("quay.io:port/web", "registry"),
+        ("web@sha256:abc", "digest"),
+        (f"web@sha256:{HEX.upper()}", "digest"),
+        (f"web@md5:{HEX}", "digest"),
+        ("web@", "digest"),
+    ],
+)
+def test_names_that_no_engine_takes_come_with_advice(image: str, advice: str) -> None:
+    assert advice in (find_fault(image) or "")

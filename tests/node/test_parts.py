@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any, get_args
+from typing import Any, cast, get_args
 
 import pytest
 import trio
@@ -27,14 +27,17 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles
 from node.host.audit_writer import AuditWriter
+from node.host.engine_health import EngineHealth
+from node.host.health_checks import HealthChecks
 from node.host.image_puller import ImagePuller
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
 from node.host.secret_keys import KeyDistributor
 from node.joining.probes import ProbeService
-from node.model import DEFAULT_ENVIRONMENT_ID
+from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
 from node.peers.link import LinkDownError
 from node.plan.leader.quota_usage import PIECE_ROWS
+from node.state.health import container_health
 from node.state.secrets import keys_of
 from node.store.errors import StoreFailedError
 from node.store.files import CorruptFileError
@@ -49,6 +52,7 @@ from tests.fakes.consensus import (
     leading_alone,
     make_consensus,
     now_ms,
+    raise_level,
     running,
     two_voters,
 )
@@ -66,10 +70,12 @@ from tests.node.host import (
 )
 from tests.node.host.test_agent import SharedEngine, until
 from tests.node.host.test_audit_writer import entry, rows
+from tests.node.host.test_claims import make_claims
 from tests.node.host.test_names import METADATA, FakeServer
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
+from tests.node.state import test_health
 from tests.node.state.test_pull_tasks import ask as ask_pull
 
 STACK = CreateStack(uuid="stack", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop")
@@ -183,6 +189,34 @@ async def agent_does_again_what_was_cut_off(folder: Path) -> None:
             assert not await engine.list_containers()
             await until(lambda: [row.seen.status for row in consensus.state.containers.values()] == ["running"])
         nursery.cancel_scope.cancel()
+
+
+async def cluster_hears_of_an_engine_that_is_down(folder: Path) -> None:
+    fault, engine = Fault(), MemoryEngine(now_ms)
+    async with leading_alone() as consensus:
+        agent = Agent(ME, consensus, engine, ready=trio.Event(), now_ms=now_ms)
+        await raise_level(consensus)
+        async with supervised("engine health", EngineHealth(ME, consensus, fault.within(engine, "ping"), agent).run):
+            await strike(fault)
+            engine.is_up = False
+            await until(lambda: [host.engine_trouble for host in consensus.state.hosts.values()] == ["down"])
+
+
+async def health_of_containers_is_told(folder: Path) -> None:
+    fault, replica = Fault(), test_image_puller.Replica(test_health.checked(hosts=2))
+
+    async def ask(address: str, check: HealthCheck) -> str | None:
+        await trio.sleep(1)
+        return None
+
+    async with trio.open_nursery() as others:
+        parts = [HealthChecks(node_id(number), cast(Consensus, replica), lambda: 0.5, ask) for number in (1, 2)]
+        await others.start(parts[1].run)
+        parts[0].ask = fault.before(ask)
+        async with supervised("health checks", parts[0].run):
+            await strike(fault)
+            await until(lambda: container_health(replica.state.containers[1]) == "healthy")
+            others.cancel_scope.cancel()
 
 
 async def pull_that_was_cut_off_begins_again(folder: Path) -> None:
@@ -305,10 +339,10 @@ async def subscribers_are_told_what_broke_off(folder: Path) -> None:
         async def run(*, task_status: trio.TaskStatus[None]) -> None:
             try:
                 await one.feed.run(task_status=task_status)
-            except Odd:
+            except* Odd:
                 raise KeyError("planted") from None
 
-        one.feed._now_ms = fault.before(one.feed._now_ms)
+        one.feed.now_ms = fault.before(one.feed.now_ms)
         async with supervised("feed", run):
             peer = await one.open()
             fault.is_armed = True
@@ -452,6 +486,16 @@ async def port_of_the_overlay_is_watched(folder: Path) -> None:
         await until(lambda: watched == [51820])
 
 
+async def start_is_recorded(folder: Path) -> None:
+    fault = Fault()
+    async with leading_alone() as consensus:
+        await raise_level(consensus)
+        claims = make_claims(folder, fault.within(consensus, "submit"))
+        fault.is_armed = True
+        async with supervised("claim", claims.run):
+            await until(lambda: consensus.state.hosts[1].start == claims.start)
+
+
 async def idle(*, task_status: trio.TaskStatus[None]) -> None:
     task_status.started()
 
@@ -464,6 +508,8 @@ SCENES: dict[PartName, Callable[[Path], Awaitable[None]]] = {
     "leader loop": leader_plans,
     "overlay": overlay_is_made_and_removed,
     "agent": agent_does_again_what_was_cut_off,
+    "engine health": cluster_hears_of_an_engine_that_is_down,
+    "health checks": health_of_containers_is_told,
     "image puller": pull_that_was_cut_off_begins_again,
     "names": names_are_published,
     "audit writer": audit_log_is_written,
@@ -479,6 +525,7 @@ SCENES: dict[PartName, Callable[[Path], Awaitable[None]]] = {
     "timer": leader_wakes_in_time,
     "gossip": members_hear_each_other,
     "probes": port_of_the_overlay_is_watched,
+    "claim": start_is_recorded,
 }
 
 
@@ -507,7 +554,7 @@ def test_daemon_says_why_it_ends_and_what_to_do(error: Exception, words: str) ->
 
 
 def test_daemon_starts_no_part_without_the_supervisor() -> None:
-    """Except the two that cannot be restarted alone."""
+    """Except the two that cannot be restarted alone, and what ends the daemon before they run."""
     started = re.findall(r"(base|work)\.start\w*\((?:partial\()?([\w.]+)", Path(daemon.__file__).read_text())
     assert sorted(what for where, what in started if where == "work") == [
         "_announce",
@@ -515,6 +562,7 @@ def test_daemon_starts_no_part_without_the_supervisor() -> None:
         "parts.supervisor.run",
     ]
     assert {what for where, what in started if where == "base"} == {
+        "_stop_early",
         "parts.supervisor.run",
         "parts.base.link.run",
         "parts.base.consensus.run",

@@ -60,6 +60,16 @@ async def test_member_that_breaks_the_core_loses_its_link_and_is_ignored_for_a_w
         assert consensus.raft.leader == OTHER
 
 
+async def test_listeners_hear_that_a_new_core_knows_no_leader(follower: Follower, autojump_clock: MockClock) -> None:
+    stale: list[bool] = []
+    async with running(follower.consensus) as consensus:
+        consensus.listen_group(lambda: stale.append(consensus.stale_since is not None))
+        await follower.append(follower.disk.disk.saved.entries[-1], (), 3)
+        consensus.deliver(OTHER, encode_message(POISON))
+        await trio.sleep(0.1)
+        assert stale == [False, True]
+
+
 async def test_core_that_breaks_by_itself_is_started_again_and_reads_go_on(
     follower: Follower, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -22,7 +22,7 @@ from node.consensus.commit_notifier import HOLD
 from node.consensus.driver import DISK_PATIENCE, Consensus
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.consensus.snapshots import EVERY_BYTES
-from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State
+from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
 from node.peers.link import Caller
 from node.ports import Unavailable
 from node.state import encode_state, state_digest
@@ -130,7 +130,7 @@ async def test_submit_refuses_what_fits_no_log_entry(autojump_clock: MockClock) 
 
 
 async def test_submit_refuses_what_hosts_of_earlier_releases_do_not_know(autojump_clock: MockClock) -> None:
-    async with leading_alone() as consensus:
+    async with leading_alone(founded_disk(feature_level=1)) as consensus:
         late = msgspec.structs.replace(admit(2), feature_level=2)
         with pytest.raises(RefusedError, match=r"h1 runs release 1: upgrade them first"):
             await consensus.submit(late)
@@ -140,7 +140,7 @@ async def test_submit_refuses_what_hosts_of_earlier_releases_do_not_know(autojum
 
 async def test_who_may_not_know_the_clusters_feature_level_refuses_nothing_for_it(autojump_clock: MockClock) -> None:
     """A host that was away while the level rose, and a new leader that has not applied what the last one ordered."""
-    disk = founded_disk()
+    disk = founded_disk(feature_level=1)
     disk.commit = disk.disk.saved.entries[-1].index
     late = msgspec.structs.replace(admit(2), feature_level=2)
     async with running(make_consensus(disk)) as consensus:
@@ -279,7 +279,7 @@ async def test_listener_hears_each_state_with_what_changed(autojump_clock: MockC
     async with leading_alone() as consensus:
         consensus.listen(lambda state, changes: heard.append((state, tuple(changes))))
         await consensus.submit(stack("shop"))
-    assert heard[-1][1] == (Change("stacks", 1),)
+    assert heard[-1][1] == (Change("stacks", 1), Change("histories", history_id("stack", 1)))
 
 
 async def test_wait_changed_returns_the_next_state(autojump_clock: MockClock) -> None:

@@ -7,7 +7,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.commands import RaiseFeatureLevel, SetHostState
+from node.commands import SetHostState
+from node.config import FEATURE_LEVEL
 from node.consensus.leader_loop import LeaderLoop
 from node.model import RefusedError, host_of_node
 from node.peers.link import Caller
@@ -127,7 +128,6 @@ async def test_host_put_back_to_an_earlier_release_neither_takes_over_nor_is_ele
         with trio.fail_after(10):
             while not consensus.leads_currently:
                 await trio.sleep(0.01)
-        await consensus.submit(RaiseFeatureLevel(level=2, hosts=tuple(consensus.state.hosts)))
         other = msgspec.structs.replace(MYSELF, node=OTHER, name="h2", feature_level=1)
         consensus._context.members = lambda: {ME: MYSELF, OTHER: other}
         with pytest.raises(RefusedError, match="upgrade it first"):
@@ -139,7 +139,10 @@ async def test_host_put_back_to_an_earlier_release_neither_takes_over_nor_is_ele
         await trio.sleep(0.1)
         assert consensus.is_leader
         assert consensus.raft.term == term
-        consensus._context.members = lambda: {ME: MYSELF, OTHER: msgspec.structs.replace(other, feature_level=2)}
+        consensus._context.members = lambda: {
+            ME: MYSELF,
+            OTHER: msgspec.structs.replace(other, feature_level=FEATURE_LEVEL),
+        }
         assert await consensus.transfer_leadership() == OTHER
 
 

@@ -4,13 +4,15 @@ Subclasses provide the fixtures `engine` and `image`.
 """
 
 from collections.abc import Mapping
+from itertools import count
 from uuid import uuid4
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from node.model import PortBinding
-from node.ports import ContainerSpec, Engine, EngineContainer, EngineError
+from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError
 from tests.fakes.states import launch
 
 
@@ -59,6 +61,18 @@ class EngineContract:
         await engine.remove(external_id)
         assert await self.find(engine, external_id) is None
 
+    async def test_containers_that_run_are_found_without_the_engine(self, engine: Engine, image: str) -> None:
+        await engine.ping()
+        runs, waits = [await engine.create(self.spec(image)) for _ in range(2)]
+        await engine.start(runs)
+        try:
+            assert await engine.find_running([runs, waits, "f" * 64]) == {runs}
+            await engine.stop(runs, 1)
+            assert await engine.find_running([runs, waits]) == frozenset()
+        finally:
+            for each in (runs, waits):
+                await engine.remove(each)
+
     async def test_running_container_can_be_removed(self, engine: Engine, image: str) -> None:
         external_id = await engine.create(self.spec(image))
         await engine.start(external_id)
@@ -97,6 +111,25 @@ class EngineContract:
             await engine.remove(first)
             await engine.remove(second)
 
+    async def test_container_has_the_volumes_and_the_network_of_another(self, engine: Engine, image: str) -> None:
+        other = await engine.create(self.spec(image))
+        spec = self.spec(image, volumes_from=(other,), network=f"container:{other}")
+        labels = {**spec.launch.labels, USES_LABEL: f"{other} {other}"}
+        mine = await engine.create(replace(spec, launch=replace(spec.launch, labels=labels)))
+        try:
+            for status in ("created", "running"):
+                found = await self.find(engine, mine)
+                assert found is not None
+                assert (found.uses, found.status) == (f"{other} {other}", status)
+                if status == "created":
+                    with pytest.raises(EngineError):
+                        await engine.start(mine)
+                    await engine.start(other)
+                    await engine.start(mine)
+        finally:
+            await engine.remove(mine)
+            await engine.remove(other)
+
     async def test_missing_image_is_told_apart(self, engine: Engine) -> None:
         assert not await engine.has_image("corral-test/nowhere:1")
         with pytest.raises(EngineError) as refused:
@@ -105,6 +138,26 @@ class EngineContract:
 
     async def test_present_image_is_found(self, engine: Engine, image: str) -> None:
         assert await engine.has_image(image)
+
+    async def load(self, engine: Engine, image: str) -> None:
+        """Give the engine an image without a pull, for example with `docker load`."""
+        raise NotImplementedError
+
+    async def test_watch_wakes_when_an_image_arrives(self, engine: Engine) -> None:
+        woken = trio.Event()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(engine.watch, woken.set)
+            with trio.fail_after(20):
+                for number in count():
+                    image = f"corral-test/arrived:{number}"
+                    assert not await engine.has_image(image)
+                    await self.load(engine, image)
+                    assert await engine.has_image(image)
+                    with trio.move_on_after(0.3):
+                        await woken.wait()
+                    if woken.is_set():
+                        break
+            nursery.cancel_scope.cancel()
 
     async def test_watch_wakes_when_a_container_changes(self, engine: Engine, image: str) -> None:
         woken = trio.Event()

@@ -139,6 +139,16 @@ class StreamsContract:
             await session.resize(132, 43)
             assert await read_all(session) == [(BOTH, b"hello\r\n")]
 
+    async def test_shell_in_a_terminal_shows_what_is_typed(self, engine: StreamingEngine, running: str) -> None:
+        async with engine.exec(running, ExecSpec(command=("sh",), tty=True, stdin=True)) as session:
+            await session.resize(132, 43)
+            await session.send(b"echo one  two; exit 3\r")
+            [(kind, output)] = await read_all(session)
+            assert kind == BOTH
+            assert b"echo one  two; exit 3\r\n" in output
+            assert b"one two\r\n" in output
+            assert await session.exit_code() == 3
+
     async def test_command_that_runs_is_left_at_once(self, engine: StreamingEngine, running: str) -> None:
         with trio.fail_after(PATIENCE):
             with trio.move_on_after(0.3):

@@ -5,7 +5,8 @@ from random import Random
 import pytest
 
 from node.engine.cutting import MAX_LINE_BYTES, Demultiplexer, LogCutter
-from node.ports import BOTH, ERR, OUT, LogLine
+from node.peers.log_lines import LineJoiner
+from node.ports import BOTH, ERR, OUT, UNFINISHED, LogLine
 
 AT = "2016-04-12T06:00:00.123456789Z"
 
@@ -45,6 +46,30 @@ def test_line_without_end_is_given_in_parts_of_bounded_length() -> None:
     lines = cut(frame(OUT, stamped(b"x" * 300_000)), step=7_000)
     assert b"".join(line.line for line in lines) == b"x" * 300_000
     assert all(line.at == AT and len(line.line) <= MAX_LINE_BYTES for line in lines)
+
+
+@pytest.mark.parametrize("has_terminal", [True, False])
+def test_long_line_is_cut_between_characters_and_joined_again(has_terminal: bool) -> None:
+    for character in ("x", "ß", "€", "🚢"):
+        for shift in range(4):
+            text = ("a" * shift + character * (200_000 // len(character.encode()))).encode()
+            data = stamped(text + b"\r\n" * has_terminal + b"\n" * (not has_terminal))
+            lines = cut(data if has_terminal else frame(OUT, data), step=7_000, has_terminal=has_terminal)
+            assert "".join(line.line.decode() for line in lines) == text.decode()
+            joiner = LineJoiner(1_000_000)
+            kind = BOTH if has_terminal else OUT
+            assert [whole for line in lines if (whole := joiner.feed(line))] == [LogLine(kind, AT, text)]
+            assert joiner.end() == []
+
+
+def test_joined_lines_have_a_limit_and_sources_are_kept_apart() -> None:
+    joiner = LineJoiner(10)
+    part = LogLine(OUT | UNFINISHED, AT, b"abcd")
+    assert joiner.feed(part) is None
+    assert joiner.feed(LogLine(ERR, AT, b"oops")) == LogLine(ERR, AT, b"oops")
+    assert joiner.feed(part) == LogLine(OUT, AT, b"abcdabcd")
+    assert joiner.feed(part) is None
+    assert joiner.end() == [LogLine(OUT, AT, b"abcd")]
 
 
 def test_text_without_a_time_is_kept_whole() -> None:

@@ -7,18 +7,20 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 from threading import Event, Thread
-from typing import Any, Literal, cast, get_args, get_type_hints
+from typing import Any, ClassVar, Literal, cast, get_args, get_type_hints
 
 import docker
 import msgspec
 import pytest
 import trio
+from docker.constants import DEFAULT_DOCKER_API_VERSION as NEWEST
 from msgspec.structs import FieldInfo
 
-from node.engine.dockerd import MTU_OPTION, DockerEngine, never_started
-from node.model import LaunchConfig, PortBinding
+from node.engine.dockerd import MTU_OPTION, DockerEngine, choose_api, never_started
+from node.model import LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
 from tests.fakes.states import launch
+from tests.node.engine.given import ARRIVES, NOT_FOR_DOCKER, TRIED_ALONE, VALUES
 
 CLUSTER = "c" * 32
 NETWORK = NetworkSpec(name="corral", bridge="corral0", subnet="10.42.1.0/24", gateway="10.42.1.1", mtu=1420)
@@ -36,8 +38,15 @@ class FakeClient:
     event_streams: list[Exception] = field(default_factory=list)
     told: dict[str, Any] = field(default_factory=dict)
     """The arguments for the latest container."""
+    started: list[str] = field(default_factory=list)
 
-    def version(self) -> dict[str, str]:
+    def start(self, external_id: str) -> None:
+        self.started.append(external_id)
+
+    def close(self) -> None:
+        pass
+
+    def version(self, api_version: bool = True) -> dict[str, str]:
         if self.hangs is not None:
             self.hangs.wait(30)
         return {"Version": "20.10.25", "ApiVersion": "1.41"}
@@ -56,6 +65,9 @@ class FakeClient:
 
     def create_network(self, name: str, **options: Any) -> None:
         self.created.append(options)
+
+    def inspect_volume(self, name: str) -> dict[str, Any]:
+        raise docker.errors.NotFound(name)
 
     def create_container(self, image: str, **told: Any) -> dict[str, str]:
         self.told = {"image": image, **told}
@@ -140,12 +152,28 @@ def test_created_container_without_labels_has_no_uuid() -> None:
     assert never_started({"Id": "a", "Names": ["/a"], "Labels": None, "State": "created"}).uuid == ""
 
 
+@pytest.mark.parametrize(
+    ("oldest", "newest", "expected"),
+    [
+        ("1.12", "1.41", "1.41"),
+        (None, "1.23", "1.23"),
+        ("1.24", "1.51", NEWEST),
+        ("1.44", "1.52", NEWEST),
+        ("1.99", "1.120", "1.99"),
+    ],
+)
+def test_version_of_the_api_is_one_that_engine_and_client_know(oldest: str | None, newest: str, expected: str) -> None:
+    assert choose_api({"ApiVersion": newest, "MinAPIVersion": oldest}) == expected
+
+
 class OldEngine(BaseHTTPRequestHandler):
     """Answers like Docker 1.9, which refuses newer API versions but tells its own."""
 
+    versions: ClassVar[dict[str, str]] = {"Version": "1.9.1", "ApiVersion": "1.21"}
+
     def do_GET(self) -> None:
-        is_asked = self.path == "/version"
-        told = {"Version": "1.9.1", "ApiVersion": "1.21"} if is_asked else {"message": "client is newer than server"}
+        is_asked = self.path == "/version" or self.path.startswith(f"/v{self.versions['ApiVersion']}/")
+        told = self.versions if self.path.endswith("/version") else [] if is_asked else {"message": "too old or new"}
         body = json.dumps(told).encode()
         self.send_response(200 if is_asked else 400)
         self.send_header("Content-Type", "application/json")
@@ -176,7 +204,37 @@ async def test_engine_too_old_for_our_client_still_says_how_old_it_is(tmp_path: 
             serving.join()
 
 
-@pytest.mark.parametrize("fields", [{"extra_hosts": ("nocolon",)}, {"expose": ("abc",)}, {"restart_policy": "a:b"}])
+async def test_engine_that_was_replaced_by_another_release_is_asked_in_its_version(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.engine.dockerd.RECONNECT_AFTER", 0.1)
+    path = tmp_path / "docker.sock"
+    with ThreadingUnixStreamServer(str(path), OldEngine) as server:
+        serving = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+        serving.start()
+        try:
+            engine = DockerEngine(CLUSTER, resolv_dir=tmp_path, url=f"unix://{path}")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(engine.watch, lambda: None)
+                for version in ("1.41", "1.44"):
+                    monkeypatch.setattr(OldEngine, "versions", {"Version": "x", "ApiVersion": version})
+                    with trio.fail_after(10):
+                        while not await _lists(engine):
+                            await trio.sleep(0.01)
+                nursery.cancel_scope.cancel()
+        finally:
+            server.shutdown()
+            serving.join()
+
+
+async def _lists(engine: DockerEngine) -> bool:
+    try:
+        return await engine.list_containers() == ()
+    except EngineError:
+        return False
+
+
+@pytest.mark.parametrize("fields", [{"expose": ("abc",)}, {"restart_policy": "a:b"}])
 async def test_spec_that_the_client_library_stumbles_over_is_an_engine_error(
     engine: DockerEngine, fields: dict[str, Any]
 ) -> None:
@@ -193,6 +251,9 @@ SAMPLES: dict[Any, Any] = {
     "extraHosts": ("db:192.0.2.7",),
     "restartPolicy": "on-failure:3",
     "logDriver": "json-file",
+    "labels": {"a": "b"},
+    "ipcMode": "none",
+    "ulimits": (Ulimit(name="nofile", soft=1, hard=2),),
     str: "a",
     int: 1,
     bool: True,
@@ -201,8 +262,19 @@ SAMPLES: dict[Any, Any] = {
     Literal["host"]: "host",
 }
 """A value for each field of a launch config, by name or else by type."""
-DECIDED = {"networkMode", "ports", "registryCredentialId", "requestedHostId", "logOptions"}
-"""Fields that reach Docker in another way: as decided values, or together with the log driver."""
+DECIDED = {
+    *("dataVolumesFromLaunchConfigs", "networkLaunchConfig", "networkMode", "ports", "secrets"),
+    *(
+        "registryCredentialId",
+        "requestedHostId",
+        "startOnCreate",
+        "logOptions",
+        "healthCheck",
+        "netAlias",
+        "volumeOptions",
+    ),
+}
+"""Fields that reach Docker in another way, such as the log driver's options, or never: see NOT_FOR_DOCKER."""
 
 
 @pytest.mark.parametrize(
@@ -243,6 +315,35 @@ async def test_launch_config_is_told_in_dockers_words(engine: DockerEngine) -> N
     }  # fmt: skip
 
 
+@pytest.mark.parametrize(("read_only", "mode"), [(False, "rw"), (True, "ro")])
+async def test_container_has_a_resolv_conf_of_its_own(engine: DockerEngine, read_only: bool, mode: str) -> None:
+    client = use(engine, FakeClient())
+    sources = set()
+    for uuid in ("one", "two", "../../etc/passwd"):
+        config = launch(labels={"io.rancher.container.uuid": uuid}, read_only=read_only)
+        await engine.create(ContainerSpec(name=f"r-{uuid}", launch=config, resolv_conf="nameserver 192.0.2.1\n"))
+        [bind] = client.told["host_config"]["Binds"]
+        source, target, how = bind.split(":")
+        assert (target, how) == ("/etc/resolv.conf", mode)
+        assert Path(source).read_text() == "nameserver 192.0.2.1\n"
+        assert Path(source).parent == engine._resolv_dir
+        sources.add(source)
+    assert len(sources) == 3
+
+
+async def test_resolv_conf_of_a_container_removed_by_hand_goes_with_the_first_list(
+    engine: DockerEngine, tmp_path: Path
+) -> None:
+    for name in ("mounted.conf", "left.conf"):
+        (tmp_path / name).write_text("nameserver 192.0.2.1\n")
+    row = {"Id": "f" * 64, "State": "created", "Mounts": [{"Source": str(tmp_path / "mounted.conf")}]}
+    use(engine, FakeClient(attached=[row]))
+    await engine.list_containers()
+    (tmp_path / "new.conf").write_text("of a container that is being created")
+    await engine.list_containers()
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["mounted.conf", "new.conf"]
+
+
 async def test_answer_of_an_unknown_shape_is_an_engine_error(engine: DockerEngine) -> None:
     use(engine, FakeClient(attached=[{"Id": "a"}]))
     with pytest.raises(EngineError, match="KeyError"):
@@ -258,6 +359,15 @@ async def test_call_to_an_engine_that_hangs_is_left_behind_when_cancelled(engine
         assert scope.cancelled_caught
     finally:
         client.hangs.set()
+
+
+async def test_nothing_is_started_on_an_engine_that_takes_no_new_connections(tmp_path: Path) -> None:
+    engine = DockerEngine(CLUSTER, resolv_dir=tmp_path / "resolv", url=f"unix://{tmp_path}/closed.sock")
+    client = use(engine, FakeClient())
+    with pytest.raises(EngineError, match="is stopping") as caught:
+        await engine.start("c" * 64)
+    assert caught.value.code == "unavailable"
+    assert client.started == []
 
 
 async def test_network_that_differs_in_its_mtu_alone_stays_while_containers_are_on_it(
@@ -299,7 +409,8 @@ async def test_watch_goes_on_after_whatever_the_events_end_with(
     engine: DockerEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("node.engine.dockerd.RECONNECT_AFTER", 0.0)
-    use(engine, FakeClient(event_streams=[KeyError("status"), RuntimeError("odd")]))
+    client = FakeClient(event_streams=[KeyError("status"), RuntimeError("odd")] * 2)
+    monkeypatch.setattr("node.engine.dockerd.docker.APIClient", lambda **given: client)
     woken = trio.Event()
     wakes = 0
 
@@ -314,3 +425,39 @@ async def test_watch_goes_on_after_whatever_the_events_end_with(
         with trio.fail_after(10):
             await woken.wait()
         nursery.cancel_scope.cancel()
+
+
+async def test_folder_that_docker_made_in_place_of_a_resolv_conf_is_replaced(
+    engine: DockerEngine, tmp_path: Path
+) -> None:
+    """Docker does so when an old container starts after the data folder was moved away."""
+    client = use(engine, FakeClient())
+    spec = ContainerSpec(name="r-web", launch=launch(), resolv_conf="nameserver 192.0.2.1\n")
+    await engine.create(spec)
+    source = Path(client.told["host_config"]["Binds"][0].partition(":")[0])
+    source.unlink()
+    source.mkdir()
+    await engine.create(spec)
+    assert source.read_text() == spec.resolv_conf
+    (tmp_path / "left.conf").mkdir()
+    await engine.list_containers()
+    assert not (tmp_path / "left.conf").exists()
+
+
+def test_every_field_of_a_launch_config_is_looked_for_on_a_real_engine() -> None:
+    assert set(LaunchConfig.__struct_fields__) == ARRIVES.keys() | NOT_FOR_DOCKER.keys() | TRIED_ALONE.keys()
+    assert VALUES.keys() == ARRIVES.keys()
+    assert not [name for name, value in VALUES.items() if value == getattr(launch(image_uuid="docker:none"), name)]
+
+
+async def test_options_of_the_log_reach_the_default_driver(engine: DockerEngine) -> None:
+    client = use(engine, FakeClient())
+    await engine.create(ContainerSpec(name="r-a", launch=launch(log_options={"max-size": "1m"})))
+    assert client.told["host_config"]["LogConfig"] == {"Type": "", "Config": {"max-size": "1m"}}
+
+
+async def test_name_keeps_all_its_addresses(engine: DockerEngine) -> None:
+    client = use(engine, FakeClient())
+    entries = ("db:192.0.2.7", "db:192.0.2.8", "db:2001:db8::7")
+    await engine.create(ContainerSpec(name="r-a", launch=launch(extra_hosts=entries)))
+    assert client.told["host_config"]["ExtraHosts"] == list(entries)

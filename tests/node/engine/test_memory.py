@@ -3,9 +3,9 @@
 import pytest
 
 from node.engine.memory import MemoryEngine
-from node.ports import EngineError, StreamingEngine
+from node.ports import Engine, EngineError, ExecSpec, StreamingEngine
 from tests.node.engine.contract import EngineContract
-from tests.node.engine.streams_contract import StreamsContract
+from tests.node.engine.streams_contract import StreamsContract, read_all
 
 
 def now_ms() -> int:
@@ -21,6 +21,10 @@ class TestMemoryEngine(EngineContract):
     def image(self) -> str:
         return "busybox:latest"
 
+    async def load(self, engine: Engine, image: str) -> None:
+        assert isinstance(engine, MemoryEngine)
+        engine.load(image)
+
     async def test_pulled_image_is_there_afterwards(self, engine: MemoryEngine) -> None:
         await engine.pull("nginx:1.9")
         assert await engine.has_image("nginx:1.9")
@@ -35,6 +39,15 @@ class TestMemoryEngine(EngineContract):
         with pytest.raises(EngineError) as refused:
             await engine.list_containers()
         assert refused.value.code == "unavailable"
+
+    async def test_empty_image_has_no_program_to_run(self) -> None:
+        engine = MemoryEngine(now_ms)
+        external_id = await engine.create(self.spec("scratch"))
+        await engine.start(external_id)
+        async with engine.exec(external_id, ExecSpec(command=("/bin/sh",), tty=True, stdin=True)) as session:
+            [(_, said)] = await read_all(session)
+            assert b"/bin/sh: no such file or directory" in said
+            assert await session.exit_code() == 126
 
     async def test_exit_is_seen_with_its_code(self, engine: MemoryEngine, image: str) -> None:
         external_id = await engine.create(self.spec(image))

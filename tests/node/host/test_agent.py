@@ -3,22 +3,31 @@
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from math import inf
 from random import Random
 
 import pytest
 import trio
 from trio.testing import MockClock
 
-from node.commands import CreateService, CreateStack, RemoveService
+from node.commands import (
+    CreateService,
+    CreateStack,
+    RaiseFeatureLevel,
+    RemoveService,
+    SetContainerDesired,
+    UpdateService,
+)
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import NAME_LABEL, UUID_LABEL, MemoryEngine
-from node.host.agent import ENGINE_RETRY, Agent
-from node.model import DEFAULT_ENVIRONMENT_ID, Container
-from node.ports import ContainerSpec, EngineContainer, EngineError
-from tests.fakes.consensus import ME, leading_alone, now_ms
+from node.host.agent import ENGINE_RETRY, STEPS_AT_ONCE, Agent
+from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
+from node.ports import ContainerSpec, EngineContainer, EngineError, Login
+from tests.fakes.consensus import ME, leading_alone, now_ms, raise_level
 from tests.fakes.states import launch
 
+LAUNCH = launch()
 FOREIGN = ContainerSpec(name="r-shop_web_1", launch=launch())
 
 
@@ -34,11 +43,34 @@ class SharedEngine(MemoryEngine):
     """
 
     creation_takes: float = 0.0
+    start_takes: float = 0.0
+    pull_takes: float = 0.0
     removals_refused: int = 0
+    ignores_signals: bool = False
+    platform: str | None = None
+    """That of its images."""
+    hanging: frozenset[str] = frozenset()
+    """Calls that do not return as long as they are named here."""
 
     async def create(self, spec: ContainerSpec) -> str:
         await trio.sleep(self.creation_takes)
+        if spec.launch.platform not in (None, self.platform):
+            raise EngineError("other-platform", "it does not match the specified platform")
         return await MemoryEngine.create(self, spec)
+
+    async def stop(self, external_id: str, timeout: float) -> None:
+        if self.ignores_signals:
+            await trio.sleep(timeout)
+        await MemoryEngine.stop(self, external_id, timeout)
+
+    async def start(self, external_id: str) -> None:
+        await trio.sleep(self.start_takes)
+        await MemoryEngine.start(self, external_id)
+
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
+        await trio.sleep(self.pull_takes)
+        await MemoryEngine.pull(self, image, login)
+        self.platform = platform
 
     async def remove(self, external_id: str) -> None:
         if self.removals_refused:
@@ -46,8 +78,17 @@ class SharedEngine(MemoryEngine):
             raise EngineError("failed", "removal is under way")
         await MemoryEngine.remove(self, external_id)
 
+    async def ping(self) -> None:
+        await self._hang("ping")
+        await MemoryEngine.ping(self)
+
     async def list_containers(self) -> tuple[EngineContainer, ...]:
+        await self._hang("list_containers")
         return tuple(one for one in await MemoryEngine.list_containers(self) if one.uuid)
+
+    async def _hang(self, call: str) -> None:
+        while call in self.hanging:
+            await trio.sleep(0.1)
 
 
 @dataclass(eq=False)
@@ -58,11 +99,12 @@ class OneHost:
     engine: SharedEngine
     agent: Agent
 
-    async def create_service(self, scale: int = 1) -> int:
+    async def create_service(self, scale: int = 1, name: str = "web", launch: LaunchConfig = LAUNCH) -> int:
+        stacks = tuple(self.consensus.state.stacks)
         stack = CreateStack(uuid="stack", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop")
-        stack_id = (await self.consensus.submit(stack)).id
+        stack_id = stacks[0] if stacks else (await self.consensus.submit(stack)).id
         service = CreateService(
-            uuid="service", stack_id=stack_id, name="web", launch=launch(), scale=scale, start_on_create=True
+            uuid=name, stack_id=stack_id, name=name, launch=launch, scale=scale, start_on_create=True
         )
         return (await self.consensus.submit(service)).id
 
@@ -99,6 +141,22 @@ async def until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
             await trio.sleep(0.05)
 
 
+async def test_image_that_is_pulled_first_and_name_that_is_taken_are_no_warnings(
+    autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with one_host() as host:
+        await host.engine.create(FOREIGN)
+        host.engine.images, host.engine.pullable = (), {LAUNCH.image}
+        await host.create_service()
+        await until(lambda: host.are_running(1))
+        assert [each.getMessage() for each in caplog.records if each.name == "corral.agent"] == []
+        host.engine.removals_refused = 1
+        await host.consensus.submit(RemoveService(id=1))
+        await until(lambda: not host.held())
+    (said,) = (each.getMessage() for each in caplog.records if each.name == "corral.agent")
+    assert said.endswith("; remove failed: removal is under way")
+
+
 async def test_agent_runs_what_is_placed_here_and_says_so(autojump_clock: MockClock) -> None:
     async with one_host() as host:
         await host.create_service(scale=2)
@@ -121,6 +179,29 @@ async def test_agent_reports_stops_and_removes_while_the_network_is_not_ready(au
         stray = await host.engine.create(ContainerSpec(name="r-old", launch=launch(labels=labels_of("old"))))
         await host.engine.start(stray)
         await until(lambda: not host.held())
+
+
+@pytest.mark.parametrize("pull_takes", [0.0, inf])
+async def test_agent_uses_an_image_as_soon_as_it_arrives_by_another_way_than_a_pull(
+    autojump_clock: MockClock, pull_takes: float
+) -> None:
+    async with one_host() as host:
+        host.engine.images, host.engine.pull_takes = (), pull_takes
+        await host.create_service(scale=2)
+        await trio.sleep(1000)  # After so many failures, the next attempt is a minute away.
+        assert not host.held()
+        host.engine.load(launch().image)
+        await until(lambda: host.are_running(2), seconds=2)
+
+
+async def test_slow_pulls_delay_no_other_containers(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        host.engine.images, host.engine.pull_takes = {launch().image}, inf
+        for number in range(2 * STEPS_AT_ONCE):
+            await host.create_service(name=f"slow{number}", launch=launch(image_uuid=f"docker:slow:{number}"))
+        await trio.sleep(60)
+        await host.create_service(name="fast")
+        await until(lambda: [one.given_name for one in host.held()] == ["shop_fast_1"], seconds=5)
 
 
 async def test_agent_makes_a_container_again_that_was_deleted_by_hand(autojump_clock: MockClock) -> None:
@@ -154,6 +235,41 @@ async def test_agent_leaves_a_strangers_container_alone_even_when_it_holds_the_n
         assert list(host.engine._held) == [foreign]
 
 
+async def test_new_container_whose_address_a_stranger_has_gets_another_and_the_stranger_is_named(
+    autojump_clock: MockClock,
+) -> None:
+    async with one_host() as host:
+        await raise_level(host.consensus)
+        for number in (2, 3):
+            stranger = ContainerSpec(name=f"stranger-{number}", launch=launch(), address=f"10.42.0.{number}")
+            await host.engine.start(await host.engine.create(stranger))
+        host.engine.start_takes = 0.5
+        messages: list[str | None] = []
+        phases: set[str] = set()
+        host.consensus.listen(lambda state, changes: messages.extend(row.seen.message for row in host.rows()))
+        host.consensus.listen(lambda state, changes: phases.update(row.seen.status for row in host.rows()))
+        await host.create_service(scale=2)
+        await until(lambda: host.are_running(2))
+        assert sorted(str(row.address) for row in host.rows()) == ["10.42.0.4", "10.42.0.5"]
+        assert "error" not in phases, "people would take that for the end"
+        assert "the container stranger-2 has the address 10.42.0.2 already" in messages
+        assert len(host.engine._held) == 4, "nothing is left of the first attempts"
+
+
+async def test_container_whose_address_a_stranger_took_meanwhile_gets_another(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        await raise_level(host.consensus)
+        await host.create_service()
+        await until(lambda: host.are_running(1))
+        [row] = host.rows()
+        stranger = await host.engine.create(ContainerSpec(name="stranger", launch=launch(), address=row.address))
+        host.engine.start_takes = 0.5
+        host.engine.exit(str(row.seen.external_id), 1)
+        await MemoryEngine.start(host.engine, stranger)
+        await until(lambda: host.are_running(1) and host.rows()[0].address != row.address)
+        assert len(host.engine._held) == 2, "nothing is left of the first one"
+
+
 async def test_agent_removes_what_the_cluster_does_not_know(autojump_clock: MockClock) -> None:
     async with one_host() as host:
         stray = await host.engine.create(ContainerSpec(name="r-old", launch=launch(labels=labels_of("old"))))
@@ -169,6 +285,31 @@ async def test_agent_removes_the_containers_of_a_removed_service(autojump_clock:
         await until(lambda: not host.held() and not host.rows())
 
 
+async def test_agent_stops_a_container_only_after_clients_have_forgotten_its_address(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        service_id = await host.create_service(scale=2)
+        await until(lambda: host.are_running(2))
+        began = trio.current_time()
+        await host.consensus.submit(UpdateService(id=service_id, scale=1))
+        await until(lambda: len(host.held()) == 1)
+        assert trio.current_time() - began > 1.0
+
+
+async def test_agent_says_that_a_container_is_paused_and_leaves_it(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        if host.consensus.state.feature_level < 3:
+            await host.consensus.submit(RaiseFeatureLevel(level=3, hosts=tuple(host.consensus.state.hosts)))
+        await host.create_service()
+        await until(lambda: host.are_running(1))
+        [container] = host.held()
+        host.engine.pause(container.external_id)
+        await until(lambda: host.rows()[0].seen.paused, seconds=2)
+        await trio.sleep(60)
+        assert host.held()[0].is_paused
+        host.engine.pause(container.external_id, paused=False)
+        await until(lambda: not host.rows()[0].seen.paused, seconds=2)
+
+
 async def test_agent_reports_a_change_once(autojump_clock: MockClock) -> None:
     async with one_host() as host:
         await host.create_service(scale=2)
@@ -179,16 +320,15 @@ async def test_agent_reports_a_change_once(autojump_clock: MockClock) -> None:
         assert host.consensus.consensus.applied_index == before, "nothing happened, and something was said"
 
 
-async def test_agent_names_an_engine_that_is_down_and_goes_on_once_it_is_back(autojump_clock: MockClock) -> None:
+async def test_agent_goes_on_once_an_engine_that_was_down_is_back(autojump_clock: MockClock) -> None:
     async with one_host() as host:
         host.engine.is_up = False
         await host.create_service()
-        await until(lambda: host.agent.trouble is not None)
-        assert host.agent.trouble == "the engine does not answer"
+        await until(lambda: bool(host.rows()))
+        await trio.sleep(5 * ENGINE_RETRY)
         assert not host.held()
         host.engine.is_up = True
         await until(lambda: host.are_running(1), seconds=3 * ENGINE_RETRY)
-        assert host.agent.trouble is None
 
 
 async def test_agent_that_leaves_removes_everything_and_makes_nothing_more(autojump_clock: MockClock) -> None:
@@ -217,6 +357,22 @@ async def test_agent_that_leaves_tries_again_what_cannot_be_removed_at_once(auto
         host.engine.removals_refused = 2
         await host.agent.remove_all()
         assert not host.held()
+
+
+async def test_container_that_cannot_be_removed_blocks_neither_its_slot_nor_its_service(
+    autojump_clock: MockClock,
+) -> None:
+    async with one_host() as host:
+        service_id = await host.create_service()
+        await until(lambda: host.are_running(1))
+        host.engine.removals_refused = 10
+        (old,) = host.rows()
+        await host.consensus.submit(SetContainerDesired(id=old.id, desired="removed", why="test"))
+        await until(lambda: host.are_running(1) and host.rows()[0].id != old.id, seconds=15)
+        assert host.rows()[0].name == old.name
+        await host.consensus.submit(RemoveService(id=service_id))
+        await until(lambda: host.consensus.state.services[service_id].removed is not None, seconds=15)
+        await until(lambda: not host.held(), seconds=400)
 
 
 async def test_agent_that_leaves_says_what_it_cannot_remove(autojump_clock: MockClock) -> None:
@@ -253,4 +409,23 @@ async def test_agent_goes_on_when_a_step_raises_what_no_engine_should(
         monkeypatch.setattr(SharedEngine, "create", lambda _, spec: fail_once(spec))
         await host.create_service()
         await until(lambda: "No space left" in (host.rows()[0].seen.message or "") if host.rows() else False)
+        await until(lambda: host.are_running(1))
+
+
+async def test_long_stops_get_their_time_and_delay_no_other_container(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        host.engine.ignores_signals = True
+        await host.create_service(8, launch=launch(stop_timeout=60))
+        await until(lambda: host.are_running(8))
+        await host.consensus.submit(RemoveService(id=1))
+        await trio.sleep(50)
+        await host.create_service(name="other")
+        await until(lambda: host.are_running(9), 3)
+        await until(lambda: host.are_running(1), 15)
+
+
+async def test_image_of_another_platform_is_pulled_again_however_long_it_takes(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        host.engine.pull_takes = 40
+        await host.create_service(launch=launch(platform="linux/arm64"))
         await until(lambda: host.are_running(1))

@@ -232,6 +232,16 @@ async def test_environment_that_has_nearly_used_up_its_quota_is_a_warning() -> N
         assert "1 stacks" in found.try_
 
 
+async def test_hosts_whose_docker_is_in_trouble_are_named() -> None:
+    async with ward() as hosts:
+        state = with_host(hosts.doctor(1).consensus.state, "h2", engine_trouble="hangs")
+        hosts.doctor(1).consensus = cast(Consensus, FakeReplica(with_host(state, "h1", engine_trouble="no-rules")))
+        told = {each.check: each for each in await hosts.doctor(1).examine() if each.level == "fail"}
+        assert told["h2: docker"].detail == "Docker hangs"
+        assert told["h1: docker"].detail == "Docker's firewall rules are gone"
+        assert told["h1: docker"].try_.startswith("restart Docker")
+
+
 async def test_host_that_answers_no_probe_is_the_one_that_is_named(autojump_clock: MockClock) -> None:
     autojump_clock.autojump_threshold = IDLE
     async with ward(mute=3) as hosts:

@@ -10,6 +10,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from node.config import FEATURE_LEVEL
 from node.engine.memory import MemoryEngine
 from node.host.image_puller import AT_ONCE, ImagePuller
 from node.model import HostPull, State
@@ -30,7 +31,7 @@ class SlowEngine(MemoryEngine):
     under_way: int = 0
     most: int = 0
 
-    async def pull(self, image: str, login: Login | None = None) -> None:
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         self.pulls.append(image)
         self.under_way += 1
         self.most = max(self.most, self.under_way)
@@ -53,8 +54,8 @@ class Replica(FakeReplica):
 
 
 @asynccontextmanager
-async def one_host(**engine: Any) -> AsyncIterator[tuple[Replica, SlowEngine]]:
-    replica = Replica(grown(1))
+async def one_host(feature_level: int = FEATURE_LEVEL, **engine: Any) -> AsyncIterator[tuple[Replica, SlowEngine]]:
+    replica = Replica(grown(1, feature_level=feature_level))
     held = SlowEngine(replica.now_ms, **engine)
     image_puller = ImagePuller(node_id(1), replica, held)
     replica.listeners.append(lambda state, changes: image_puller.wakeup.set())
@@ -78,6 +79,24 @@ async def test_host_reports_why_it_could_not(autojump_clock: MockClock) -> None:
         await trio.sleep(2 * MINUTE)
         (pull,) = replica.ended()
         assert (pull.status, pull.message) == ("failed", "manifest for nowhere not found")
+
+
+async def test_host_that_has_the_image_is_done_without_the_registry(autojump_clock: MockClock) -> None:
+    async with one_host(images={"ours"}) as (replica, _):
+        replica.apply(ask("ours"))
+        replica.apply(ask("ours", mode="cached"))
+        await trio.sleep(3 * MINUTE)
+        assert [(pull.status, pull.message) for pull in replica.ended()] == [
+            ("done", "manifest for ours not found"),
+            ("failed", "manifest for ours not found"),
+        ]
+
+
+async def test_warning_waits_for_the_upgrade_of_the_whole_cluster(autojump_clock: MockClock) -> None:
+    async with one_host(feature_level=2, images={"ours"}) as (replica, _):
+        replica.apply(ask("ours"))
+        await trio.sleep(2 * MINUTE)
+        assert [(pull.status, pull.message) for pull in replica.ended()] == [("done", None)]
 
 
 async def test_host_reports_once_there_is_a_leader_again(autojump_clock: MockClock) -> None:

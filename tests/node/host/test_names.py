@@ -1,6 +1,5 @@
 """What the DNS server gets: upstream servers from resolv.conf, and a current zone from the state and gossip."""
 
-import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -20,9 +19,7 @@ from node.host.names import (
     AT_LEAST_EVERY,
     MAX_RETRY_AFTER,
     RETRY_AFTER,
-    HostResolvers,
     Names,
-    parse_upstreams,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.plan.host.names import NameRenderer
@@ -31,44 +28,6 @@ from node.tasks.wakeup import Wakeup
 from tests.fakes.consensus import ME, founded_disk, leading_alone, make_consensus, now_ms, running, two_voters
 
 METADATA = "rancher-metadata.rancher.internal"
-
-
-@pytest.mark.parametrize(
-    ("text", "upstreams"),
-    [
-        ("", ()),
-        ("nameserver 192.0.2.1\n", ("192.0.2.1",)),
-        ("nameserver 192.0.2.1\nnameserver 2001:db8::1\n", ("192.0.2.1", "2001:db8::1")),
-        ("nameserver 192.0.2.1\nnameserver 192.0.2.1\n", ("192.0.2.1",)),
-        ("nameserver 169.254.169.250\nnameserver 192.0.2.1\n", ("192.0.2.1",)),
-        ("# nameserver 192.0.2.9\nsearch example.com\noptions ndots:2\n", ()),
-        ("nameserver\n  nameserver \t 192.0.2.1  # ours\n", ("192.0.2.1",)),
-    ],
-)
-def test_upstreams_are_the_resolvers_of_the_host_without_ourselves(text: str, upstreams: tuple[str, ...]) -> None:
-    assert parse_upstreams(text) == upstreams
-
-
-def test_resolvers_follow_their_file_whatever_is_in_it(tmp_path: Path) -> None:
-    path = tmp_path / "resolv.conf"
-    resolvers = HostResolvers(path)
-    assert resolvers.current() == ()
-    path.write_bytes(b"# caf\xe9\nnameserver 192.0.2.1\n")
-    assert resolvers.current() == ("192.0.2.1",)
-    path.write_text("nameserver 192.0.2.1\nnameserver 192.0.2.2\n")
-    assert resolvers.current() == ("192.0.2.1", "192.0.2.2")
-    path.unlink()
-    assert resolvers.current() == ()
-
-
-def test_resolvers_are_not_read_again_while_their_file_is_the_same(tmp_path: Path) -> None:
-    path = tmp_path / "resolv.conf"
-    path.write_text("nameserver 192.0.2.1\n")
-    resolvers, at = HostResolvers(path), path.stat().st_mtime_ns
-    assert resolvers.current() == ("192.0.2.1",)
-    path.write_text("nameserver 192.0.2.9\n")
-    os.utime(path, ns=(at, at))
-    assert resolvers.current() == ("192.0.2.1",)
 
 
 @dataclass(eq=False)
@@ -133,7 +92,7 @@ async def test_names_are_published_with_the_hosts_subnet_and_the_clusters_networ
         await trio.sleep(1)
         (zone,) = server.zones
         assert zone.names[METADATA] == ("169.254.169.250",)
-        assert zone.allow == (next(iter(consensus.state.hosts.values())).subnet, "127.0.0.0/8")
+        assert zone.allow == (next(iter(consensus.state.hosts.values())).subnet, "169.254.169.250", "127.0.0.0/8")
         assert zone.networks == ("10.42.0.0/16",)
 
 
@@ -191,6 +150,7 @@ async def test_server_that_fails_is_tried_again_later_each_time_and_told_while_i
         [alarm] = names.alarms
         assert "names on this host may be old" in alarm
         assert str(server.failure) in alarm
+        assert names.trouble == "names"
         assert server.attempts < 30
         server.is_up = True
         await trio.sleep(MAX_RETRY_AFTER + 1)
@@ -236,9 +196,11 @@ async def test_server_that_cannot_listen_is_told(autojump_clock: MockClock) -> N
         await trio.sleep(1)
         [alarm] = names.alarms
         assert "Address already in use" in alarm
+        assert names.trouble == "names"
         server.trouble = ""
         await trio.sleep(AT_LEAST_EVERY + 1)
         assert not names.alarms
+        assert names.trouble is None
 
 
 async def test_names_that_cannot_be_rendered_end_nothing(

@@ -150,6 +150,34 @@ async def test_image_is_pulled_with_the_password_and_soon_after_a_wrong_one_is_c
         nursery.cancel_scope.cancel()
 
 
+async def test_wrong_password_keeps_no_public_image_away_and_is_told_until_it_is_corrected(
+    autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with guarded() as consensus, trio.open_nursery() as nursery:
+        ready = trio.Event()
+        ready.set()
+        engine = MemoryEngine(now_ms, images=set(), pullable={"quay.io/web"})
+        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, seal_private=SEAL_PRIVATE)
+        consensus.listen(lambda state, changes: agent.wakeup.set())
+        await nursery.start(agent.run)
+        await until(lambda: bool(keys_of(consensus.state, DEV)))
+        registry = await consensus.submit(CreateRegistry(uuid="r", environment_id=DEV, address="quay.io"))
+        secret = sealed(consensus, "wrong")
+        wrong = CreateRegistryCredential(uuid="l", registry_id=registry.id, username="ann", secret=secret)
+        login = await consensus.submit(wrong)
+        image = launch(image_uuid="docker:quay.io/web", network_mode="none")
+        made = await consensus.submit(CreateContainer(uuid="c", environment_id=DEV, name="web", launch=image))
+        host_id = next(host.id for host in consensus.state.hosts.values() if host.node == ME)
+        placement = Placement(host_id=host_id, address=None)
+        await consensus.submit(PlaceContainer(id=made.id, placement=placement, why="test"))
+        await until(lambda: the_container(consensus).seen.status == "running", seconds=2)
+        assert "`node registry add quay.io --username ann`" in str(the_container(consensus).seen.message)
+        assert "quay.io/web was pulled without a login" in caplog.text
+        await consensus.submit(UpdateRegistryCredential(id=login.id, secret=sealed(consensus, "nna")))
+        await until(lambda: the_container(consensus).seen.message is None, seconds=2)
+        nursery.cancel_scope.cancel()
+
+
 async def test_image_that_is_pulled_ahead_of_need_is_pulled_with_the_password_too(autojump_clock: MockClock) -> None:
     async with guarded() as consensus, trio.open_nursery() as nursery:
         image_puller = ImagePuller(ME, consensus, MemoryEngine(now_ms, images=set()), seal_private=SEAL_PRIVATE)

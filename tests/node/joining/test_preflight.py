@@ -2,6 +2,7 @@
 
 import os
 import socket
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -9,11 +10,13 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from dns.control import ServerOptions, end_server, ensure_server
 from node.joining import preflight
 from node.joining.probes import ProbeListener
 from node.ports import EngineError, EngineVersion
 from protocol.join import Finding
 from protocol.probe import ProbeKeys, derive_probe_key
+from tests.fakes.loopback import free_port
 from tests.node.peers.certificates import authority
 from tests.protocol.test_join import FACTS, KERNEL
 
@@ -60,6 +63,44 @@ async def test_port_in_use_is_named_with_the_way_to_find_its_holder(tmp_path: Pa
     assert set(bad) >= {f"peer port TCP {peer}", f"overlay port UDP {overlay}"}
     assert f"ss -lntp 'sport = :{peer}'" in bad[f"peer port TCP {peer}"].try_
     assert "--overlay-port" in bad[f"overlay port UDP {overlay}"].try_
+
+
+async def test_program_that_has_the_port_of_names_is_found_before_the_join(tmp_path: Path) -> None:
+    taken = socket.socket(type=socket.SOCK_DGRAM)
+    taken.bind(("0.0.0.0", 0))  # Like a dnsmasq that listens everywhere.
+    port = taken.getsockname()[1]
+    # No interface has the address yet.
+    listen = f"169.254.169.250:{port}"
+    with taken:
+        names = replace(local(tmp_path), dns_listen=(listen,))
+        *_, found = await preflight.check_local(names, good_version)
+    assert (found.check, found.level) == (f"DNS port {port}", "fail")
+    assert "169.254.169.250 cannot be used: Address already in use" in found.detail
+    assert f"ss -lntup 'sport = :{port}'" in found.try_
+    assert (await preflight.check_names(listen, None)).ok
+
+
+async def test_dns_server_of_an_earlier_run_does_not_stop_a_join(tmp_path: Path) -> None:
+    options = ServerOptions(tmp_path / "dns.sock", (f"{HERE}:{free_port()}",))
+    async with await ensure_server(options) as client:
+        with trio.fail_after(10):
+            while not (await client.status()).listening:
+                await trio.sleep(0.02)
+        found = await preflight.check_names(options.listen[0], options.control)
+        other = await preflight.check_names(options.listen[0], tmp_path / "other.sock")
+    await end_server(options.control)
+    assert found.ok
+    assert "DNS server already" in found.detail
+    assert not other.ok
+
+
+async def test_overlay_port_of_a_former_tunnel_counts_as_free(tmp_path: Path) -> None:
+    with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.bind((HERE, 0))
+        port = udp.getsockname()[1]
+        wanted = replace(local(tmp_path, overlay=port), tunnel_port=port)
+        findings = await preflight.check_local(wanted, good_version)
+    assert [finding for finding in findings if not finding.ok] == []
 
 
 def test_anybody_but_root_is_sent_to_sudo() -> None:

@@ -1,0 +1,108 @@
+"""Containers and networks that a former membership of this host left in Docker, whichever cluster they were of.
+
+Finds and removes them for `node.joining.leftovers`.  A running node never calls this: it sees only its own cluster's.
+"""
+
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import docker
+import docker.errors
+
+from node.engine.dockerd import CALL_TIMEOUT, CLUSTER_LABEL, DEFAULT_URL, never_started
+from node.engine.errors import engine_error
+from node.plan.host.spec import DOCKER_NAME_PREFIX
+from node.ports import EngineError
+
+LOOK_TIMEOUT = 10
+STOP_TIMEOUT = 5
+AT_ONCE = 6
+BRIDGE_OPTION = "com.docker.network.bridge.name"
+
+
+@dataclass(frozen=True, slots=True)
+class EngineLeftovers:
+    """What Docker has with the label of a cluster."""
+
+    containers: Mapping[str, str]
+    """Names by Docker's id."""
+    networks: tuple[str, ...]
+    bridges: tuple[str, ...]
+    """The links of the networks."""
+    data_dirs: tuple[Path, ...]
+    """The data folders of the nodes that made the containers."""
+
+
+NOTHING = EngineLeftovers({}, (), (), ())
+
+
+def find_in_engine(url: str = DEFAULT_URL) -> EngineLeftovers:
+    """Return what Docker has; nothing if it is away or too old, which the pre-flight reports."""
+    try:
+        with closing(docker.APIClient(base_url=url, version="auto", timeout=LOOK_TIMEOUT)) as client:
+            ours = {"label": [CLUSTER_LABEL]}
+            rows = [row for row in client.containers(all=True, filters=ours) if _is_ours(row)]
+            networks = client.networks(filters=ours)
+    except Exception as error:
+        known = engine_error(error)
+        if known.code in ("unavailable", "invalid"):
+            return NOTHING
+        raise known from error
+    return EngineLeftovers(
+        containers={str(row["Id"]): never_started(row).name for row in rows},
+        networks=tuple(str(network["Name"]) for network in networks),
+        bridges=tuple((network.get("Options") or {}).get(BRIDGE_OPTION, "") for network in networks),
+        data_dirs=tuple(sorted({folder for row in rows for folder in _data_dirs(row)})),
+    )
+
+
+def remove_from_engine(found: EngineLeftovers, url: str = DEFAULT_URL) -> None:
+    """Stop and remove what was found, but no volumes; EngineError says what is still there."""
+    with closing(docker.APIClient(base_url=url, version="auto", timeout=CALL_TIMEOUT)) as client:
+        with ThreadPoolExecutor(AT_ONCE) as threads:
+            failed = list(filter(None, threads.map(lambda each: _remove(client, each), found.containers)))
+        if failed:
+            raise EngineError("failed", f"{_names(found, failed)} cannot be removed; `docker rm -f` them")
+        for name in found.networks:
+            try:
+                client.remove_network(name)
+            except docker.errors.NotFound:
+                continue
+            except docker.errors.APIError as error:
+                advice = f"see `docker network inspect {name}`, disconnect what uses it, and `docker network rm {name}`"
+                why = f"the Docker network {name} is still here: {error.explanation}"
+                raise EngineError("failed", f"{why}; {advice}") from error
+
+
+def _remove(client: docker.APIClient, external_id: str) -> str | None:
+    """Remove one container; return its id if that fails."""
+    try:
+        own = client.inspect_container(external_id)["Config"].get("StopTimeout")
+        client.stop(external_id, timeout=STOP_TIMEOUT if own is None else own)
+        client.remove_container(external_id, v=False, force=True)
+    except docker.errors.NotFound:
+        return None
+    except Exception:
+        # Whatever the reason, the caller names the container, and Docker itself says more.
+        return external_id
+    return None
+
+
+def _names(found: EngineLeftovers, ids: Sequence[str]) -> str:
+    return ", ".join(sorted(found.containers[each] for each in ids))
+
+
+def _is_ours(row: Mapping[str, Any]) -> bool:
+    """Whether a node made this container, and not a user from an image that was committed from one of ours."""
+    one = never_started(row)
+    return one.name in (one.uuid, f"{DOCKER_NAME_PREFIX}{one.given_name}")
+
+
+def _data_dirs(row: Mapping[str, Any]) -> list[Path]:
+    """Return the data folder whose `resolv/` a container has mounted."""
+    mounts = [mount for mount in row.get("Mounts") or () if mount.get("Destination") == "/etc/resolv.conf"]
+    return [Path(mount["Source"]).parent.parent for mount in mounts if Path(mount["Source"]).parent.name == "resolv"]

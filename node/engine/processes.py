@@ -1,0 +1,35 @@
+"""Finds running containers by their processes, without Docker: the kernel knows them by the id in their cgroup's path.
+
+Containers outlive a Docker that hangs or was killed, and with its option live-restore one that was stopped.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+PROC = Path("/proc")
+_ID = re.compile(r"[0-9a-f]{64}")
+_ENDED = frozenset("ZX")
+"""States in proc(5) of processes that have ended and whose parent does not know yet."""
+
+
+def find_containers(external_ids: Collection[str], proc: Path = PROC) -> frozenset[str]:
+    """Return which of these containers have a living process."""
+    found: set[str] = set()
+    for process in _processes(proc) if external_ids else ():
+        try:
+            ids = set(_ID.findall((process / "cgroup").read_text())).intersection(external_ids) - found
+            if ids and _is_alive(process):
+                found |= ids
+        except OSError:
+            continue  # It has just ended.
+    return frozenset(found)
+
+
+def _processes(proc: Path) -> Iterator[Path]:
+    return (each for each in proc.iterdir() if each.name.isdigit())
+
+
+def _is_alive(process: Path) -> bool:
+    # The name, in brackets, may contain anything.
+    return (process / "stat").read_text(errors="replace").rpartition(")")[2].split()[0] not in _ENDED

@@ -1,0 +1,92 @@
+"""The files of containers' secrets on this host: a folder for each container, in memory, that only root can enter.
+
+Docker mounts each file by itself.  The files outlast the daemon, but not a reboot; Docker refuses to start a container
+without them.  Nothing is written unless the folder is on a tmpfs.
+"""
+
+import hashlib
+import os
+import shutil
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from node.model import SecretMount
+from node.ports import EngineError, SecretFiles
+
+IN_MEMORY = ("tmpfs", "ramfs")
+VERSION_FILE = "version"
+
+
+@dataclass(frozen=True, slots=True)
+class SecretFolder:
+    """The folder with the secrets of all containers."""
+
+    path: Path
+
+    def write(self, uuid: str, secrets: SecretFiles) -> None:
+        """Write the files of a container that does not run, or raise EngineError."""
+        folder = self._folder_of(uuid)
+        try:
+            self._check_in_memory()
+            self.path.mkdir(mode=0o700, exist_ok=True)
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(mode=0o700)
+            for number, (mount, value) in enumerate(secrets.files):
+                file = folder / str(number)
+                file.write_bytes(value)
+                os.chown(file, mount.uid, mount.gid)
+                file.chmod(mount.mode)
+            (folder / VERSION_FILE).write_text(str(secrets.version))
+        except OSError as error:
+            shutil.rmtree(folder, ignore_errors=True)  # Docker must not start the container with half a file.
+            why = f"cannot write its secrets to {self.path}: {error.strerror}"
+            raise EngineError("failed", f"{why}; see `df {self.path.parent}` on its host") from error
+
+    def version_of(self, uuid: str) -> int:
+        """Return the version of a container's files, 0 if it has none."""
+        try:
+            return int((self._folder_of(uuid) / VERSION_FILE).read_text())
+        except (FileNotFoundError, ValueError):
+            return 0
+
+    def drop(self, besides: Collection[str]) -> None:
+        """Delete the files of all other containers; without any, the folder goes too."""
+        with suppress(OSError):  # The agent's next round tries again.
+            for folder in set(self.path.iterdir()).difference(map(self._folder_of, besides)):
+                shutil.rmtree(folder, ignore_errors=True)
+            if not besides:
+                self.path.rmdir()
+
+    def mounts_for(
+        self, uuid: str, secrets: Sequence[SecretMount], inherited: Iterable[Mapping[str, Any]]
+    ) -> list[dict[str, Any]]:
+        """Return Docker's `Mounts` for a container; with `Binds`, Docker would make a folder for a missing file.
+
+        With the volumes of other containers it would get their secrets too: those among `inherited` are covered.
+        """
+        sources = {each["Destination"]: os.devnull for each in inherited if self._is_ours(each)}
+        sources |= {mount.target: str(self._folder_of(uuid) / str(number)) for number, mount in enumerate(secrets)}
+        return [
+            {"Type": "bind", "Source": path, "Target": target, "ReadOnly": True} for target, path in sources.items()
+        ]
+
+    def _is_ours(self, mount: Mapping[str, Any]) -> bool:
+        return self.path in Path(mount.get("Source", "")).parents
+
+    def _folder_of(self, uuid: str) -> Path:
+        """The uuid may be a stranger's text, from a label."""
+        return self.path / hashlib.sha256(uuid.encode()).hexdigest()[:32]
+
+    def _check_in_memory(self) -> None:
+        device = (self.path if self.path.exists() else self.path.parent).stat().st_dev
+        # proc(5): the third field is the device, and the type of the file system follows the hyphen.
+        mounts = (
+            line.split(" ") for line in Path("/proc/self/mountinfo").read_text(errors="replace").split("\n") if line
+        )
+        kinds = {fields[2]: fields[fields.index("-") + 1] for fields in mounts}
+        if kinds.get(f"{os.major(device)}:{os.minor(device)}") not in IN_MEMORY:
+            remedy = f"`mkdir -p {self.path} && mount -t tmpfs -o mode=700 tmpfs {self.path}` on its host"
+            raise EngineError("failed", f"secrets are never written to a disk, and {self.path} is on one: {remedy}")

@@ -1,0 +1,113 @@
+"""Checks the health of containers on other hosts, as node.plan.host.health_checks plans it, and reports changes.
+
+One loop starts all checks; each is a short connection, and their number at any time has a limit.
+"""
+
+import logging
+import os
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+import trio
+
+from node.commands import ReportHealth
+from node.consensus.driver import Consensus
+from node.model import HealthCheck, RefusedError
+from node.plan.host.health_checks import FIRST_WAIT, Schedule, Target
+from node.ports import Unavailable
+from node.state.health import MAX_VERDICTS
+from node.state.health_rules import judge_status, read_request_line
+from node.tasks.wakeup import Wakeup
+from protocol.ids import NodeId
+
+MAX_AT_ONCE = 256
+"""Open connections; more checks than that are late."""
+APART = 0.05
+"""Seconds between two rounds: checks that are due in between begin together."""
+REPORT_APART = 0.2
+"""Seconds between two reports, so that many changes become one command."""
+COMPARE_EVERY = 10.0
+"""Seconds after which verdicts are compared with the state although none has changed."""
+RETRY_AFTER = 1.0
+MAX_LINE = 256
+
+log = logging.getLogger("corral.health")
+
+
+async def check_health(address: str, check: HealthCheck) -> str | None:
+    """Connect to a container, and ask if the check has a request; return what is wrong, or None."""
+    with trio.move_on_after(check.answers_within):
+        try:
+            with trio.socket.socket() as connection:
+                await connection.connect((address, check.port))
+                return await _ask(connection, address, check.request_line) if check.request_line else None
+        except OSError as error:
+            return os.strerror(error.errno).lower() if error.errno else "no connection"
+    return f"no answer within {check.answers_within:g} s"
+
+
+async def _ask(connection: trio.socket.SocketType, address: str, request_line: str) -> str | None:
+    question = read_request_line(request_line)
+    if question is None:
+        return "the request line of the check is not valid"
+    left = question.encode(address)
+    while left:
+        left = left[await connection.send(left) :]
+    answer = b""
+    while b"\n" not in answer and len(answer) < MAX_LINE:
+        more = await connection.recv(MAX_LINE)
+        if not more:
+            break
+        answer += more
+    return judge_status(answer.partition(b"\n")[0])
+
+
+@dataclass(slots=True, eq=False)
+class HealthChecks:
+    """The loop of one host."""
+
+    me: NodeId
+    consensus: Consensus
+    spread: Callable[[], float]
+    """Returns a random number from 0 to 1."""
+    ask: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    _changed: Wakeup = field(default_factory=Wakeup)
+    _running: int = 0
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Check until cancelled."""
+        task_status.started()
+        await self.consensus.wait_state()
+        schedule, self._running = Schedule(self.me, self.spread), 0
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._report, schedule)
+            while True:
+                for _ in schedule.follow(self.consensus.state, trio.current_time()):
+                    await trio.lowlevel.checkpoint()
+                for target in schedule.take_due(trio.current_time(), MAX_AT_ONCE - self._running):
+                    self._running += 1
+                    nursery.start_soon(self._check, schedule, target)
+                # Checks that are under way plan the next one when they end.
+                at_most = FIRST_WAIT if self._running else COMPARE_EVERY
+                wait = min(schedule.next_due - trio.current_time(), at_most)
+                await self.wakeup.wait(at_most=max(wait, APART), apart=APART)
+
+    async def _check(self, schedule: Schedule, target: Target) -> None:
+        fault = await self.ask(target.address, target.check)
+        self._running -= 1
+        if schedule.note(target, fault, trio.current_time()):
+            self._changed.set()
+
+    async def _report(self, schedule: Schedule) -> None:
+        while True:
+            verdicts = schedule.news(self.consensus.state, MAX_VERDICTS)
+            if verdicts:
+                try:
+                    await self.consensus.submit(ReportHealth(node=self.me, verdicts=verdicts))
+                except (RefusedError, Unavailable) as error:
+                    log.debug("the health of containers is not reported yet: %s", error)
+                    await trio.sleep(RETRY_AFTER)
+                    continue
+            at_most = REPORT_APART if len(verdicts) == MAX_VERDICTS else COMPARE_EVERY
+            await self._changed.wait(at_most=at_most, apart=REPORT_APART)

@@ -1,0 +1,71 @@
+"""Asks this host's DNS server for its own name, as a container asks, and judges who answered.
+
+Finds what the server's status cannot show: a server that hangs, and another program or a firewall rule that answers in
+its place.
+"""
+
+from collections.abc import Sequence
+from ipaddress import ip_address
+from random import SystemRandom
+
+import trio
+
+from dns.foreign import is_answer_to, question_for, rcode_of
+from dns.upstream import parse_server
+from dns.wire import AA, HEADER, NOERROR, RD, SERVFAIL, A
+from dns.zone import NAMESERVER_ADDRESS, Zone
+from node.logs import tell_error
+from protocol.join import Finding
+
+ANSWER_TIMEOUT = 2.0
+MAX_ANSWER = 4096
+SEE_HOLDER = "see who has the port with `ss -lntup 'sport = :53'` and stop that, or have it listen on other addresses"
+
+
+async def ask_names(listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT) -> Finding:
+    """Ask each address on which the DNS server should listen; return the first failure, or how fast it was."""
+    slowest = 0.0
+    for text in listen:
+        began = trio.current_time()
+        if (failed := await _ask(text, timeout)) is not None:
+            return failed
+        slowest = max(slowest, trio.current_time() - began)
+    return Finding("names", "ok", f"{', '.join(listen)} answers in {slowest * 1000:.1f} ms")
+
+
+async def _ask(text: str, timeout: float) -> Finding | None:
+    server = parse_server(text)
+    sent = HEADER.pack(SystemRandom().getrandbits(16), RD, 1, 0, 0, 0) + question_for(Zone().nameserver, A)
+    try:
+        with trio.fail_after(timeout):
+            received = await _ask_by_datagram(server, sent)
+    except trio.TooSlowError:
+        advice = "a DNS server that hangs is replaced within a minute; its log is dns.log in the data folder"
+        return Finding("names", "fail", f"{text} does not answer within {timeout:.0f} s", advice)
+    except OSError as error:
+        return Finding("names", "fail", f"{text} cannot be asked: {tell_error(error)}", "see the daemon's log")
+    return None if _is_ours(received) else _judge_other(text, received)
+
+
+async def _ask_by_datagram(server: tuple[str, int], sent: bytes) -> bytes:
+    family = trio.socket.AF_INET6 if ":" in server[0] else trio.socket.AF_INET
+    with trio.socket.socket(family, trio.socket.SOCK_DGRAM) as sock:
+        await sock.connect(server)
+        await sock.send(sent)
+        while True:
+            received = await sock.recv(MAX_ANSWER)
+            if is_answer_to(sent, received):
+                return received
+
+
+def _is_ours(received: bytes) -> bool:
+    """Whether the answer says, with authority, where our DNS server is: no other one knows that name."""
+    if not int.from_bytes(received[2:4], "big") & AA or rcode_of(received) != NOERROR:
+        return False
+    return received.endswith(ip_address(NAMESERVER_ADDRESS).packed)
+
+
+def _judge_other(text: str, received: bytes) -> Finding:
+    if rcode_of(received) == SERVFAIL:
+        return Finding("names", "fail", f"{text} has no names yet, or another program answers there", SEE_HOLDER)
+    return Finding("names", "fail", f"another program answers on {text}, not Corral's DNS server", SEE_HOLDER)

@@ -1,0 +1,91 @@
+"""What a former membership left on this host: containers, their network, the overlay, the DNS server.
+
+They remain when the data folder was moved away or lost, also after a reboot.  A new membership must not fail because of
+them: the pre-flight names them, and they are removed once all checks have passed.
+"""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from dns.control import ControlError, end_server, lock_of, remove_lock
+from node.engine.dockerd import CLUSTER_LABEL
+from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
+from node.overlay.overlay import FAILURES, Overlay
+from node.plan.host.overlay import Traces
+from node.ports import EngineError
+from protocol.join import Finding
+
+CHECK = "former membership"
+MAX_NAMES = 5
+UNREACHABLE = "*"
+"""How /proc/net/route shows the route behind the overlay's, which leads nowhere."""
+
+
+class LeftoversError(Exception):
+    """Something could not be removed; the message says what, and how to remove it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Leftovers:
+    """What was found on this host."""
+
+    engine: EngineLeftovers
+    overlay: Traces
+    dns_socket: Path | None
+    """The control socket of a DNS server that still runs."""
+
+    @property
+    def links(self) -> tuple[str, ...]:
+        """The links whose routes will be gone."""
+        return (*self.engine.bridges, *((UNREACHABLE,) if self.overlay.is_any else ()))
+
+    def check(self, data_dir: Path, *, is_joining: bool) -> Finding | None:
+        """Return what will be removed as a warning, or why it must not be; None on a clean host."""
+        for folder in self.engine.data_dirs:
+            if folder != data_dir and (folder / "identity").exists():
+                why = f"the containers here are those of a node that is stopped; its data is in {folder}"
+                return Finding(CHECK, "fail", why, f"`node start --data-dir {folder}`, and `node leave` if it is to go")
+        if self.engine.containers and not is_joining:
+            # Perhaps the disk with the data folder is not mounted: a new cluster would not bring its services back.
+            why = f"left {self._words()} here, and a new cluster would not run them again"
+            by_label = f"docker rm -f $(docker ps -aq --filter label={CLUSTER_LABEL})"
+            return Finding(CHECK, "fail", why, f"mounting or restoring the data folder; or remove them: `{by_label}`")
+        words = self._words()
+        return Finding(CHECK, "warn", f"left {words} here: removed when all checks have passed") if words else None
+
+    async def remove(self) -> Finding | None:
+        """Remove everything, containers first; LeftoversError says what remains.  None on a clean host."""
+        words = self._words()
+        if not words:
+            return None
+        try:
+            await trio.to_thread.run_sync(remove_from_engine, self.engine)
+            if self.dns_socket is not None:
+                await end_server(self.dns_socket)
+                remove_lock(self.dns_socket)
+        except (EngineError, ControlError) as error:
+            raise LeftoversError(str(error)) from error
+        if failures := (await Overlay().apply(None)).failures:
+            raise LeftoversError("; ".join(failures))
+        return Finding(CHECK, "ok", f"is cleared away: {words}; volumes stay")
+
+    def _words(self) -> str:
+        names = sorted(self.engine.containers.values())
+        more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+        parts = [f"containers ({', '.join(names[:MAX_NAMES])}{more})"] if names else []
+        parts += [f"the Docker network {name}" for name in self.engine.networks]
+        parts += ["the overlay's tunnel, routes and rules"] if self.overlay.is_any else []
+        parts += ["the DNS server"] if self.dns_socket is not None else []
+        return ", ".join(parts)
+
+
+async def find_leftovers(dns_socket: Path) -> Leftovers:
+    """Look at this host, on which no node runs, and change nothing; LeftoversError if that is impossible."""
+    try:
+        engine = await trio.to_thread.run_sync(find_in_engine)
+        overlay = await Overlay().find_traces()
+    except (EngineError, *FAILURES) as error:
+        raise LeftoversError(str(error)) from error
+    return Leftovers(engine, overlay, dns_socket if lock_of(dns_socket).exists() else None)
