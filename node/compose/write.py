@@ -1,152 +1,224 @@
-"""Services as compose files: docker-compose.yml (version 1) for Docker's fields, rancher-compose.yml for the rest.
+"""Services as compose files: docker-compose.yml for Docker's fields, rancher-compose.yml for the rest.
 
-Pure; equal services give equal text, whatever order they were created in.  `$` is doubled, because compose files
-replace variables.  The keys, and the file for each, are those that rancher-compose reads.
+The files have version 1, which rancher-compose reads, unless a service needs a later key.  Equal services give equal
+text, and node.compose.read gives them back.  `$` is doubled, because compose files replace variables.
 """
 
-from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from node.compose.emit import render_yaml
-from node.model import LaunchConfig, Service, ServiceConfig, ServiceKind, State
+import msgspec
 
-HASH = "io.rancher.service.hash"
-"""Labels with which rancher-compose describes its source file: they do not fit the new file."""
+from node.compose.entry import HEALTHCHECK_KEYS, LAUNCH_KEYS, RANCHER_LAUNCH_KEYS, SERVICE_KEYS, Converters
+from node.compose.keys import KEYS
+from node.compose.mounts import full_device
+from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeFiles, ComposeService
+from node.compose.syntax import render_yaml
+from node.compose.units import CONDITIONS
+from node.model import LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
+from node.state.health import START_ONCE
+from node.state.service_kinds import NO_LAUNCH
+from node.state.units import launches_of, part_named
 
-BEFORE_LINKS = (
-    ("command", "command"),
-    ("entrypoint", "entry_point"),
-    ("working_dir", "working_dir"),
-    ("user", "user"),
-    ("environment", "environment"),
-)
-_BEHIND_LINKS = (
-    ("ports", "ports"),
-    ("expose", "expose"),
-    ("net", "network_mode"),
-    ("hostname", "hostname"),
-    ("domainname", "domain_name"),
-    ("dns", "dns"),
-    ("dns_search", "dns_search"),
-    ("extra_hosts", "extra_hosts"),
-    ("volumes", "data_volumes"),
-    ("volume_driver", "volume_driver"),
-    ("devices", "devices"),
-    ("mem_limit", "memory"),
-    ("memswap_limit", "memory_swap"),
-    ("cpu_shares", "cpu_shares"),
-    ("cpuset", "cpu_set"),
-    ("privileged", "privileged"),
-    ("read_only", "read_only"),
-    ("cap_add", "cap_add"),
-    ("cap_drop", "cap_drop"),
-    ("security_opt", "security_opt"),
-    ("pid", "pid_mode"),
-    ("stdin_open", "stdin_open"),
-    ("tty", "tty"),
-    ("restart", "restart_policy"),
-    ("log_driver", "log_driver"),
-    ("log_opt", "log_options"),
-)
 UNSAID = {
     "publish_all_ports": "publishAllPorts",
     "registry_credential_id": "registryCredentialId",
     "requested_host_id": "requestedHostId",
 }
 """Fields without a key in compose files: a comment names them."""
-_ELSEWHERE = {"image_uuid", "labels", *UNSAID, *(field for _, field in (*BEFORE_LINKS, *_BEHIND_LINKS))}
-BEHIND_LINKS = (
-    *_BEHIND_LINKS,
-    *((field, field) for field in LaunchConfig.__struct_fields__ if field not in _ELSEWHERE),
-    ("labels", "labels"),
-)
-"""Keys of docker-compose.yml in a readable order, each with its field.
+VERSION_1 = frozenset({
+    "cap_add", "cap_drop", "cgroup_parent", "command", "cpu_quota", "cpu_shares", "cpuset", "devices", "dns",
+    "dns_search", "domainname", "entrypoint", "environment", "expose", "external_links", "extra_hosts", "hostname",
+    "image", "ipc", "labels", "links", "log_driver", "log_opt", "mem_limit", "mem_swappiness", "memswap_limit", "net",
+    "pid", "ports", "privileged", "read_only", "restart", "security_opt", "shm_size", "stdin_open", "stop_signal",
+    "tty", "ulimits", "user", "volume_driver", "volumes", "volumes_from", "working_dir",
+})  # fmt: skip
+_CONDITIONS = {ours: theirs for theirs, ours in CONDITIONS.items()}
+_LINE = re.compile("^(?=.)", re.MULTILINE)
+_FIRST = ("image", "command", "entrypoint", "working_dir", "user", "environment", "links", "external_links")
 
-Other fields have a key of the same name, before the labels.
-"""
-
-NOT_IN_RANCHER_COMPOSE = ("kind", "name", "launch", "description", "external_id", "start_on_create")
-"""Fields of a service that are in docker-compose.yml or in no file."""
-RANCHER_KEYS = tuple(field for field in ServiceConfig.__struct_fields__ if field not in NOT_IN_RANCHER_COMPOSE)
-"""Keys of rancher-compose.yml, which are fields of a service."""
-
-IMAGES: Mapping[ServiceKind, str] = {"dnsService": "rancher/dns-service"}
-"""What stands for the image of a service without containers."""
-
-_UNSET = LaunchConfig(image_uuid="")
+Keys = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class ComposeFiles:
-    """The text of both files, or one service's part of it."""
+def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[ComposeFiles]:
+    """Yield the pieces of docker-compose.yml and rancher-compose.yml; none takes more work than one service."""
+    names, is_legacy = _names(services), True
+    declared: dict[str, Keys] = {}
+    entries = []
+    for each in services:
+        entries.append(_entries(stack, each, names))
+        _declare(each.config, declared)
+        is_legacy = is_legacy and _fits_version_1(each.config, entries[-1])
+        yield ComposeFiles()
+    if not is_legacy:
+        yield ComposeFiles("services:\n", 'version: "2"\nservices:\n')
+    for number, (each, own) in enumerate(zip(services, entries, strict=True)):
+        gap, indent = "\n" if number else "", "" if is_legacy else "  "
+        docker = _remarks(each.config) + _render(own if is_legacy else {name: _modern(own[name]) for name in own})
+        rancher = _render(_rancher_entries(each.config))
+        yield ComposeFiles(gap + _LINE.sub(indent, docker), gap + _LINE.sub(indent, rancher))
+    if declared and not is_legacy:
+        yield ComposeFiles("\n" + _render(declared))
 
-    docker: str
-    rancher: str
+
+def resolved(stack: str, services: Collection[ComposeService]) -> Keys:
+    """Return one compose file that says what both files say."""
+    names = _names(services)
+    found: dict[str, Keys] = {"services": {}}
+    for each in services:
+        rancher = _rancher_entries(each.config)
+        if each.config.scale == 1 and not each.sets_scale:
+            del rancher[each.config.name]["scale"]
+        for name, keys in _entries(stack, each, names).items():
+            found["services"][name] = _modern(keys) | rancher.get(name, {})
+        _declare(each.config, found)
+    return {"name": stack, **_escaped(found)}
 
 
-def write_service(state: State, service: Service, together: Collection[int]) -> ComposeFiles:
-    """Return a service's part of both files; `together` are the ids of all services in them."""
-    launch = service.launch
-    docker = {
-        "image": IMAGES.get(service.kind, launch.image),
-        **_said(launch, BEFORE_LINKS),
-        **_links(state, service, together),
-        **_said(launch, BEHIND_LINKS),
-    }
-    rancher = {key: getattr(service, key) for key in RANCHER_KEYS} | {"metadata": _unhashed(service.metadata)}
-    if service.kind in IMAGES:
-        del rancher["scale"]
-    told = {key: value for key, value in rancher.items() if value is not None and value is not False and value != {}}
-    return ComposeFiles(
-        _remark(service) + render_yaml({service.name: {key: _written(value) for key, value in docker.items()}}),
-        render_yaml({service.name: {key: _written(value) for key, value in told.items()}}),
+def _names(services: Collection[ComposeService]) -> set[str]:
+    return {each.config.name for each in services} | {part.name for each in services for part in each.config.sidekicks}
+
+
+def _fits_version_1(config: ServiceConfig, entries: Mapping[str, Keys]) -> bool:
+    has_options = any(each.volume_options for each in launches_of(config.launch, config.sidekicks))
+    return not has_options and all(
+        name not in KEYS["file"] and keys.keys() <= VERSION_1 for name, keys in entries.items()
     )
 
 
-def _said(launch: LaunchConfig, keys: tuple[tuple[str, str], ...]) -> dict[str, Any]:
-    """Return the fields that are set, by their key in the file."""
-    found = {}
-    for key, field in keys:
-        value = getattr(launch, field)
-        if field == "labels":
-            value = _unhashed(value)
-        if value != getattr(_UNSET, field):
-            found[key] = value
+def _entries(stack: str, service: ComposeService, together: Collection[str]) -> dict[str, Keys]:
+    """Return what docker-compose.yml says of a service and its sidekicks; `together` are all services in it."""
+    config = service.config
+    own = launch_keys(config, config.launch)
+    for target, alias in service.links:
+        key, prefix = ("links", "") if target in together else ("external_links", "" if "/" in target else f"{stack}/")
+        own.setdefault(key, []).append(f"{prefix}{target}:{alias}")
+    for name, condition in sorted(config.depends_on.items()):
+        optional = {} if name in together else {"required": False}
+        own.setdefault("depends_on", {})[name] = {"condition": _CONDITIONS[condition], **optional}
+    if config.sidekicks:
+        own["labels"] = {**own.get("labels", {}), SIDEKICKS: ",".join(each.name for each in config.sidekicks)}
+    found = {config.name: own} | {each.name: launch_keys(config, each.launch) for each in config.sidekicks}
+    return {name: {key: keys[key] for key in _FIRST if key in keys} | keys for name, keys in found.items()}
+
+
+def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
+    """Return what docker-compose.yml says of one launch config of a service, in the words of version 1."""
+    sidekicks = [each.name for each in config.sidekicks]
+    shared = launch.network_launch_config
+    mode = launch.network_mode if shared is None else f"container:{part_named(shared, sidekicks) or config.name}"
+    retries = launch.labels.get(START_ONCE) == "true" and (launch.restart_policy or "").startswith("on-failure")
+    health = _set_keys(launch, HEALTHCHECK_KEYS)
+    special = {
+        "environment": _sorted(launch.environment),
+        "net": None if mode == "managed" else mode,
+        "networks": launch.net_alias and {"default": {"aliases": sorted(launch.net_alias)}},
+        "volumes": launch.data_volumes,
+        "volumes_from": [
+            part_named(each, sidekicks) or config.name for each in launch.data_volumes_from_launch_configs
+        ],
+        "tmpfs": [f"{path}:{options}" if options else path for path, options in sorted(launch.tmpfs.items())],
+        "devices": [full_device(each) for each in launch.devices],
+        "secrets": [_secret(each) for each in launch.secrets],
+        "ulimits": {each.name: {"soft": each.soft, "hard": each.hard} for each in launch.ulimits},
+        "healthcheck": {key: each if key in ("test", "retries") else _duration(each) for key, each in health.items()},
+        "stop_grace_period": None if launch.stop_timeout is None else f"{launch.stop_timeout}s",
+        "restart": retries and launch.restart_policy,
+        "labels": {name: value for name, value in sorted(launch.labels.items()) if name not in (HASH, SIDEKICKS)},
+    }
+    image = ALIAS_IMAGE if config.kind == "dnsService" else launch.image
+    return {"image": image, **_set_keys(launch, LAUNCH_KEYS), **{key: each for key, each in special.items() if each}}
+
+
+def rancher_keys(launch: LaunchConfig) -> Keys:
+    """Return what rancher-compose.yml says of a launch config."""
+    return _set_keys(launch, RANCHER_LAUNCH_KEYS)
+
+
+def _set_keys(launch: LaunchConfig, converters: Converters) -> Keys:
+    """An empty text or command is the same as none; an empty entrypoint takes that of the image away."""
+    fields = ((key, getattr(launch, field), getattr(NO_LAUNCH, field)) for key, (field, _) in converters.items())
+    return {
+        key: _sorted(each) for key, each, unset in fields if each not in (unset, "") and (key, each) != ("command", ())
+    }
+
+
+def _duration(milliseconds: int) -> str:
+    return f"{milliseconds}ms" if milliseconds % 1000 else f"{milliseconds // 1000}s"
+
+
+def _secret(mount: SecretMount) -> Keys:
+    owner = {key: str(number) for key, number in (("uid", mount.uid), ("gid", mount.gid)) if number}
+    return {"source": mount.name, "target": mount.target, **owner, "mode": f"0{mount.mode:o}"}
+
+
+def _modern(keys: Keys) -> Keys:
+    """Return an entry in the words of the Compose specification."""
+    found = {key: each for key, each in keys.items() if key not in ("net", "log_driver", "log_opt")}
+    if "net" in keys:
+        found["network_mode"] = keys["net"].replace("container:", "service:")
+    if logging := {new: keys[old] for old, new in (("log_driver", "driver"), ("log_opt", "options")) if old in keys}:
+        found["logging"] = logging
+    if "hostname" in keys and keys["hostname"] not in keys.get("networks", {}).get("default", {}).get("aliases", ()):
+        found["x-hostname-alias"] = False
     return found
 
 
-def _unhashed(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in values.items() if key != HASH}
+def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
+    """Add the named volumes and the secrets of a service to the top-level sections."""
+    for launch in launches_of(config.launch, config.sidekicks):
+        for name in (each.partition(":")[0] for each in launch.data_volumes if not each.startswith("/")):
+            own = launch.volume_options.get(name, VolumeOptions())
+            said = {"name": name, "driver": own.driver, "driver_opts": _sorted(own.options)}
+            sections.setdefault("volumes", {}).setdefault(name, {}).update(
+                {key: said[key] for key in said if said[key]}
+            )
+        for each in launch.secrets:
+            sections.setdefault("secrets", {})[each.name] = {"external": True}
 
 
-def _links(state: State, service: Service, together: Collection[int]) -> dict[str, list[str]]:
-    """Return the links to services in these files, and the links to services of other stacks."""
-    found: dict[str, list[str]] = {}
-    for link in service.links:
-        target = state.services.get(link.service_id)
-        if target is None or target.removed is not None:
-            continue
-        text = f"{target.name}:{link.name or target.name}"
-        if target.id in together:
-            found.setdefault("links", []).append(text)
-        else:
-            found.setdefault("external_links", []).append(f"{state.stacks[target.stack_id].name}/{text}")
-    return dict(sorted(found.items(), reverse=True))
+def _rancher_entries(config: ServiceConfig) -> dict[str, Keys]:
+    said = {key: getattr(config, field) for key, (field, _) in SERVICE_KEYS.items()}
+    said["metadata"] = _sorted({key: each for key, each in config.metadata.items() if key != HASH})
+    own = {key: each for key, each in said.items() if each or (key, config.kind) == ("scale", "service")}
+    others = {each.name: keys for each in config.sidekicks if (keys := rancher_keys(each.launch))}
+    return {config.name: own | rancher_keys(config.launch), **others}
 
 
-def _remark(service: Service) -> str:
-    names = [name for field, name in UNSAID.items() if getattr(service.launch, field) != getattr(_UNSET, field)]
-    return f"# {service.name} also has {' and '.join(names)}, for which compose files have no key\n" if names else ""
+def _remarks(config: ServiceConfig) -> str:
+    remarks = (_remark(each.name, each.launch) for each in config.sidekicks)
+    return _remark(config.name, config.launch) + "".join(remarks)
 
 
-def _written(value: Any) -> Any:
-    """Double each `$` of a text, since it would start a variable, and sort values without an order of their own."""
+def _remark(name: str, launch: LaunchConfig) -> str:
+    names = [name for field, name in UNSAID.items() if getattr(launch, field) != getattr(NO_LAUNCH, field)]
+    return f"# {name} also has {' and '.join(names)}, for which compose files have no key\n" if names else ""
+
+
+def _sorted(value: Any) -> Any:
+    """Sort mappings, which have no order of their own; a record becomes the fields that differ from their defaults."""
+    match value:
+        case msgspec.Struct():
+            fields = ((each, getattr(value, each.name)) for each in msgspec.structs.fields(value))
+            return {field.name: _sorted(each) for field, each in fields if each != field.default}
+        case dict():
+            return {key: _sorted(value[key]) for key in sorted(value)}
+        case list():
+            return [_sorted(each) for each in value]
+    return value
+
+
+def _escaped(value: Any) -> Any:
     match value:
         case str():
             return value.replace("$", "$$")
-        case Mapping():
-            return {key: _written(value[key]) for key in sorted(value)}
+        case dict():
+            return {key: _escaped(each) for key, each in value.items()}
         case list() | tuple():
-            return [_written(each) for each in value]
+            return [_escaped(each) for each in value]
     return value
+
+
+def _render(values: Keys) -> str:
+    return render_yaml(_escaped(values))

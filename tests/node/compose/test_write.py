@@ -1,44 +1,16 @@
-"""Services as compose files: nothing of a launch config is lost, and equal services give equal files."""
+"""Services as compose files: equal services give equal files.  test_round_trip.py shows that nothing is lost."""
 
-from typing import Any, get_type_hints
+from typing import Any
 
-import msgspec
+import pytest
 import yaml
-from hypothesis import given, settings, strategies as st
 
 from node.commands import SetServiceLinks
-from node.compose.write import BEFORE_LINKS, BEHIND_LINKS, HASH, UNSAID, ComposeFiles, write_service
-from node.model import LaunchConfig, State, WantedLink
+from node.compose.project import HASH, ComposeFiles, described
+from node.model import HealthCheck, Quorum, Sidekick, State, WantedLink
+from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done, grown, launch, with_service, with_stack
-
-TEXT = st.text(st.characters(exclude_categories=["Cs"]), max_size=8) | st.sampled_from(
-    ["yes", "0755", "22:22", "2016-04-12", "$HOME", "$$", "${A:-b}", "one\ntwo\n", "a: b"]
-)
-TEXTS = st.lists(TEXT, max_size=3).map(tuple)
-MAP = st.dictionaries(TEXT, TEXT, max_size=3)
-VALUES: dict[Any, st.SearchStrategy[Any]] = {
-    str | None: st.none() | TEXT,
-    int | None: st.none() | st.integers(-1, 2**62),
-    tuple[str, ...]: TEXTS,
-    tuple[str, ...] | None: st.none() | TEXTS,
-    dict[str, str]: MAP,
-}
-LAUNCHES = st.builds(
-    LaunchConfig,
-    image_uuid=st.sampled_from(["docker:nginx:1.8-alpine", "docker:1234", "docker:h1:5000/a/b@sha256:00"]),
-    **{
-        name: VALUES.get(kind, st.from_type(kind))
-        for name, kind in get_type_hints(LaunchConfig).items()
-        if name not in (*UNSAID, "image_uuid")
-    },
-)
-READ_BY_COMPOSE = """
-build cap_add cap_drop cgroup_parent command container_name cpu_quota cpu_shares cpuset devices dns dns_search
-dockerfile domainname entrypoint env_file environment expose extends external_links extra_hosts hostname image ipc
-labels links log_driver log_opt mac_address mem_limit mem_swappiness memswap_limit net pid ports privileged read_only
-restart security_opt shm_size stdin_open stop_signal tty ulimits user volume_driver volumes volumes_from working_dir
-"""
-"""The keys of a service in version 1 of docker-compose.yml."""
+from tests.node.compose.projects import export, read_back
 
 
 def shop(**fields: Any) -> State:
@@ -46,53 +18,49 @@ def shop(**fields: Any) -> State:
     return with_service(with_stack(grown(2)), **fields)
 
 
-def written(state: State, service_id: int = 1, together: tuple[int, ...] = (1,)) -> ComposeFiles:
-    return write_service(state, state.services[service_id], together)
+def written(state: State, together: tuple[int, ...] = (1,)) -> ComposeFiles:
+    return export("shop", (described(state, state.services[each]) for each in together))
 
 
-def replaced(value: Any) -> Any:
-    """What compose makes of values in which no variable is meant."""
-    match value:
-        case str():
-            assert "$" not in value.replace("$$", "")
-            return value.replace("$$", "$")
-        case dict():
-            return {key: replaced(each) for key, each in value.items()}
-        case list():
-            return [replaced(each) for each in value]
-    return value
+def test_files_have_a_later_version_only_if_a_service_needs_it() -> None:
+    files = written(shop(launch=launch(run_init=True, log_driver="local", data_volumes=("data:/data",))))
+    web = {"image": "nginx:1.8-alpine", "init": True, "logging": {"driver": "local"}, "volumes": ["data:/data"]}
+    assert yaml.safe_load(files.docker) == {"services": {"web": web}, "volumes": {"data": {"name": "data"}}}
+    assert yaml.safe_load(files.rancher) == {"version": "2", "services": {"web": {"scale": 1}}}
 
 
-def read_back(files: ComposeFiles) -> LaunchConfig:
-    """The launch config that a reader of docker-compose.yml makes."""
-    (said,) = yaml.safe_load(files.docker).values()
-    fields = {field: replaced(said[key]) for key, field in (*BEFORE_LINKS, *BEHIND_LINKS) if key in said}
-    wire_names = {field.name: field.encode_name for field in msgspec.structs.fields(LaunchConfig)}
-    values = {wire_names[field]: value for field, value in fields.items()}
-    return msgspec.convert({"imageUuid": f"docker:{said['image']}", **values}, LaunchConfig)
+@pytest.mark.parametrize("mode", ["managed", "bridge", "host", "none"])
+def test_network_reads_back_as_it_was(mode: str) -> None:
+    project = read_back("shop", written(shop(launch=launch(network_mode=mode))))
+    assert project.services["web"].config.launch.network_mode == mode
 
 
-@settings(deadline=None)
-@given(LAUNCHES)
-def test_launch_config_reads_back_as_it_was(config: LaunchConfig) -> None:
-    state = shop()
-    service = msgspec.structs.replace(state.services[1], launch=config)
-    assert read_back(write_service(state, service, (1,))) == config
+def test_sidekicks_are_services_that_the_label_names() -> None:
+    logs = launch(network_mode="container", network_launch_config=PRIMARY_LAUNCH_CONFIG)
+    sidekicks = (Sidekick(name="data", launch=launch()), Sidekick(name="logs", launch=logs))
+    web = launch(data_volumes_from_launch_configs=("Data",), labels={"a": "b"})
+    files = written(shop(launch=web, sidekicks=sidekicks))
+    image = {"image": "nginx:1.8-alpine"}
+    assert yaml.safe_load(files.docker) == {
+        "web": {**image, "volumes_from": ["data"], "labels": {"a": "b", "io.rancher.sidekicks": "data,logs"}},
+        "data": image,
+        "logs": {**image, "net": "container:web"},
+    }
+    assert yaml.safe_load(files.rancher) == {"web": {"scale": 1}}
 
 
-@settings(deadline=None)
-@given(st.dictionaries(TEXT, TEXT | st.integers() | st.lists(TEXT) | MAP, max_size=3), st.integers(0, 1000))
-def test_metadata_and_scale_read_back_as_they_were(metadata: dict[str, Any], scale: int) -> None:
-    state = shop()
-    service = msgspec.structs.replace(state.services[1], metadata=metadata, scale=scale, retain_ip=True)
-    (said,) = yaml.safe_load(write_service(state, service, (1,)).rancher).values()
-    assert (replaced(said.get("metadata", {})), said["scale"], said["retain_ip"]) == (metadata, scale, True)
-
-
-def test_every_field_of_a_launch_config_has_a_key_that_compose_reads_or_is_named_as_left_out() -> None:
-    keys = {key for key, _ in (*BEFORE_LINKS, *BEHIND_LINKS)}
-    assert keys <= {*READ_BY_COMPOSE.split()}, "a field that compose files cannot say belongs into UNSAID"
-    assert len(keys) + len(UNSAID) + len(["image_uuid"]) == len(LaunchConfig.__struct_fields__)
+def test_health_checks_are_in_the_file_for_rancher_compose() -> None:
+    strategy: dict[str, Any] = {"strategy": "recreateOnQuorum", "recreate_on_quorum_strategy_config": Quorum(quorum=2)}
+    check = HealthCheck(port=80, request_line="GET /", interval=5000, **strategy)
+    sidekick = Sidekick(name="logs", launch=launch(health_check=HealthCheck(port=24224)))
+    files = written(shop(launch=launch(health_check=check), sidekicks=(sidekick,)))
+    assert "health_check" not in files.docker
+    told = {"port": 80, "request_line": "GET /", "interval": 5000}
+    told |= {"strategy": "recreateOnQuorum", "recreate_on_quorum_strategy_config": {"quorum": 2}}
+    assert yaml.safe_load(files.rancher) == {
+        "web": {"scale": 1, "health_check": told},
+        "logs": {"health_check": {"port": 24224}},
+    }
 
 
 def test_file_reads_like_one_that_a_person_wrote() -> None:
@@ -109,14 +77,14 @@ def test_file_reads_like_one_that_a_person_wrote() -> None:
 web:
   image: nginx:1.8-alpine
   command:
-    - nginx
-    - -g
-    - daemon off;
+  - nginx
+  - -g
+  - daemon off;
   environment:
     A: $$x
     B: "yes"
   ports:
-    - "10086:80"
+  - "10086:80"
   labels:
     a: "1"
 """
@@ -129,9 +97,8 @@ web:
   metadata:
     a: 0.5
     b:
-      - 1
-      -
-        c: null
+    - 1
+    - c: null
 """
     )
 

@@ -6,7 +6,7 @@ import pytest
 import yaml
 from hypothesis import given, settings, strategies as st
 
-from node.compose.emit import MAX_SIMPLE_KEY, render_yaml
+from node.compose.syntax import render_yaml
 
 TEXT = st.text(st.characters(exclude_categories=["Cs"]))
 LINES = st.lists(st.text("a #:-\t'|>", max_size=5), max_size=5).map("\n".join)
@@ -35,7 +35,7 @@ def test_any_json_reads_back_as_it_was(values: dict[str, Any]) -> None:
     ],
 )  # fmt: skip
 def test_text_that_looks_like_something_else_is_quoted(text: str) -> None:
-    assert render_yaml({"a": text}).startswith('a: "')
+    assert render_yaml({"a": text}).startswith(('a: "', "a: '"))
     assert yaml.safe_load(render_yaml({"a": text, "b": [text], text: "c"})) == {"a": text, "b": [text], text: "c"}
 
 
@@ -48,9 +48,9 @@ def test_plain_text_stands_as_it_is(text: str) -> None:
 
 def test_text_of_several_lines_stays_readable() -> None:
     assert render_yaml({"a": {"b": "one\n  two\n\nthree\n"}}) == "a:\n  b: |\n    one\n      two\n\n    three\n"
-    assert render_yaml({"a": ["one\ntwo"]}) == "a:\n  - |-\n    one\n    two\n"
+    assert render_yaml({"a": ["one\ntwo"]}) == "a:\n- |-\n  one\n  two\n"
 
 
 def test_key_too_long_for_readers_is_written_apart() -> None:
-    values = {"k" * (MAX_SIMPLE_KEY + 100): {"a": 1}, "b": 2}
+    values = {"k" * (1024 + 100): {"a": 1}, "b": 2}
     assert yaml.safe_load(render_yaml(values)) == values

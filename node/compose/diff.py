@@ -1,0 +1,106 @@
+"""Compares a service of the files with the one in the cluster, field by field.
+
+Two ways to say the same are no difference: the order of ports, `/tcp`, or a public port that the cluster has chosen.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+import msgspec
+
+from node.compose.project import HASH, ComposeService
+from node.compose.write import UNSAID, launch_keys, rancher_keys
+from node.model import LaunchConfig, ServiceConfig
+from node.state.affinity import is_global
+from node.state.service_ports import keep_public_ports
+
+Effect = Literal["upgrade", "update", "scale", "links", "recreate"]
+"""What a change takes: new containers; a change of the service, its scale or its links; or a new service."""
+
+_SETS = ("ports", "expose", "volumes", "cap_add", "cap_drop", "devices", "extra_hosts", "security_opt", "secrets")
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """One field, named by its keys in compose files; None: it is not set."""
+
+    field: str
+    old: Any
+    new: Any
+    effect: Effect
+
+
+def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]:
+    """Return what the files change."""
+    old, new = current.config, wanted.config
+    found = list(_differences(_fixed(old), _fixed(new), "recreate"))
+    before = _launches(old)
+    for name, launch in _launches(new).items():
+        if name in before and old.kind == new.kind:
+            after = _keys(new, keep_public_ports(launch, before[name]))
+            found += _differences(_keys(old, before[name]), after, "upgrade", f"sidekicks.{name}." if name else "")
+    found += _differences(_changeable(old, new), _changeable(new, new), "update")
+    if wanted.sets_scale and old.scale != new.scale and not is_global(new.launch.labels):
+        found.append(Difference("scale", old.scale, new.scale, "scale"))
+    return [*found, *_differences(_links(current), _links(wanted), "links")]
+
+
+def why_not_upgradable(differences: Iterable[Difference]) -> str:
+    """Return what only a new service can have; empty if there is nothing."""
+    fixed = (each for each in differences if each.effect == "recreate")
+    return "; ".join(f"an upgrade cannot change {each.field} from {each.old} to {each.new}" for each in fixed)
+
+
+def upgraded(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
+    """Return the service of the files with the settings of the current one for which files have no key."""
+    before = _launches(current)
+
+    def completed(name: str, launch: LaunchConfig) -> LaunchConfig:
+        return msgspec.structs.replace(launch, **{field: getattr(before.get(name, launch), field) for field in UNSAID})
+
+    sidekicks = (
+        msgspec.structs.replace(each, launch=completed(each.name.lower(), each.launch)) for each in wanted.sidekicks
+    )
+    return msgspec.structs.replace(wanted, launch=completed("", wanted.launch), sidekicks=tuple(sidekicks))
+
+
+def _launches(config: ServiceConfig) -> dict[str, LaunchConfig]:
+    return {"": config.launch, **{each.name.lower(): each.launch for each in config.sidekicks}}
+
+
+def _fixed(config: ServiceConfig) -> dict[str, Any]:
+    sidekicks = sorted(each.name.lower() for each in config.sidekicks)
+    return {"kind": config.kind, "retain_ip": config.retain_ip, "sidekicks": sidekicks}
+
+
+def _changeable(config: ServiceConfig, wanted: ServiceConfig) -> dict[str, Any]:
+    """A description that people have added stays, unless the files have one."""
+    return {
+        "metadata": {key: value for key, value in config.metadata.items() if key != HASH},
+        "depends_on": config.depends_on,
+        "description": wanted.description and config.description,
+    }
+
+
+def _links(service: ComposeService) -> dict[str, Any]:
+    return {"links": sorted({f"{each.target}:{each.alias}".lower() for each in service.links})}
+
+
+def _keys(config: ServiceConfig, launch: LaunchConfig) -> dict[str, Any]:
+    keys = launch_keys(config, launch) | rancher_keys(launch)
+    keys["volume_options"] = msgspec.to_builtins(launch.volume_options)
+    if "ports" in keys:
+        keys["ports"] = [each.lower().removeprefix("0.0.0.0:").removesuffix("/tcp") for each in launch.ports]
+    return keys | {key: sorted(keys[key], key=str) for key in _SETS if key in keys}
+
+
+def _differences(
+    old: Mapping[str, Any], new: Mapping[str, Any], effect: Effect, path: str = ""
+) -> Iterator[Difference]:
+    for key in {**new, **old}:
+        one, other = old.get(key), new.get(key)
+        if isinstance(one, dict | None) and isinstance(other, dict | None) and (one or other):
+            yield from _differences(one or {}, other or {}, effect, f"{path}{key}.")
+        elif one != other:
+            yield Difference(path + key, one, other, effect)

@@ -1,0 +1,195 @@
+"""A compose file as a tree of values that know their file, line and column.
+
+Scalars stay text until a key says what it expects: so `22:22` is no number, and `yes` is true only where a boolean is
+meant.  Variables are replaced when a value is used.  All work is counted, since aliases make small files huge.
+"""
+
+import difflib
+import posixpath
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from node.compose.variables import VariableError, expand, parse_env_file
+
+MAX_FILE_BYTES = 4 << 20
+MAX_VALUES = 1_000_000
+"""Of all files of a project; what an alias or `extends` repeats counts each time."""
+CHARACTERS_PER_VALUE = 64
+"""A long text counts as several values."""
+MAX_WARNINGS = 100
+
+_UNFIT = re.compile("[\0\ud800-\udfff]")
+
+ReadFile = Callable[[str], bytes]
+"""Returns the file at an absolute path, or its first MAX_FILE_BYTES + 1 bytes; raises OSError."""
+
+
+class ComposeError(Exception):
+    """Compose files cannot be used; the text is `file:line:column: what was expected`."""
+
+    def __init__(self, file: str, line: int, column: int, message: str) -> None:
+        super().__init__(f"{file}:{line}:{column}: {message}")
+        self.file = file
+
+
+@dataclass(slots=True)
+class Reading:
+    """What all files of one project share."""
+
+    read_file: ReadFile | None
+    """None: there are no other files, as in the API."""
+    budget: int = MAX_VALUES
+    spent: int = 0
+    warnings: dict[str, str] = field(default_factory=dict)
+    """Each message with the first place that it is about."""
+
+
+@dataclass(slots=True, eq=False)
+class Source:
+    """One file."""
+
+    name: str
+    folder: str
+    """Where its relative paths begin."""
+    variables: Mapping[str, str]
+    reading: Reading
+    is_legacy: bool = False
+    """Whether it has version 1, with services at its top."""
+
+
+@dataclass(slots=True, eq=False)
+class Value:
+    """A scalar, list or mapping of a file; None is YAML's null.  Its methods raise ComposeError."""
+
+    content: "str | list[Value] | dict[str, Value] | None"
+    source: Source
+    at: tuple[int, int]
+    """Line and column, from 1."""
+    is_plain: bool = False
+    """Whether it is a scalar without quotes."""
+    tag: str | None = None
+    weight: int = 1
+    """How many values it stands for."""
+    key: str = ""
+    key_at: tuple[int, int] | None = None
+    is_expanded: bool = False
+
+    def error(self, message: str) -> ComposeError:
+        """Return an error about the value."""
+        return ComposeError(self.source.name, *self.at, f"{self.key[:80]}: {message}" if self.key else message)
+
+    def key_error(self, message: str) -> ComposeError:
+        """Return an error about its key."""
+        return ComposeError(self.source.name, *(self.key_at or self.at), message)
+
+    def expected(self, what: str) -> ComposeError:
+        """Return an error that says what is there instead, as it is written: a variable may hold a secret."""
+        kinds = {list: "a list", dict: "a mapping", type(None): "nothing"}
+        return self.error(f"expected {what}, got {kinds.get(type(self.content)) or repr(str(self.content)[:60])}")
+
+    def warn(self, message: str) -> None:
+        """Note a warning; equal messages count once."""
+        line, column = self.key_at or self.at
+        warnings = self.source.reading.warnings
+        if len(warnings) >= MAX_WARNINGS and message not in warnings:
+            message = f"there are more than {MAX_WARNINGS} warnings: the others are not shown"
+        warnings.setdefault(message[:400], f"{self.source.name}:{line}:{column}")
+
+    def spend(self, values: int) -> None:
+        """Count work against the budget of the project."""
+        reading = self.source.reading
+        reading.spent += values
+        if reading.spent > reading.budget:
+            raise self.error(f"the files expand to more than {reading.budget} values: use fewer aliases, or split them")
+
+    def holding(self, text: str | None) -> "Value":
+        """Return a scalar at the same place whose dollar signs have no meaning."""
+        return replace(self, content=text, is_expanded=True)
+
+    def text(self) -> str:
+        """Return a scalar with its variables replaced."""
+        text = self.content
+        if not isinstance(text, str):
+            raise self.expected("text")
+        if "$" in text and not self.is_expanded:
+            try:
+                text = expand(text, self.source.variables, self._missing)
+            except VariableError as error:
+                raise self.error(str(error)) from None
+            self.spend(len(text) // CHARACTERS_PER_VALUE)
+        if _UNFIT.search(text):
+            raise self.error("expected UTF-8 text without NUL characters")
+        return text
+
+    def _missing(self, name: str) -> None:
+        self.warn(f"variable {name} is not set: an empty text stands for it")
+
+    def items(self) -> "list[Value]":
+        """Return the items of a list; a scalar is a list of one, and an empty text one of none."""
+        if isinstance(self.content, dict):
+            raise self.expected("a list")
+        if isinstance(self.content, list):
+            return self.content
+        return [self] if self.content and self.text() else []
+
+    def entries(self) -> "dict[str, Value]":
+        """Return the entries of a mapping."""
+        if self.content is not None and not isinstance(self.content, dict):
+            raise self.expected("a mapping")
+        return self.content or {}
+
+    def path(self) -> str:
+        """Return a scalar as an absolute path on the machine that has the file."""
+        text = self.text()
+        if self.source.reading.read_file is None:
+            raise self.error(f"the API has no file or folder {text[:80]}: use `node compose up` where it is")
+        if text == "~" or text.startswith("~/"):
+            text = self.source.variables.get("HOME", "~") + text[1:]
+        return posixpath.normpath(posixpath.join(self.source.folder, text))
+
+    def read(self, *, is_required: bool = True) -> bytes:
+        """Return the file that a scalar names; one that is missing and not required is empty."""
+        path, read_file = self.path(), self.source.reading.read_file
+        assert read_file is not None
+        try:
+            content = read_file(path)
+        except OSError as error:
+            if isinstance(error, FileNotFoundError | IsADirectoryError) and not is_required:
+                return b""
+            raise self.error(f"cannot read {path}: {error.strerror}") from None
+        if len(content) > MAX_FILE_BYTES:
+            raise self.error(f"{path} has more than {MAX_FILE_BYTES >> 20} MiB")
+        self.spend(1 + len(content) // CHARACTERS_PER_VALUE)
+        return content
+
+    def read_variables(self, *, is_required: bool = True, is_raw: bool = False) -> dict[str, str]:
+        """Return the variables of the env file that a scalar names."""
+        text = decode(self.read(is_required=is_required), self.text())
+        try:
+            found = parse_env_file(text, self.source.variables, self._missing, is_raw=is_raw)
+        except VariableError as error:
+            raise ComposeError(self.text(), error.line, 1, str(error)) from None
+        self.spend(sum(1 + len(each) // CHARACTERS_PER_VALUE for each in found.values()))
+        return found
+
+
+def decode(content: bytes, name: str) -> str:
+    """Return the text of a file; raises ComposeError if it is too long or not UTF-8."""
+    if len(content) > MAX_FILE_BYTES:
+        raise ComposeError(name, 1, 1, f"the file has more than {MAX_FILE_BYTES >> 20} MiB")
+    try:
+        return content.decode().removeprefix("\ufeff")
+    except UnicodeDecodeError as error:
+        raise error_at_byte(name, content, error.start, "expected UTF-8 text") from None
+
+
+def error_at_byte(name: str, content: bytes, offset: int, message: str) -> ComposeError:
+    """Return an error about one byte of a file."""
+    return ComposeError(name, content.count(b"\n", 0, offset) + 1, offset - content.rfind(b"\n", 0, offset), message)
+
+
+def suggest(word: str, known: Iterable[str]) -> str:
+    """Return the end of a message on an unknown word: the nearest known one, if there is any."""
+    near = difflib.get_close_matches(word[:80].lower(), list(known), n=1)
+    return f": did you mean {near[0]}?" if near else ""

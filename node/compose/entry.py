@@ -1,0 +1,373 @@
+"""Reads one entry under `services`, with its part of rancher-compose.yml.
+
+Names of other entries stay unresolved: node.compose.units puts entries together.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from node.compose import values
+from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
+from node.compose.keys import NO_BALANCERS, NO_BUILD, NO_EXTERNALS, known, required
+from node.compose.merging import host_entries
+from node.compose.mounts import Mounts, read_devices
+from node.compose.ports import read_exposed, read_ports
+from node.compose.project import HASH, service_name
+from node.model import HealthCheck, Quorum, Ulimit
+from node.model.launch import CAPABILITIES
+from node.state.affinity import GLOBAL_LABEL
+from node.state.health import START_ONCE
+from node.state.rules import MAX_SCALE
+
+CPU_PERIOD = 100_000
+"""Microseconds; Docker's default."""
+ROLL_BACK_AFTER_MS = 120_000
+_AFFINITY = "io.rancher.scheduler.affinity:"
+_CONSTRAINT = re.compile(r"([^=!]++)([=!])=(.+)\Z")
+_UNBUILT_IMAGES = {"rancher/load-balancer-service": NO_BALANCERS, "rancher/external-service": NO_EXTERNALS}
+
+Converters = Mapping[str, tuple[str, Callable[[Value], Any]]]
+"""For each key the field that it sets, and how its value is read."""
+
+
+def _capabilities(value: Value) -> tuple[str, ...]:
+    found = {each.text().upper().removeprefix("CAP_"): each for each in value.items()}
+    for name, each in found.items():
+        if name not in CAPABILITIES:
+            raise each.error(f"there is no capability {name[:60]}{suggest(name, map(str.lower, CAPABILITIES))}")
+    return tuple(found)
+
+
+def _extra_hosts(value: Value) -> tuple[str, ...]:
+    texts = (each.text() for each in host_entries(value))
+    split = (text.partition("=" if "=" in text else ":") for text in texts)
+    return tuple(dict.fromkeys(f"{name.strip()}:{address.strip(' []')}" for name, _, address in split))
+
+
+def _ulimits(value: Value) -> tuple[Ulimit, ...]:
+    found = []
+    for name, each in sorted(value.entries().items()):
+        said = known(each, "service.ulimits") if isinstance(each.content, dict) else {"soft": each, "hard": each}
+        soft, hard = (values.integer(required(each, said, key)) for key in ("soft", "hard"))
+        found.append(Ulimit(name=name, soft=soft, hard=hard))
+    return tuple(found)
+
+
+def _security_options(value: Value) -> tuple[str, ...]:
+    """Docker wants the text of a seccomp profile, not its path."""
+    found = []
+    for each in value.items():
+        text = each.text()
+        profile = text[len("seccomp=") :].strip() if text.startswith(("seccomp=", "seccomp:")) else ""
+        is_path = profile not in ("", "unconfined", "builtin") and not profile.startswith("{")
+        found.append(f"seccomp={decode(each.holding(profile).read(), profile)}" if is_path else text)
+    return tuple(dict.fromkeys(found))
+
+
+def _health_test(value: Value) -> tuple[str, ...]:
+    if isinstance(value.content, str):
+        return "CMD-SHELL", value.text()
+    for first in value.items()[:1]:
+        values.one_of("CMD", "CMD-SHELL", "NONE")(first)
+    return values.words(value)
+
+
+def _health_check(value: Value) -> HealthCheck:
+    said = known(value, "health_check")
+    required(value, said, "port")
+    special: Mapping[str, Callable[[Value], Any]] = {
+        "request_line": values.text,
+        "name": values.text,
+        "strategy": values.one_of("none", "recreate", "recreateOnQuorum"),
+        "recreate_on_quorum_strategy_config": _quorum,
+    }
+    fields: dict[str, Any] = {key: special.get(key, values.integer)(each) for key, each in said.items()}
+    return HealthCheck(**fields)
+
+
+def _quorum(value: Value) -> Quorum:
+    said = known(value, "health_check.recreate_on_quorum_strategy_config")
+    return Quorum(**{key: values.integer(each) for key, each in said.items()})
+
+
+def _metadata(value: Value) -> dict[str, Any]:
+    return {key: values.json_value(each) for key, each in value.entries().items() if key != HASH}
+
+
+def _same(names: str, convert: Callable[[Value], Any]) -> Converters:
+    return {name: (name, convert) for name in names.split()}
+
+
+LAUNCH_KEYS: Converters = {
+    "command": ("command", lambda value: values.words(value) or None),
+    "entrypoint": ("entry_point", values.words),
+    **_same("working_dir user hostname", values.text),
+    "domainname": ("domain_name", values.text),
+    "ports": ("ports", read_ports),
+    "expose": ("expose", read_exposed),
+    **_same("dns dns_search dns_opt group_add device_cgroup_rules", values.texts),
+    "extra_hosts": ("extra_hosts", _extra_hosts),
+    "devices": ("devices", read_devices),
+    "mem_limit": ("memory", values.size),
+    "mem_reservation": ("memory_reservation", values.size),
+    "memswap_limit": ("memory_swap", values.size),
+    "mem_swappiness": ("memory_swappiness", values.integer),
+    "shm_size": ("shm_size", values.size),
+    **_same("cpu_shares pids_limit oom_score_adj", values.integer),
+    **_same("cpu_quota cpu_period", values.microseconds),
+    "cpuset": ("cpu_set", values.text),
+    "ulimits": ("ulimits", _ulimits),
+    **_same("sysctls storage_opt", values.mapping),
+    **_same("privileged read_only stdin_open tty oom_kill_disable", values.boolean),
+    "init": ("run_init", values.boolean),
+    **_same("cap_add cap_drop", _capabilities),
+    "security_opt": ("security_opt", _security_options),
+    "pid": ("pid_mode", values.one_of("host")),
+    "ipc": ("ipc_mode", values.one_of("host", "private", "shareable", "none")),
+    **_same("uts userns_mode", values.one_of("host")),
+    **_same("volume_driver cgroup_parent runtime platform stop_signal log_driver", values.text),
+    "log_opt": ("log_options", values.mapping),
+    "stop_grace_period": ("stop_timeout", values.seconds),
+}
+"""Keys of a service that are one field of its launch config, in the order in which they are written."""
+HEALTHCHECK_KEYS: Converters = {
+    "test": ("health_cmd", _health_test),
+    "interval": ("health_interval_millis", values.milliseconds),
+    "timeout": ("health_timeout_millis", values.milliseconds),
+    "start_period": ("health_start_period_millis", values.milliseconds),
+    "retries": ("health_retries", values.integer),
+}
+RANCHER_LAUNCH_KEYS: Converters = {
+    **_same("health_check", _health_check),
+    **_same("start_on_create", values.boolean),
+    **_same("milli_cpu_reservation", values.integer),
+}
+SERVICE_KEYS: Converters = {
+    **_same("scale", values.integer),
+    **_same("description", values.text),
+    **_same("retain_ip", values.boolean),
+    **_same("metadata", _metadata),
+}
+_LOGGING: Converters = {"driver": LAUNCH_KEYS["log_driver"], "options": LAUNCH_KEYS["log_opt"]}
+_LIMITS: Converters = {"memory": LAUNCH_KEYS["mem_limit"], "pids": LAUNCH_KEYS["pids_limit"]}
+_RESERVATIONS: Converters = {
+    "memory": LAUNCH_KEYS["mem_reservation"],
+    "cpus": ("milli_cpu_reservation", values.thousandths),
+}
+_STRATEGY: Converters = {
+    **_same("start_first", values.boolean),
+    **_same("batch_size", values.integer),
+    "interval_millis": ("interval_ms", values.integer),
+    "parallelism": ("batch_size", lambda value: values.integer(value) or MAX_SCALE),
+    "delay": ("interval_ms", values.milliseconds),
+    "order": ("start_first", lambda value: values.one_of("start-first", "stop-first")(value) == "start-first"),
+}
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """One entry while it is read: it becomes a service or a sidekick."""
+
+    value: Value
+    said: dict[str, Value]
+    name: str
+    """In the stack; `value.key` is the one in the file."""
+    launch: dict[str, Any] = field(default_factory=dict)
+    """Fields of LaunchConfig, but for the next two."""
+    labels: dict[str, str] = field(default_factory=dict)
+    aliases: set[str] = field(default_factory=set)
+    service: dict[str, Any] = field(default_factory=dict)
+    """Fields of ServiceConfig."""
+    strategy: dict[str, Any] = field(default_factory=dict)
+    """Fields of UpgradeStrategy."""
+    places: dict[str, Value] = field(default_factory=dict)
+    """Where each field is set, for errors."""
+    sets_scale: bool = False
+    networks: frozenset[str] = frozenset({"default"})
+    network_of: Value | None = None
+    """Names the entry whose network it shares."""
+
+    def take(self, fields: dict[str, Any], said: Mapping[str, Value], converters: Converters) -> None:
+        """Set `fields` from those of the keys that have a converter."""
+        for key, value in said.items():
+            if key in converters:
+                name, convert = converters[key]
+                fields[name], self.places[name] = convert(value), value
+
+    def items(self, key: str) -> list[Value]:
+        """Return the items of a list that may be missing."""
+        return self.said[key].items() if key in self.said else []
+
+
+def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> Entry:
+    """Read what both files say about a name.  Raises ComposeError."""
+    own = known(value, "service")
+    said = own | known(rancher, "rancher-compose.yml")
+    entry = Entry(value, said, service_name(value.key), places=dict(said), sets_scale="scale" in own)
+    _read_image(entry)
+    entry.take(entry.launch, said, LAUNCH_KEYS)
+    entry.take(entry.launch, said, RANCHER_LAUNCH_KEYS)
+    entry.take(entry.launch, known(said.get("logging"), "service.logging"), _LOGGING)
+    entry.take(entry.service, said, SERVICE_KEYS)
+    entry.take(entry.strategy, known(said.get("upgrade_strategy"), "upgrade_strategy"), _STRATEGY)
+    entry.launch |= mounts.read(said)
+    for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
+        step(entry)
+    return entry
+
+
+def _read_image(entry: Entry) -> None:
+    said = entry.said
+    if "image" not in said and "build" in entry.value.entries():
+        raise entry.value.entries()["build"].key_error(f"build is not supported: {NO_BUILD}")
+    image = entry.places["image_uuid"] = required(entry.value, said, "image")
+    if image.text() in _UNBUILT_IMAGES:
+        raise image.error(_UNBUILT_IMAGES[image.text()])
+    entry.launch["image_uuid"] = f"docker:{image.text()}"
+    if "type" in said:
+        values.one_of("container")(said["type"])
+    policy = said["pull_policy"].text() if "pull_policy" in said else "missing"
+    if policy == "always":
+        entry.labels["io.rancher.container.pull_image"] = "always"
+    elif policy not in ("missing", "if_not_present"):
+        said["pull_policy"].warn(f"pull_policy {policy} is ignored: a host pulls an image if it lacks it")
+
+
+def _read_labels(entry: Entry) -> None:
+    for each in entry.items("label_file"):
+        entry.labels |= each.read_variables()
+    if "labels" in entry.said:
+        entry.labels |= values.mapping(entry.said["labels"])
+
+
+def _read_environment(entry: Entry) -> None:
+    found: dict[str, str] = {}
+    for each in entry.items("env_file"):
+        said = known(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
+        found |= required(each, said, "path").read_variables(
+            is_required="required" not in said or values.boolean(said["required"]),
+            is_raw=each.source.is_legacy or ("format" in said and bool(values.one_of("raw")(said["format"]))),
+        )
+    for name, each in (values.pairs(entry.said["environment"]) if "environment" in entry.said else {}).items():
+        if each.content is not None:
+            found[name] = each.text()
+        elif name in each.source.variables:
+            found[name] = each.holding(each.source.variables[name]).text()
+            each.spend(len(found[name]) // CHARACTERS_PER_VALUE)
+    entry.launch["environment"] = found
+
+
+def _read_healthcheck(entry: Entry) -> None:
+    said = known(entry.said.get("healthcheck"), "service.healthcheck")
+    if "disable" in said and values.boolean(said["disable"]):
+        entry.launch["health_cmd"] = ("NONE",)
+    else:
+        entry.take(entry.launch, said, HEALTHCHECK_KEYS)
+
+
+def _read_network_mode(entry: Entry) -> None:
+    value = entry.said.get("network_mode") or entry.said.get("net")
+    if value is None:
+        return
+    mode, _, other = value.text().partition(":")
+    if mode in ("service", "container") and other:
+        mode, entry.network_of = "container", value.holding(other)
+    elif other or mode not in ("managed", "default", "bridge", "host", "none"):
+        raise value.expected("host, bridge, none, managed or service:NAME")
+    entry.launch["network_mode"] = "managed" if mode == "default" else mode
+    if mode in ("host", "none") and entry.launch.get("ports"):
+        entry.said["ports"].warn(f"ports have no effect in the network mode {mode}")
+
+
+def _read_names(entry: Entry) -> None:
+    """Collect the names under which Docker's own DNS would answer for the container."""
+    said, names = entry.said, {entry.value.key}
+    if "container_name" in said:
+        names.add(said["container_name"].text())
+    is_alias = values.boolean(said["x-hostname-alias"]) if "x-hostname-alias" in said else True
+    if "hostname" in said and is_alias and not said["hostname"].source.is_legacy:
+        names.add(said["hostname"].text())
+    entry.aliases |= names - {entry.name}
+    networks = values.pairs(said["networks"]) if "networks" in said else {}
+    entry.networks = frozenset(networks) or entry.networks
+    for each in networks.values():
+        more = known(each, "service.networks")
+        entry.aliases.update(values.texts(more["aliases"]) if "aliases" in more else ())
+        if "ipv4_address" in more:
+            entry.service.setdefault("retain_ip", True)
+            more["ipv4_address"].warn(
+                f"{entry.value.key} does not get the address {more['ipv4_address'].text()}: "
+                "it keeps one of its host's range, and others find it by its name"
+            )
+
+
+def _read_deploy(entry: Entry) -> None:
+    said = known(entry.said.get("deploy"), "service.deploy")
+    entry.take(entry.service, said, {"replicas": SERVICE_KEYS["scale"]})
+    entry.sets_scale |= "replicas" in said
+    if "labels" in said:
+        entry.labels = values.mapping(said["labels"]) | entry.labels
+    mode = values.one_of("replicated", "global", "replicated-job", "global-job")(said["mode"]) if "mode" in said else ""
+    if mode.startswith("global"):
+        entry.labels[GLOBAL_LABEL] = "true"
+    _read_restart(entry, known(said.get("restart_policy"), "service.deploy.restart_policy"), is_job="job" in mode)
+    _read_resources(entry, known(said.get("resources"), "service.deploy.resources"))
+    _read_placement(entry, known(said.get("placement"), "service.deploy.placement"))
+    update = known(said.get("update_config"), "service.deploy.update_config")
+    entry.take(entry.strategy, update, _STRATEGY)
+    if "failure_action" in update:
+        action = values.one_of("pause", "rollback", "continue")(update["failure_action"])
+        entry.strategy["roll_back_after_ms"] = ROLL_BACK_AFTER_MS if action == "rollback" else None
+        if action == "continue":
+            update["failure_action"].warn("failure_action continue is ignored: an upgrade waits for each batch")
+
+
+def _read_restart(entry: Entry, deploy: Mapping[str, Value], *, is_job: bool) -> None:
+    value = entry.said.get("restart")
+    policy = value.text() if value is not None else "on-failure" if is_job else "always"
+    if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
+        raise value.expected("no, always, unless-stopped or on-failure[:TIMES]")
+    if "condition" in deploy:
+        policy = values.one_of("none", "on-failure", "any")(deploy["condition"])
+    if "max_attempts" in deploy and policy == "on-failure":
+        policy = f"on-failure:{values.integer(deploy['max_attempts'])}"
+    elif "max_attempts" in deploy:
+        deploy["max_attempts"].warn("max_attempts is ignored without the condition on-failure")
+    if policy in ("always", "unless-stopped", "any"):
+        return
+    if value is not None and value.source.is_legacy and START_ONCE not in entry.labels:
+        value.warn(f"restart is ignored in version 1, as by Rancher: a job needs the label {START_ONCE}: 'true'")
+    elif entry.labels.setdefault(START_ONCE, "true") == "true" and policy.startswith("on-failure"):
+        entry.launch["restart_policy"] = policy
+
+
+def _read_resources(entry: Entry, said: Mapping[str, Value]) -> None:
+    limits = known(said.get("limits"), "service.deploy.resources.limits")
+    entry.take(entry.launch, limits, _LIMITS)
+    entry.take(entry.launch, known(said.get("reservations"), "service.deploy.resources.reservations"), _RESERVATIONS)
+    cpus = limits.get("cpus") or entry.said.get("cpus")
+    if cpus is not None and values.thousandths(cpus):
+        entry.launch |= {"cpu_period": CPU_PERIOD, "cpu_quota": values.thousandths(cpus) * CPU_PERIOD // 1000}
+        entry.places["cpu_quota"] = cpus
+
+
+def _read_placement(entry: Entry, said: Mapping[str, Value]) -> None:
+    for each in said["constraints"].items() if "constraints" in said else ():
+        match = _CONSTRAINT.match(each.text())
+        subject = "" if match is None else match[1].strip()
+        if match is not None and subject.startswith(("node.labels.", "engine.labels.")):
+            kind = "host_label" if match[2] == "=" else "host_label_ne"
+            _add_rule(entry, kind, f"{subject.split('.', 2)[2]}={match[3].strip()}")
+        elif subject in ("node.role", "node.platform.os"):
+            each.warn(f"constraints on {subject} are ignored: all hosts are equal in that")
+        else:
+            raise each.expected("node.labels.NAME == VALUE (`node host label` sets them)")
+    if "max_replicas_per_node" in said:
+        values.one_of("1")(said["max_replicas_per_node"])
+        _add_rule(entry, "container_label_ne", "io.rancher.stack_service.name=${stack_name}/${service_name}")
+
+
+def _add_rule(entry: Entry, kind: str, rule: str) -> None:
+    entry.labels[_AFFINITY + kind] = ",".join(filter(None, (entry.labels.get(_AFFINITY + kind), rule)))

@@ -1,0 +1,87 @@
+"""The hashes by which rancher-compose 0.7 knows that it has nothing to do (API.md 4.6).
+
+We store them for that program, and compare field by field ourselves.  It hashes its Go structs as YAML would name them:
+keys in order, every key and value followed by a zero byte, empty values left out.  A launch config has what
+`POST scripts/transform` answers, so fields that the program does not know do not count.
+"""
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import msgspec
+
+from node.compose.project import HASH
+from node.model import LaunchConfig, ServiceConfig, Sidekick
+from node.state.published import parse_port
+
+_UNHASHED = frozenset({HASH, "links", "scale", "selector_container", "selector_link", "environment_id"})
+"""Keys that count at no depth."""
+_AS_THEY_ARE = (
+    "cap_add", "cap_drop", "command", "cpu_set", "cpu_shares", "data_volumes_from_launch_configs", "devices", "dns",
+    "dns_search", "domain_name", "entry_point", "environment", "extra_hosts", "hostname", "image_uuid", "labels",
+    "memory", "memory_swap", "network_launch_config", "network_mode", "pid_mode", "privileged", "read_only",
+    "security_opt", "stdin_open", "tty", "user", "working_dir",
+)  # fmt: skip
+
+
+def with_hashes(config: ServiceConfig, health_checks: Mapping[str, Mapping[str, Any]]) -> ServiceConfig:
+    """Return a service with its hashes; `health_checks` has for it and its sidekicks the keys that the file has."""
+    own = health_checks.get(config.name)
+    service = _struct({"name": config.name, "metadata": config.metadata, "retain_ip": config.retain_ip})
+    metadata = {**config.metadata, HASH: _digest({"service": service, **_health_check(own)})}
+    if config.kind != "service":
+        return msgspec.structs.replace(config, metadata=metadata)
+    sidekicks = tuple(
+        Sidekick(
+            name=each.name, launch=_hashed(each.launch, name=each.name, **_health_check(health_checks.get(each.name)))
+        )
+        for each in config.sidekicks
+    )
+    return msgspec.structs.replace(
+        config, metadata=metadata, launch=_hashed(config.launch, **_health_check(own)), sidekicks=sidekicks
+    )
+
+
+def _hashed(launch: LaunchConfig, **more: Any) -> LaunchConfig:
+    volumes = launch.data_volumes
+    ports = sorted(launch.ports, key=lambda text: (parse_port(text).private, parse_port(text).protocol))
+    fields = {
+        **{name: getattr(launch, name) for name in _AS_THEY_ARE},
+        "data_volumes": sorted(each for each in volumes if ":" not in each) + [each for each in volumes if ":" in each],
+        "ports": [each.removeprefix("0.0.0.0:").removeprefix(":") for each in ports],
+        "log_config": _struct({"driver": launch.log_driver, "config": launch.log_options}),
+        **more,
+    }
+    return msgspec.structs.replace(launch, labels={**launch.labels, HASH: _digest(_struct(fields, "container"))})
+
+
+def _health_check(said: Mapping[str, Any] | None) -> dict[str, Any]:
+    if said is None:
+        return {}
+    nested = {
+        key: _struct(msgspec.structs.asdict(each)) for key, each in said.items() if isinstance(each, msgspec.Struct)
+    }
+    return {"health_check": _struct({**said, **nested})}
+
+
+def _struct(fields: Mapping[str, Any], type_: str = "") -> dict[str, Any]:
+    return {"resource": {"id": "", "type": type_, "actions": {}}, **{key: each for key, each in fields.items() if each}}
+
+
+def _digest(fields: Mapping[str, Any]) -> str:
+    return hashlib.sha1("".join(f"{word}\0" for word in _words(fields)).encode(), usedforsecurity=False).hexdigest()
+
+
+def _words(value: Any) -> Iterator[str]:
+    if isinstance(value, dict):
+        for key in sorted(value.keys() - _UNHASHED):
+            yield key
+            yield from _words(value[key])
+    elif isinstance(value, list | tuple):
+        for each in value:
+            yield from _words(each)
+    elif isinstance(value, float):
+        yield repr(value).removesuffix(".0")
+    else:
+        yield "<nil>" if value is None else str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,0 +1,232 @@
+"""Every key of compose files, and what becomes of it.  The table in docs/compose.md is written from here.
+
+Readers see a mapping only through `known`, so no key is dropped in silence.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Literal
+
+from node.compose.document import Value, suggest
+
+Fate = Literal["honoured", "translated", "ignored", "refused"]
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """What becomes of a key, and how or why."""
+
+    fate: Fate
+    note: str = ""
+
+
+def _honoured(names: str, note: str = "") -> dict[str, Key]:
+    return dict.fromkeys(names.split(), Key("honoured", note))
+
+
+def _translated(names: str, how: str) -> dict[str, Key]:
+    return dict.fromkeys(names.split(), Key("translated", how))
+
+
+def _ignored(names: str, why: str) -> dict[str, Key]:
+    return dict.fromkeys(names.split(), Key("ignored", why))
+
+
+def _refused(names: str, why: str) -> dict[str, Key]:
+    return dict.fromkeys(names.split(), Key("refused", why))
+
+
+NO_BUILD = "hosts do not build images: build it, push it to a registry, and name it in `image`"
+NO_BALANCERS = "there are no load balancers yet: run a proxy such as haproxy as a service"
+NO_EXTERNALS = "there are no external services yet: use `extra_hosts`, or the outside name itself"
+_ONE_NETWORK = "all services of an environment share one network"
+_NO_GPUS = "name them in `devices`, or choose a `runtime` that brings them"
+_NO_MODELS = "run it as a service with an image"
+
+_OF_RANCHER = {
+    **_honoured("health_check metadata retain_ip upgrade_strategy description start_on_create milli_cpu_reservation"),
+    **_refused("load_balancer_config lb_config certs default_cert", NO_BALANCERS),
+    **_refused("external_ips", NO_EXTERNALS),
+    **_refused("disks vcpu userdata memory", "it is for virtual machines, which Corral does not run"),
+    **_honoured("type", "only `container`"),
+    **_ignored("scale_policy drain_timeout_ms", "Rancher 1.0 has no such setting"),
+}
+_SERVICE = {
+    **_honoured("image command entrypoint environment env_file working_dir user labels label_file extends profiles"),
+    **_honoured("ports expose domainname dns dns_search dns_opt extra_hosts links depends_on healthcheck deploy"),
+    **_honoured("volumes volume_driver tmpfs devices device_cgroup_rules storage_opt read_only secrets configs"),
+    **_honoured("privileged cap_add cap_drop security_opt group_add sysctls ulimits init tty stdin_open"),
+    **_honoured("mem_limit mem_reservation mem_swappiness memswap_limit shm_size oom_kill_disable oom_score_adj"),
+    **_honoured("cpus cpu_shares cpu_quota cpu_period cpuset pids_limit cgroup_parent runtime platform"),
+    **_honoured("logging log_driver log_opt stop_signal stop_grace_period"),
+    **_honoured("scale", "every `up` sets it"),
+    **_honoured("pid uts userns_mode", "only `host`"),
+    **_honoured("ipc", "`host`, `private`, `shareable` or `none`"),
+    **_honoured("hostname", "from version 2 on also a name in DNS"),
+    **_honoured("x-hostname-alias", "`false` keeps `hostname` out of DNS"),
+    **_honoured("external_links", "`STACK/SERVICE[:ALIAS]`"),
+    **_translated("container_name", "a name in DNS; containers are called `STACK_SERVICE_NUMBER`"),
+    **_translated("networks", f"{_ONE_NETWORK}; a warning names services that the file keeps apart"),
+    **_translated("network_mode net", "`service:NAME` and `container:NAME` make one service a sidekick of the other"),
+    **_translated("volumes_from", "one service becomes a sidekick of the other"),
+    **_translated("restart", "containers start again unless a file of version 2 or later says `no` or `on-failure`"),
+    **_translated("pull_policy", "`always` pulls for each new container; otherwise hosts pull what they lack"),
+    **_ignored("build dockerfile", NO_BUILD),
+    **_ignored("mac_address", "each container gets its own"),
+    **_ignored("attach develop", "it is for development on one machine"),
+    **_ignored("annotations", "use `labels`"),
+    **_ignored("blkio_config cpu_rt_period cpu_rt_runtime cgroup", "the defaults of each host's Docker apply"),
+    **_ignored("cpu_count cpu_percent credential_spec isolation", "it is for Windows"),
+    **_refused("post_start pre_stop", "put the command into the entrypoint"),
+    **_refused("gpus", _NO_GPUS),
+    **_refused("use_api_socket", "mount /var/run/docker.sock in `volumes`"),
+    **_refused("models provider", _NO_MODELS),
+    **_OF_RANCHER,
+}
+
+KEYS: Mapping[str, Mapping[str, Key]] = {
+    "file": {
+        **_honoured("version name include services volumes networks secrets configs"),
+        **_translated(".catalog catalog", "the defaults of its questions are defaults of variables"),
+        **_refused("models", _NO_MODELS),
+    },
+    "include": _honoured("path project_directory env_file"),
+    "service": _SERVICE,
+    "service.extends": _honoured("service file"),
+    "service.env_file": _honoured("path required format"),
+    "service.depends_on": {
+        **_honoured("condition required"),
+        **_ignored("restart", "a service keeps running while those that it needs restart"),
+    },
+    "service.ports": {
+        **_honoured("target published host_ip protocol"),
+        **_translated("mode", "ports are open on the hosts of the containers; `ingress` gets a warning"),
+        **_ignored("name app_protocol", "it only describes the port"),
+    },
+    "service.networks": {
+        **_translated("aliases", "names in DNS for the whole stack"),
+        **_translated("ipv4_address", "`retain_ip`, with a warning: the address is one of its host's range"),
+        **_ignored("ipv6_address link_local_ips mac_address", "the cluster chooses addresses"),
+        **_ignored("priority gw_priority driver_opts interface_name", _ONE_NETWORK),
+    },
+    "service.volumes": {
+        **_honoured("source target read_only bind volume tmpfs"),
+        **_honoured("type", "`volume`, `bind` or `tmpfs`"),
+        **_ignored("consistency", "it is for macOS"),
+        **_refused("image", "copy the files into the image of the service"),
+    },
+    "service.volumes.bind": {
+        **_honoured("propagation selinux"),
+        **_ignored("create_host_path recursive", "missing folders are made, and mounts below them are included"),
+    },
+    "service.volumes.volume": {
+        **_honoured("nocopy"),
+        **_ignored("labels", "volumes have no labels here"),
+        **_refused("subpath", "mount the whole volume"),
+    },
+    "service.volumes.tmpfs": _honoured("size mode"),
+    "service.devices": _honoured("source target permissions"),
+    "service.secrets": _honoured("source target uid gid mode", "the same for `configs`"),
+    "service.ulimits": _honoured("soft hard"),
+    "service.logging": _honoured("driver options"),
+    "service.healthcheck": {
+        **_honoured("test interval timeout retries start_period disable"),
+        **_ignored("start_interval", "`interval` applies from the start"),
+    },
+    "service.deploy": {
+        **_honoured("resources placement restart_policy update_config"),
+        **_honoured("replicas", "every `up` sets it"),
+        **_translated("mode", "`global` runs a container on every host; containers of jobs run until they succeed"),
+        **_translated("labels", "labels of the containers"),
+        **_ignored("endpoint_mode", "the name of a service answers with the addresses of its containers"),
+        **_ignored("rollback_config", "a rollback has the pace of its upgrade"),
+    },
+    "service.deploy.resources": _honoured("limits reservations"),
+    "service.deploy.resources.limits": _honoured("cpus memory pids"),
+    "service.deploy.resources.reservations": {
+        **_honoured("cpus memory"),
+        **_refused("devices generic_resources", _NO_GPUS),
+    },
+    "service.deploy.placement": {
+        **_translated("constraints", "`node.labels.NAME` with `==` or `!=` is a rule on the labels of hosts"),
+        **_translated("max_replicas_per_node", "only 1: a rule against its own containers"),
+        **_ignored("preferences", "containers are spread over `zone` labels and hosts"),
+    },
+    "service.deploy.restart_policy": {
+        **_translated("condition max_attempts", "as `restart`"),
+        **_ignored("delay window", "the pause grows with each quick exit"),
+    },
+    "service.deploy.update_config": {
+        **_translated("parallelism delay order", "batch size, interval and `start_first` of upgrades"),
+        **_translated("failure_action", "`rollback` takes back an upgrade whose containers do not run in 2 minutes"),
+        **_ignored("monitor max_failure_ratio", "each batch must run and be healthy"),
+    },
+    "volumes": {
+        **_honoured("name driver driver_opts"),
+        **_translated(
+            "external", "its name lacks that of the stack; a warning says that hosts make it if it is missing"
+        ),
+        **_ignored("labels", "volumes have no labels here"),
+        **_refused("per_container", "use a volume without a name"),
+    },
+    "networks": {
+        **_ignored("name driver driver_opts ipam attachable enable_ipv4 enable_ipv6 labels", _ONE_NETWORK),
+        **_ignored("external", f"{_ONE_NETWORK}; those of other stacks are called `SERVICE.STACK`"),
+        **_ignored("internal", "its containers can reach the outside"),
+    },
+    "secrets": {
+        **_honoured("file environment content external name", "the same for `configs`"),
+        **_ignored("labels", "secrets have no labels here"),
+        **_refused("driver driver_opts template_driver", "give the final value in `file`"),
+    },
+    "external": _honoured("name", "of a volume, secret or config"),
+    "rancher-compose.yml": {
+        **_honoured("scale", "of a new service; later use `node compose scale`"),
+        **_OF_RANCHER,
+        **_refused("hostname", NO_EXTERNALS),
+    },
+    "health_check": _honoured(
+        "port request_line interval response_timeout healthy_threshold unhealthy_threshold initializing_timeout "
+        "reinitializing_timeout strategy recreate_on_quorum_strategy_config name"
+    ),
+    "health_check.recreate_on_quorum_strategy_config": _honoured("quorum"),
+    "upgrade_strategy": _honoured("start_first batch_size interval_millis"),
+}
+"""By the mapping that has them.  Other keys that begin with `x-` are the user's own, everywhere."""
+
+_MAY_BE_EMPTY = frozenset({"entrypoint", "content"})
+
+
+def known(value: Value | None, section: str) -> dict[str, Value]:
+    """Return the entries of a mapping that have an effect; null and empty texts count as not set.
+
+    Warns of ignored keys, and raises ComposeError for refused and unknown ones.
+    """
+    keys, found = KEYS[section], {}
+    for name, entry in ({} if value is None else value.entries()).items():
+        key = keys.get(name)
+        if key is None and not name.startswith("x-"):
+            advice = suggest(name, keys) or ": docs/compose.md lists all keys"
+            raise entry.key_error(f"unknown key {name[:60]!r} in {section}{advice}")
+        if key is None or entry.content is None:
+            continue
+        if isinstance(entry.content, str) and name not in _MAY_BE_EMPTY and not entry.text():
+            continue
+        if key.fate == "refused":
+            raise entry.key_error(f"{_path(section, name)} is not supported: {key.note}")
+        if key.fate == "ignored":
+            entry.warn(f"{_path(section, name)} is ignored: {key.note}")
+        else:
+            found[name] = entry
+    return found
+
+
+def _path(section: str, name: str) -> str:
+    return name if section in ("file", "rancher-compose.yml") else f"{section}.{name}".removeprefix("service.")
+
+
+def required(value: Value, entries: Mapping[str, Value], name: str) -> Value:
+    """Return an entry that the mapping `value` must have."""
+    if name not in entries:
+        raise value.error(f"expected the key {name}")
+    return entries[name]

@@ -1,0 +1,189 @@
+"""What compose files mount into containers: volumes, folders of the host, tmpfs, devices, secrets and configs.
+
+Of two mounts at one path the later one counts: that is how a later file changes a mount.
+"""
+
+import posixpath
+from collections.abc import Mapping
+from typing import Any
+
+from node.compose import values
+from node.compose.document import Value, suggest
+from node.compose.keys import known, required
+from node.compose.merging import Tree
+from node.model import SecretMount, VolumeOptions
+
+_FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
+
+
+class Mounts:
+    """Reads the mounts of a project's services, and collects the values of the secrets that they use."""
+
+    def __init__(self, stack: str, tree: Tree) -> None:
+        self._stack = stack
+        self._tree = tree
+        self._said = {
+            section: {name: known(each, keys) for name, each in tree[section].items()}
+            for section, keys in (("volumes", "volumes"), ("secrets", "secrets"), ("configs", "secrets"))
+        }
+        self._secret_names: dict[tuple[str, str], str] = {}
+        self.secrets: dict[str, bytes | None] = {}
+
+    def read(self, said: Mapping[str, Value]) -> dict[str, Any]:
+        """Return the fields of a launch config for a service's `volumes`, `tmpfs`, `secrets` and `configs`."""
+        tmpfs = dict(each.partition(":")[::2] for each in values.texts(said["tmpfs"])) if "tmpfs" in said else {}
+        mounts = map(_parse_mount, said["volumes"].items()) if "volumes" in said else ()
+        volumes = []
+        options: dict[str, VolumeOptions] = {}
+        for kind, source, target, flags in {posixpath.normpath(each[2]): each for each in mounts}.values():
+            if kind == "tmpfs":
+                tmpfs[target] = flags
+            elif source is None:
+                volumes.append(target)
+            else:
+                name, own = (_host_path(source), None) if kind == "bind" else self._volume(source)
+                volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
+                options |= {} if own is None else {name: own}
+        files = [
+            self._secret(each, section) for section in _FOLDERS if section in said for each in said[section].items()
+        ]
+        secrets = tuple({each.target: each for each in files}.values())
+        return {"data_volumes": tuple(volumes), "volume_options": options, "tmpfs": tmpfs, "secrets": secrets}
+
+    def _volume(self, source: Value) -> tuple[str, VolumeOptions | None]:
+        key = source.text()
+        said = self._said["volumes"].get(key)
+        if said is None:
+            if not source.source.is_legacy:
+                source.warn(f"volume {key} is not declared under `volumes`: all stacks that name it share it")
+            return key, None
+        if _is_external(said):
+            said["external"].warn(
+                "a host that lacks an external volume makes an empty one: place its service by labels"
+            )
+        driver = said["driver"].text() if "driver" in said else "local"
+        options = values.mapping(said["driver_opts"]) if "driver_opts" in said else {}
+        own = VolumeOptions(driver=None if driver == "local" else driver, options=options)
+        return self._name(key, said), None if own == VolumeOptions() else own
+
+    def _name(self, key: str, said: Mapping[str, Value]) -> str:
+        if "external" in said and isinstance(said["external"].content, dict):
+            said = {**said, **known(said["external"], "external")}
+        if "name" in said:
+            return said["name"].text()
+        return key if _is_external(said) else f"{self._stack}_{key}"
+
+    def _secret(self, value: Value, section: str) -> SecretMount:
+        said = known(value, "service.secrets") if isinstance(value.content, dict) else {"source": value}
+        source = required(value, said, "source")
+        key = source.text()
+        if key not in self._said[section]:
+            raise source.error(f"{key[:60]} is not declared under `{section}`{suggest(key, self._said[section])}")
+        if (section, key) not in self._secret_names:
+            self._secret_names[section, key] = self._load(section, key)
+        numbers: dict[str, int] = {name: values.integer(said[name]) for name in ("uid", "gid") if name in said}
+        numbers |= {"mode": values.file_mode(said["mode"])} if "mode" in said else {}
+        target = posixpath.normpath(posixpath.join(_FOLDERS[section], said.get("target", source).text()))
+        return SecretMount(name=self._secret_names[section, key], target=target, **numbers)
+
+    def _load(self, section: str, key: str) -> str:
+        """Note the value of a secret, and return its name in the environment."""
+        said, where = self._said[section][key], self._tree[section][key]
+        is_twin = section == "configs" and key in self._said["secrets"] and not _is_external(said)
+        name = self._name(f"{key}.config" if is_twin else key, said)
+        content = None if _is_external(said) else _content(where, said)
+        if self.secrets.setdefault(name, content) != content:
+            raise where.key_error(f"another secret or config is called {name}, too: give one of them another name")
+        return name
+
+
+def _is_external(said: Mapping[str, Value]) -> bool:
+    return "external" in said and (isinstance(said["external"].content, dict) or values.boolean(said["external"]))
+
+
+def _content(where: Value, said: Mapping[str, Value]) -> bytes:
+    if len(said.keys() & {"file", "environment", "content"}) != 1:
+        raise where.error("expected one of file, environment, content and external")
+    if where.source.reading.read_file is None:
+        raise where.error(
+            "the API shows a stack's files and variables: make the secret first, and say `external: true`"
+        )
+    if "file" in said:
+        return said["file"].read()
+    if "content" in said:
+        return said["content"].text().encode()
+    name = said["environment"]
+    if name.text() not in name.source.variables:
+        raise name.error(f"variable {name.text()} is not set")
+    return name.source.variables[name.text()].encode(errors="surrogateescape")
+
+
+def _parse_mount(value: Value) -> tuple[str, Value | None, str, str]:
+    """Return type, source, target and options."""
+    if isinstance(value.content, dict):
+        return _long_form(value)
+    parts = value.text().split(":")
+    if len(parts) > 3 or not all(parts) or not parts[:2][-1].startswith("/"):
+        raise value.expected("/in/container, or SOURCE:/in/container[:ro]")
+    if len(parts) == 1:
+        return "volume", None, parts[0], ""
+    return _kind_of(parts[0]), value.holding(parts[0]), parts[1], "".join(parts[2:])
+
+
+def _kind_of(source: str) -> str:
+    return "bind" if source.startswith((".", "~")) or "/" in source else "volume"
+
+
+def _long_form(value: Value) -> tuple[str, Value | None, str, str]:
+    said = known(value, "service.volumes")
+    kind = values.one_of("volume", "bind", "tmpfs")(required(value, said, "type"))
+    source = required(value, said, "source") if kind == "bind" else said.get("source")
+    target = required(value, said, "target")
+    for other in said.keys() & {"volume", "bind", "tmpfs"} - {kind}:
+        raise said[other].key_error(f"{other} is not for a mount of type {kind}")
+    for path in (source, target):
+        if path is not None and ":" in path.text():
+            raise path.expected("a path without a colon")
+    more = known(said.get(kind), f"service.volumes.{kind}")
+    flags = ["ro"] if "read_only" in said and values.boolean(said["read_only"]) else []
+    flags += [more[key].text() for key in ("propagation", "selinux") if key in more]
+    flags += ["nocopy"] if "nocopy" in more and values.boolean(more["nocopy"]) else []
+    flags += [f"size={values.size(more['size'])}"] if "size" in more else []
+    flags += [f"mode={values.file_mode(more['mode']):o}"] if "mode" in more else []
+    if flags and source is None and kind == "volume":
+        value.warn("the options of a volume without a name are ignored")
+    return kind, source, target.text(), ",".join(flags)
+
+
+def _host_path(source: Value) -> str:
+    if source.text().startswith("/"):
+        return source.text()
+    source.warn(
+        f"{source.text()} means {source.path()} on the host of each container, and is not copied there: "
+        "use `configs` for files, and a named volume for data"
+    )
+    return source.path()
+
+
+def read_devices(value: Value) -> tuple[str, ...]:
+    """Return devices as `/on/host:/in/container:rwm`."""
+    found = {}
+    for each in value.items():
+        if isinstance(each.content, dict):
+            said = known(each, "service.devices")
+            source = required(each, said, "source")
+            text = ":".join(
+                part.text() for part in (source, said.get("target", source), said.get("permissions")) if part
+            )
+        else:
+            text = each.text()
+        found[full_device(text).split(":")[1]] = full_device(text)
+    return tuple(found.values())
+
+
+def full_device(text: str) -> str:
+    """Return a device with the parts that Docker adds."""
+    source, _, rest = text.partition(":")
+    if not rest.startswith("/"):
+        return f"{source}:{source}:{rest or 'rwm'}"
+    return text if ":" in rest else f"{text}:rwm"

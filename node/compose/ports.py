@@ -1,0 +1,75 @@
+"""`ports` and `expose` of compose files, as the API writes them: `[bind:][public:]private/protocol`."""
+
+import re
+from collections.abc import Iterator
+
+from node.compose.document import Value
+from node.compose.keys import known, required
+from node.compose.values import one_of
+from node.state.ports import LAST_PORT
+from node.state.rules import MAX_PORTS
+
+PORT_WEIGHT = 16
+"""A port counts as so many values: every replica checks it against those of others."""
+
+_RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?\Z")
+
+
+def read_ports(value: Value) -> tuple[str, ...]:
+    """Return the published ports, ranges port by port."""
+    return tuple(dict.fromkeys(port for each in value.items() for port in _published(each)))
+
+
+def read_exposed(value: Value) -> tuple[str, ...]:
+    """Return the exposed ports, ranges port by port."""
+    found = []
+    for each in value.items():
+        ports, slash, protocol = each.text().partition("/")
+        found += [f"{port}{slash}{protocol}" for port in _range(each, ports)]
+    return tuple(dict.fromkeys(found))
+
+
+def _published(value: Value) -> Iterator[str]:
+    bind, outside, inside, protocol = _long_form(value) if isinstance(value.content, dict) else _short_form(value)
+    if protocol not in ("tcp", "udp"):
+        raise value.expected("tcp or udp as the protocol")
+    bind = f"[{bind.strip('[]')}]" if ":" in bind else bind
+    private = _range(value, inside)
+    public = [""] * len(private) if outside in ("", "0") else _public(value, outside, len(private))
+    value.spend(PORT_WEIGHT * len(private))
+    for one, other in zip(public, private, strict=True):
+        yield f"{bind}:{one}:{other}/{protocol}".lstrip(":")
+
+
+def _public(value: Value, text: str, count: int) -> list[str]:
+    ports = _range(value, text, LAST_PORT)
+    if count == 1 and len(ports) > 1:
+        value.warn(f"of the ports {text} the first is published: a service has the same port on every host")
+    elif len(ports) != count:
+        raise value.expected("ranges of the same length")
+    return [str(port) for port in ports[:count]]
+
+
+def _short_form(value: Value) -> tuple[str, str, str, str]:
+    ports, _, protocol = value.text().strip().partition("/")
+    *_, bind, outside, inside = "", "", *ports.rsplit(":", 2)
+    return bind, outside, inside, protocol.lower() or "tcp"
+
+
+def _long_form(value: Value) -> tuple[str, str, str, str]:
+    said = known(value, "service.ports")
+    if "mode" in said and one_of("host", "ingress")(said["mode"]) == "ingress":
+        said["mode"].warn("there is no routing mesh: a port is open on the hosts that run a container of its service")
+    bind, outside, protocol = (said[key].text() if key in said else "" for key in ("host_ip", "published", "protocol"))
+    return bind, outside, required(value, said, "target").text(), protocol.lower() or "tcp"
+
+
+def _range(value: Value, text: str, most: int = MAX_PORTS) -> range:
+    match = _RANGE.match(text)
+    if match is None or not 1 <= int(match[1]) <= int(match[2] or match[1]) <= LAST_PORT:
+        raise value.expected(f"ports from 1 to {LAST_PORT}, such as 80, 8080:80 or 127.0.0.1:5000-5009:5000-5009/udp")
+    ports = range(int(match[1]), int(match[2] or match[1]) + 1)
+    if len(ports) > most:
+        raise value.error(f"a container has at most {most} ports, got {len(ports)}: use `network_mode: host`")
+    value.spend(min(len(ports), MAX_PORTS))
+    return ports

@@ -1,0 +1,90 @@
+"""What compose files ask for, after reading: a stack's services and secrets."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from node.model import Service, ServiceConfig, State
+
+DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
+HASH = "io.rancher.service.hash"
+"""The label, and the key in a service's metadata, by which rancher-compose knows what it has deployed."""
+SIDEKICKS = "io.rancher.sidekicks"
+"""The label of a service that names its sidekicks, which are services of their own in the file."""
+ALIAS_IMAGE = "rancher/dns-service"
+"""What stands for the image of an alias."""
+
+
+class NamedLink(NamedTuple):
+    """A link to `SERVICE` of the same stack, or to `STACK/SERVICE`."""
+
+    target: str
+    alias: str
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeFiles:
+    """The text of both files, or a piece of it."""
+
+    docker: str = ""
+    rancher: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class UpgradeStrategy:
+    """How a service is upgraded; the defaults are those of rancher-compose."""
+
+    batch_size: int = 2
+    interval_ms: int = 1000
+    start_first: bool = False
+    roll_back_after_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeService:
+    """A service with its sidekicks, as files describe it."""
+
+    config: ServiceConfig
+    links: tuple[NamedLink, ...] = ()
+    strategy: UpgradeStrategy = field(default_factory=UpgradeStrategy)
+    sets_scale: bool = False
+    """Whether its scale also applies if it exists already."""
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """One stack."""
+
+    name: str
+    services: Mapping[str, ComposeService]
+    """Those of the active profiles, by their name in the stack."""
+    names: Mapping[str, str]
+    """The service in the stack for each name in the files or in the stack: also for sidekicks, and other profiles."""
+    placeholders: tuple[str, ...] = ()
+    """Services of which the files have only the name: they must exist."""
+    secrets: Mapping[str, bytes | None] = field(default_factory=dict, repr=False)
+    """The secrets and configs that the services use, by their name in the environment; None: it must exist."""
+    warnings: tuple[str, ...] = ()
+
+
+def described(state: State, service: Service) -> ComposeService:
+    """Return a service of the cluster with its links by name."""
+    links = []
+    for link in service.links:
+        target = state.services.get(link.service_id)
+        if target is not None and target.removed is None:
+            prefix = "" if target.stack_id == service.stack_id else f"{state.stacks[target.stack_id].name}/"
+            links.append(NamedLink(prefix + target.name, link.name or target.name))
+    return ComposeService(service, tuple(links))
+
+
+def service_name(name: str) -> str:
+    """Return a name of the files as a DNS label."""
+    return re.sub(r"[^a-zA-Z0-9-]", "-", name).strip("-")
+
+
+def stack_name(name: str) -> str:
+    """Return the name of a project or its folder as that of a stack (API.md 4.3)."""
+    name = re.sub(r"[^a-z0-9-]", "-", name.lower())
+    return (f"x{name}" if name.startswith("-") else name).rstrip("-")

@@ -1,0 +1,180 @@
+"""Reads compose files of all versions into a Project: the one reader of `node compose` and of the API.
+
+The steps: syntax (YAML), merging (several files), entry (the keys of one service), units (services together).
+"""
+
+import posixpath
+from collections import ChainMap
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import combinations, islice
+
+from node.compose import values
+from node.compose.document import MAX_VALUES, ComposeError, ReadFile, Reading, Source, Value, suggest
+from node.compose.entry import Entry, read_entry
+from node.compose.keys import known
+from node.compose.merging import Merger, Tree, top_level
+from node.compose.mounts import Mounts
+from node.compose.project import SIDEKICKS, Project, service_name, stack_name
+from node.compose.syntax import parse_yaml
+from node.compose.units import Units
+
+MAX_SERVICES = 5000
+MAX_COMPARED = 100_000
+"""Pairs of services whose networks are compared."""
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeFile:
+    """A file with the name that messages call it by."""
+
+    name: str
+    content: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ComposeInput:
+    """All that a project depends on."""
+
+    files: Sequence[ComposeFile]
+    """At least one; later ones change earlier ones."""
+    rancher_file: ComposeFile | None = None
+    name: str | None = None
+    """Of the stack; None: COMPOSE_PROJECT_NAME, else the files' `name`, else that of the folder."""
+    folder: str = "/"
+    read_file: ReadFile | None = None
+    variables: Mapping[str, str] = field(default_factory=dict)
+    env_files: Sequence[str] = ()
+    """Absolute paths of files with more variables; without any, `.env` in the folder counts if it is there."""
+    stack_variables: Callable[[str], Mapping[str, str]] = lambda name: {}
+    """Returns the variables that the stack of this name has in the cluster; they count least."""
+    profiles: Collection[str] = ()
+    named: Collection[str] = ()
+    """Services that the user asks for: they count, with what they need, whatever their profiles are."""
+    max_values: int = MAX_VALUES
+    max_services: int = MAX_SERVICES
+
+
+def read_project(given: ComposeInput) -> Project:
+    """Return what the files ask for.  Raises ComposeError."""
+    reading = Reading(given.read_file, given.max_values)
+    variables = ChainMap(dict(given.variables))
+
+    def parse(file: ComposeFile) -> list[dict[str, Value]]:
+        return [
+            top_level(each) for each in parse_yaml(file.content, Source(file.name, given.folder, variables, reading))
+        ]
+
+    for path in given.env_files or ([".env"] if given.read_file else []):
+        named = Value(path, Source(path, given.folder, variables, reading), (1, 1), is_expanded=True)
+        variables.maps.insert(1, named.read_variables(is_required=bool(given.env_files)))
+    documents = [top for file in given.files for top in parse(file)]
+    of_rancher = [] if given.rancher_file is None else parse(given.rancher_file)
+    name = _project_name(given, variables, documents)
+    variables.maps += [dict(given.stack_variables(name)), _answers([*documents, *of_rancher])]
+    variables["COMPOSE_PROJECT_NAME"] = name
+    merger = Merger(given.folder)
+    tree = merger.tree(documents)
+    if not 1 <= len(tree["services"]) <= given.max_services:
+        message = f"expected 1 to {given.max_services} services, got {len(tree['services'])}"
+        raise ComposeError(given.files[0].name, 1, 1, message)
+    profiles = given.profiles or [each.strip() for each in variables.get("COMPOSE_PROFILES", "").split(",")]
+    return _project(name, tree, merger.tree(of_rancher), _active(tree["services"], profiles, given.named), reading)
+
+
+def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: Sequence[Mapping[str, Value]]) -> str:
+    said = (top["name"].text() for top in reversed(documents) if "name" in top)
+    return stack_name(
+        given.name or variables.get("COMPOSE_PROJECT_NAME") or next(said, posixpath.basename(given.folder))
+    )
+
+
+def _answers(documents: Sequence[Mapping[str, Value]]) -> dict[str, str]:
+    """Return the defaults of a catalog entry's questions."""
+    catalogs = (top[key].entries() for top in documents for key in (".catalog", "catalog") if key in top)
+    questions = (each.entries() for said in catalogs if "questions" in said for each in said["questions"].items())
+    return {
+        each["variable"].text(): default
+        for each in questions
+        if "variable" in each and "default" in each and isinstance(default := each["default"].content, str)
+    }
+
+
+def _active(services: Mapping[str, Value], profiles: Collection[str], named: Collection[str]) -> set[str]:
+    found = {name for name in services if name in named or service_name(name) in named}
+    waiting = list(found)
+    while waiting:
+        more = _needed_by(services[waiting.pop()].entries()) & services.keys() - found
+        found |= more
+        waiting += more
+    for name, each in services.items():
+        own = values.texts(each.entries()["profiles"]) if "profiles" in each.entries() else ()
+        if not own or "*" in profiles or any(profile in profiles for profile in own):
+            found.add(name)
+    return found
+
+
+def _needed_by(said: Mapping[str, Value]) -> set[str]:
+    """Return the words that may name services which an entry cannot do without."""
+    keys = said.keys() & {"links", "volumes_from", "net", "network_mode"}
+    found = {word for key in keys for text in values.texts(said[key]) for word in text.split(":")}
+    if "labels" in said:
+        found.update(map(str.strip, values.mapping(said["labels"]).get(SIDEKICKS, "").split(",")))
+    for name, each in (values.pairs(said["depends_on"]) if "depends_on" in said else {}).items():
+        if "required" not in each.entries() or values.boolean(each.entries()["required"]):
+            found.add(name)
+    return found
+
+
+def _project(name: str, tree: Tree, rancher: Tree, active: Collection[str], reading: Reading) -> Project:
+    services, mounts = tree["services"], Mounts(name, tree)
+    _check_names(services)
+    for section, declared in rancher.items():
+        for key, each in declared.items():
+            if section != "services":
+                each.warn(f"{section} are ignored here: they belong into the compose file")
+            elif key not in services or not services[key].content:
+                each.warn(f"{key} is ignored: the compose file describes no such service")
+    placeholders = [key for key, each in services.items() if not each.content]
+    entries = [
+        read_entry(each, rancher["services"].get(key), mounts)
+        for key, each in services.items()
+        if each.content and key in active
+    ]
+    _check_networks(entries, tree["networks"])
+    units = Units(name, entries, set(placeholders), services.keys() - active)
+    names = {key: service_name(key) for key in services} | {
+        each.value.key: units.primary[each].name for each in entries
+    }
+    names |= {service_name(key): primary for key, primary in names.items()}
+    found = units.services()
+    warnings = tuple(f"{place}: {message}" for message, place in reading.warnings.items())
+    return Project(name, found, names, tuple(map(service_name, placeholders)), mounts.secrets, warnings)
+
+
+def _check_names(services: Mapping[str, Value]) -> None:
+    seen: dict[str, str] = {}
+    for key, each in services.items():
+        if each.source.is_legacy and "image" not in each.entries() and suggest(key, ["services"]):
+            inner = [other for other in each.entries().values() if isinstance(other.content, dict)]
+            if any("image" in other.entries() for other in inner):
+                raise each.key_error(f"unknown key {key!r} in file: did you mean services?")
+        other = seen.setdefault(service_name(key).lower(), key)
+        if other != key:
+            raise each.key_error(f"{other[:80]} and {key[:80]} would have the same name in the stack: rename one")
+
+
+def _check_networks(entries: Sequence[Entry], declared: Mapping[str, Value]) -> None:
+    for each in declared.values():
+        known(each, "networks")
+    for entry in entries:
+        for name in sorted(entry.networks - declared.keys() - {"default"}):
+            raise entry.said["networks"].error(f"{name[:60]} is not declared under `networks`{suggest(name, declared)}")
+    kinds = {each.networks: each for each in entries if each.launch.get("network_mode", "managed") == "managed"}
+    for one, other in islice(combinations(kinds.values(), 2), MAX_COMPARED):
+        if one.networks.isdisjoint(other.networks):
+            (one.said.get("networks") or other.said["networks"]).warn(
+                f"networks do not keep services apart: {one.name} can reach {other.name}, "
+                "since all services of an environment share one network"
+            )
+            return

@@ -1,0 +1,151 @@
+"""YAML text to values and back: the one home of PyYAML.
+
+Only its events are used.  Its loaders forget places, keep the last of two equal keys, guess types, and overflow the C
+stack on deep nesting.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+import yaml
+
+from node.compose.document import CHARACTERS_PER_VALUE, ComposeError, Source, Value, decode, error_at_byte
+
+MAX_DEPTH = 48
+RESET, OVERRIDE = "!reset", "!override"
+"""Tags with which a later file removes or replaces what an earlier one says."""
+
+_STANDARD = "tag:yaml.org,2002:"
+_TAGS = {None, "!", RESET, OVERRIDE} | {
+    _STANDARD + each for each in ("str", "int", "bool", "float", "null", "map", "seq", "merge")
+}
+_NULLS = frozenset({"", "~", "null", "Null", "NULL"})
+_WORD = re.compile(r"-{0,2}[A-Za-z/$]")
+_TYPED_WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
+
+
+def parse_yaml(content: bytes, source: Source) -> list[Value]:
+    """Return the documents of a file, with aliases and merge keys resolved.  Raises ComposeError."""
+    text = decode(content, source.name)
+    try:
+        return list(_Parser(text, source).documents())
+    except yaml.MarkedYAMLError as error:
+        line, column = _place(error.problem_mark)
+        context = f" ({error.context} from line {_place(error.context_mark)[0]})" if error.context_mark else ""
+        has_tab = "\t" in "".join(text.split("\n")[line - 1 : line])[:column]
+        advice = ": indent with spaces, not with tabs" if has_tab else ""
+        raise ComposeError(source.name, line, column, f"invalid YAML: {error.problem}{context}{advice}") from None
+    except yaml.reader.ReaderError as error:
+        raise error_at_byte(source.name, text.encode(), error.position, f"invalid YAML: {error.reason}") from None
+    except UnicodeDecodeError:
+        raise ComposeError(source.name, 1, 1, "invalid YAML: a tag is not UTF-8") from None
+
+
+def _place(mark: Any) -> tuple[int, int]:
+    return mark.line + 1, mark.column + 1
+
+
+class _Parser:
+    def __init__(self, text: str, source: Source) -> None:
+        self._events: Iterator[Any] = iter(yaml.CSafeLoader(text).get_event, None)
+        self._source = source
+        self._anchors: dict[str, Value] = {}
+
+    def documents(self) -> Iterator[Value]:
+        for event in self._events:
+            if isinstance(event, yaml.DocumentStartEvent):
+                yield self._value(next(self._events), "", 0)
+
+    def _value(self, event: Any, key: str, depth: int) -> Value:
+        value = Value(None, self._source, _place(event.start_mark), key=key)
+        if isinstance(event, yaml.AliasEvent):
+            return self._alias(value, str(event.anchor))
+        if event.tag not in _TAGS:
+            raise value.error(f"expected no tag but {RESET} or {OVERRIDE}: put text that begins with ! in quotes")
+        value.tag, before = event.tag, self._source.reading.spent
+        if isinstance(event, yaml.ScalarEvent):
+            value.is_plain = not event.style and event.tag != f"{_STANDARD}str"
+            value.content = None if value.is_plain and event.value in _NULLS else event.value
+            value.spend(1 + len(event.value) // CHARACTERS_PER_VALUE)
+        elif depth >= MAX_DEPTH:
+            raise value.error(f"values are nested deeper than {MAX_DEPTH} levels")
+        else:
+            value.spend(1)
+            is_list = isinstance(event, yaml.SequenceStartEvent)
+            value.content = self._items(key, depth + 1) if is_list else self._entries(depth + 1)
+        value.weight = self._source.reading.spent - before
+        if event.anchor is not None:
+            self._anchors[event.anchor] = value
+        return value
+
+    def _alias(self, here: Value, name: str) -> Value:
+        if name not in self._anchors:
+            raise here.error(f"expected the anchor &{name[:60]} on a value that ends before its alias")
+        here.spend(self._anchors[name].weight)
+        return replace(self._anchors[name], key=here.key, key_at=None)
+
+    def _items(self, key: str, depth: int) -> list[Value]:
+        found = []
+        while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
+            found.append(self._value(event, key, depth))
+        return found
+
+    def _entries(self, depth: int) -> dict[str, Value]:
+        """Own keys win over merged ones, and an earlier merge over a later one."""
+        own: dict[str, Value] = {}
+        merged: dict[str, Value] = {}
+        while not isinstance(event := next(self._events), yaml.MappingEndEvent):
+            key = self._value(event, "", depth)
+            name = getattr(event, "value", key.content)
+            if not isinstance(name, str) or "\0" in name:
+                raise key.expected("text as a key")
+            value = self._value(next(self._events), name, depth)
+            value.key_at = key.at
+            if name == "<<" and key.is_plain:
+                for each in value.content if isinstance(value.content, list) else [value]:
+                    merged.update({name: entry for name, entry in each.entries().items() if name not in merged})
+            elif name in own:
+                raise key.error(f"key {name[:60]} is there twice: see line {(own[name].key_at or key.at)[0]}")
+            else:
+                own[name] = value
+        return merged | own
+
+
+def render_yaml(values: Mapping[str, Any]) -> str:
+    """Return JSON values as block-style YAML that every reader reads back the same; nothing for an empty mapping."""
+    if not values:
+        return ""
+    events = [yaml.StreamStartEvent(), yaml.DocumentStartEvent(), *_events(values)]
+    events += [yaml.DocumentEndEvent(), yaml.StreamEndEvent()]
+    return str(yaml.emit(events, Dumper=yaml.CSafeDumper, allow_unicode=True, width=-1))
+
+
+def _events(value: Any) -> Iterator[yaml.Event]:
+    if isinstance(value, str):
+        yield yaml.ScalarEvent(None, None, (True, True), value, style=_style(value))
+    elif isinstance(value, Mapping):
+        yield yaml.MappingStartEvent(None, None, True)
+        for key, each in value.items():
+            yield from _events(key)
+            yield from _events(each)
+        yield yaml.MappingEndEvent()
+    elif isinstance(value, list | tuple):
+        yield yaml.SequenceStartEvent(None, None, True)
+        for each in value:
+            yield from _events(each)
+        yield yaml.SequenceEndEvent()
+    else:
+        yield yaml.ScalarEvent(
+            None, None, (True, False), yaml.representer.SafeRepresenter().represent_data(value).value
+        )
+
+
+def _style(text: str) -> str | None:
+    """Quote all that is no word: YAML 1.1 and 1.2 disagree on what a number is."""
+    if not text.isprintable():
+        # A block that keeps empty lines at its end would also keep those between two services.
+        is_block = "\n" in text.strip() and not text.endswith("\n\n") and text.replace("\n", "").isprintable()
+        return "|" if is_block else '"'
+    return None if _WORD.match(text) and text.lower() not in _TYPED_WORDS else '"'
