@@ -6,10 +6,13 @@ here; each entry does its own authentication.
 
 from dataclasses import dataclass
 
+from node.api.definitions.settings import DOWNLOADS
+from node.api.downloads import answer_download
 from node.api.http_server.errors import http_error
 from node.api.http_server.messages import Handler, Request, Response, Tunnel, Tunneller
 from node.api.http_server.websocket import SocketServer, Upgrader
 from node.api.pages.assets import answer_asset
+from node.api.pages.ui import pages_or
 from node.api.v1 import Api
 
 
@@ -66,5 +69,6 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None) -> Routes:
         Route("/v1", api.handle, upgrade=api.upgrade),
         Route("/v1/container-proxy", tunnel=container_proxy),
         Route("/static", answer_asset),
-        Route("", api.handle),  # The list of API versions; for other paths, a pointer to the API.
+        Route(DOWNLOADS, answer_download),
+        Route("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.
     )

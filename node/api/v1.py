@@ -3,7 +3,7 @@
 Authenticates before anything else, and converts all errors to the API's format.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
@@ -13,10 +13,20 @@ from typing import Any
 import msgspec
 import trio
 
-from node.api.audit.entries import Asked, entry_of
+from node.api.audit.entries import Asked, entry_of, name_caller
 from node.api.calls import browser
 from node.api.calls.access import Access
-from node.api.calls.call import Call, Here, HostUsages, Operations, Urls
+from node.api.calls.call import (
+    AsksNames,
+    Call,
+    ComparesSecrets,
+    Here,
+    HostUsages,
+    JoinSecrets,
+    Operations,
+    ReadsLogs,
+    Urls,
+)
 from node.api.calls.context import Scope, caller_of, role_of, scope_of, unauthorized, urls_of
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.calls.privileges import check_command
@@ -30,8 +40,10 @@ from node.api.http_server.websocket import SocketServer
 from node.api.join_script import script, wheel
 from node.api.pages import explorer
 from node.api.resources import methods, schemas
+from node.api.resources.command_line import has_ticket, read_command_line, send_package
+from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
-from node.api.resources.output import Json, is_listable, is_visible
+from node.api.resources.output import Json, check_revision, is_listable, is_visible
 from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path
 from node.api.resources.session_tokens import answer_token
 from node.api.resources.transform import transform
@@ -39,10 +51,13 @@ from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_sock
 from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
 from node.auth.ring import ClusterKeys
+from node.commands import AnyCommand, Batch
 from node.config import PlainHttp
 from node.model import AuditEntry, RefusedError, host_of_node
+from node.plan.leader.features import outdated_members
 from node.plan.leader.quotas import QuotaAlarm
 from node.ports import Replica, Unavailable
+from protocol.ids import NodeId
 
 READ_TIMEOUT = 5.0
 """How long a linearizable read waits for a majority."""
@@ -61,9 +76,12 @@ OPEN_WARNING = "Access control is off: whoever reaches this page administers the
 class _Exchange:
     """What is known of a request while it is processed."""
 
+    request: Request
     headers: dict[str, str]
+    params: Params = ()
     is_html: bool = False
     call: Call | None = None
+    """The call whose state the answer shows."""
     asked: Asked | None = None
     """For the audit log; only set for requests that may change something."""
 
@@ -87,7 +105,12 @@ class Api:
         sockets: SocketRoutes | None = None,
         access: Access | None = None,
         usages: HostUsages | None = None,
+        lookups: AsksNames | None = None,
+        join_secrets: JoinSecrets | None = None,
+        comparer: ComparesSecrets | None = None,
         plain_http: PlainHttp = "anywhere",
+        lost: Callable[[], Collection[NodeId]] = frozenset,
+        logs: ReadsLogs | None = None,
         audit: Callable[[AuditEntry], None] = lambda entry: None,
     ) -> None:
         self._replica = replica
@@ -99,11 +122,26 @@ class Api:
         self._keys = keys
         self._sockets = sockets or {}
         refused = {} if refusals is None else refusals
-        self._here = Here(replica, rng, alarms, refused, keys, usages, plain_http, quota_alarms)
+        self._here = Here(
+            replica,
+            rng,
+            alarms,
+            refused,
+            keys,
+            usages,
+            plain_http,
+            quota_alarms,
+            lookups,
+            join_secrets,
+            lost,
+            logs,
+            comparer,
+        )
         # Without keys, no session is valid and no login works.
         self._access = access or Access(replica, (), now_ms=now_ms, clock=lambda: now_ms() / 1000, rng=rng)
         self._audit = audit
         self._index = Index(replica.state)
+        self._compressor = Compressor()
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
         """Check the handshake of a websocket."""
@@ -136,7 +174,7 @@ class Api:
 
     async def handle(self, request: Request) -> Response:
         """Answer one request."""
-        exchange = _Exchange({"X-API-Client-IP": request.client})
+        exchange = _Exchange(request, {"X-API-Client-IP": request.client})
         headers = exchange.headers
         try:
             await self._renew_index()
@@ -146,15 +184,16 @@ class Api:
         except RefusedError as refused:
             response = ApiError(refused.code, str(refused), field=refused.field).response()
         except Unavailable as missing:
-            retry = ("Retry-After", str(max(1, round(missing.retry_after))))
-            response = ApiError("ServiceUnavailable", str(missing), headers=(retry,)).response()
+            response = ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after).response()
         if exchange.asked is not None:
             self._tell(exchange.asked, response)
+        if exchange.call is not None:
+            headers["X-Corral-Index"] = str(exchange.call.log_index)
         if (stale_since := self._replica.stale_since) is not None:
             headers["X-Corral-Stale-Since"] = format_time(stale_since)
         response = Response(response.status, response.body, (*response.headers, *headers.items()))
         if not exchange.is_html:
-            return response
+            return await self._compressor.compress(request, exchange.call, exchange.params, response)
         page = partial(self._page, request, response, exchange.call)
         return page() if len(response.body) <= SMALL_PAGE_BYTES else await trio.to_thread.run_sync(page)
 
@@ -193,7 +232,7 @@ class Api:
         headers["X-API-Schemas"] = f"{urls.base}/v1/schemas"
         if (cookie := browser.new_cookie(request, urls, self._rng)) is not None:
             headers[cookie[0]] = cookie[1]
-        params = parse_params(request.query)
+        params = exchange.params = parse_params(request.query)
         query = dict(params)
         exchange.is_html = browser.wants_html(request, params)
         path = parse_path(request.path)
@@ -212,11 +251,11 @@ class Api:
         call = exchange.call = self._scoped(request, caller, path.scope, query, base=urls, is_unscoped=is_project)
         asked.call = call
         if exchange.is_html:
-            # HTML forms also send empty inputs.
-            params = [(name, value) for name, value in params if value]
+            # HTML forms also send empty inputs, and need all fields.
+            params = [(name, value) for name, value in params if value and name != "fields"]
         headers["X-API-Schemas"] = call.urls.collection("schemas")
         headers["X-API-Account-Id"] = format_id("project", call.scope or caller.account_id) or ADMIN_ACCOUNT
-        status, body = await self._dispatch(call, path, method, params, request)
+        status, body = await self._dispatch(exchange, call, path, method, params)
         if isinstance(body, Response):
             exchange.is_html = False
             return body
@@ -232,9 +271,8 @@ class Api:
         """Log in or out."""
         if (asked.path.scope, asked.path.id) != (None, None):
             return None
-        request, state = asked.request, self._replica.state
-        asked.caller = self._whoever(request, dict(asked.params))
-        status, body, headers = await answer_token(request, asked.method, urls, state, asked.caller, self._access)
+        asked.caller = self._whoever(asked.request, dict(asked.params))
+        status, body, headers = await answer_token(asked, urls, self._replica.state, self._access)
         return _json(status, msgspec.json.encode(body), headers)
 
     async def _answer_script(self, asked: Asked, urls: Urls) -> Response | None:
@@ -246,14 +284,14 @@ class Api:
         if not script.is_welcome(self._replica.state, token, self._now_ms()):
             raise ApiError("Not Found")
         if path.link is not None:
-            try:
-                package = await trio.to_thread.run_sync(wheel.make_wheel)
-            except wheel.NoPackageError as error:
-                raise ApiError("Not Found", str(error)) from None
-            return Response(200, package, (("Content-Type", "application/zip"), ("Cache-Control", "no-store")))
+            return await send_package()
         text = script.render_script(urls.base, token, asked.request.client)
         headers = (("Content-Type", "text/x-sh; charset=utf-8"), ("Cache-Control", "no-store"))
         return Response(200, text.encode(), headers)
+
+    async def _answer_package(self, asked: Asked, urls: Urls) -> Response | None:
+        """Return the package to callers with a ticket for it."""
+        return await send_package() if has_ticket(asked, self._keys, self._now_ms()) else None
 
     def _whoever(self, request: Request, query: Mapping[str, str]) -> Caller:
         return caller_of(request, query, self._replica.state, self._access.keys, self._now_ms())
@@ -285,8 +323,9 @@ class Api:
         return self._call(caller, scope, urls, role, query=query, client=request.client)
 
     async def _waits_for_latest(self, request: Request) -> bool:
-        """For a linearizable read, wait until this node has applied everything confirmed before the request."""
-        wish = request.header("x-corral-read")
+        """Wait until this node has applied everything confirmed before the request, if it is a linearizable read or a
+        change that depends on what it replaces."""
+        wish = "linearizable" if request.header("if-match") else request.header("x-corral-read")
         if wish in (None, "local"):
             return False
         if wish != "linearizable":
@@ -310,6 +349,7 @@ class Api:
             self._index = Index(state)
         return Call(
             state=state,
+            log_index=self._replica.applied_index,
             now=self._now_ms(),
             caller=caller,
             scope=scope.environment_id,
@@ -322,10 +362,14 @@ class Api:
             is_viewed="_role" in query,
         )
 
-    async def _dispatch(self, call: Call, path: ResourcePath, method: str, params: Params, request: Request) -> Answer:
-        name = path.type or ""
+    async def _dispatch(
+        self, exchange: _Exchange, call: Call, path: ResourcePath, method: str, params: Params
+    ) -> Answer:
+        name, request = path.type or "", exchange.request
         if (read := _WITHOUT_ROWS.get(name.lower())) is not None:
             return 200, read(call, path, method, request)
+        if name.lower() == "commandline":
+            return 200, await read_command_line(call, path, method)
         if name.lower() in self._sockets:
             raise ApiError("Upgrade Required", f"{name} is a websocket", headers=(("Upgrade", "websocket"),))
         definition = BY_PATH.get(name.lower())
@@ -336,6 +380,8 @@ class Api:
         await methods.prepare(call, definition, path.id)
         if method == "GET":
             return 200, await _read(call, definition, path, params)
+        if (wanted := request.header("if-match")) is not None and path.id is not None:
+            check_revision(call, definition, methods.find_row(call, definition, path.id), wanted)
         data = parse_body(request, list(params))
         action = next((value for name, value in params if name == "action"), None)
         planned = _plan(call, definition, path, method, data, action)
@@ -343,22 +389,36 @@ class Api:
             answer = await methods.operate(call, planned, self._operations)
             return (200 if planned.action.output != definition.id else 202), answer
         if isinstance(planned, methods.Change):
-            return await self._submit(call, planned)
+            return await self._submit(exchange, call, planned)
         return 200, planned
 
-    async def _submit(self, call: Call, change: methods.Change) -> Answer:
+    def _signed(self, call: Call, command: AnyCommand) -> AnyCommand:
+        """Return a command that says who asked for it, for the history of what it changes.
+
+        A host that was put back to an earlier release could not read it, and would not know what was changed.
+        """
+        state, members = self._replica.state, self._replica.members
+        if state.feature_level < 3 or outdated_members(state, members):
+            return command
+        who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
+        if isinstance(command, Batch):
+            return Batch(commands=tuple(msgspec.structs.replace(each, who=who) for each in command.commands))
+        return msgspec.structs.replace(command, who=who)
+
+    async def _submit(self, exchange: _Exchange, call: Call, change: methods.Change) -> Answer:
         command = await change.command(self._access) if callable(change.command) else change.command
         check_command(call, command)
         try:
-            done = await self._replica.submit(command)
+            done = await self._replica.submit(self._signed(call, command))
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None
         scope = Scope(call.scope, call.urls.scope)
-        after = self._call(call.caller, scope, call.urls, call.role)
+        after = exchange.call = self._call(call.caller, scope, call.urls, call.role)
         return change.status, methods.render_changed(after, change, done.id)
 
 
 _OPEN_TO_STRANGERS: Mapping[str, Callable[[Api, Asked, Urls], Awaitable[Response | None]]] = {
+    "commandline": Api._answer_package,
     "join": Api._answer_join,
     "scripts": Api._answer_script,
     "token": Api._answer_token,

@@ -54,18 +54,20 @@ class GoRancher:
         client.schemas_url = unmarshal(reply.body, "collection")["links"]["self"]
         return client
 
-    async def rows(self, kind: str, **filters: str | None) -> list[Record]:
-        """Return the rows of a type."""
+    async def rows(self, kind: str, /, struct: str = "", **filters: str | tuple[str, ...] | None) -> list[Record]:
+        """Return the rows of a type, read into its own struct or another."""
         url = self._collection(kind, "GET", "is not listable")
         # Go prints a missing value like this; the server must not care.
-        query = urlencode(sorted((name, "<nil>" if value is None else value) for name, value in filters.items()))
-        return unmarshal_collection((await self._send("GET", f"{url}?{query}" if query else url)).body, kind)
+        given = {name: "<nil>" if value is None else value for name, value in filters.items()}
+        query = urlencode(sorted(given.items()), doseq=True)
+        reply = await self._send("GET", f"{url}?{query}" if query else url)
+        return unmarshal_collection(reply.body, struct or kind)
 
-    async def by_id(self, kind: str, identity: str) -> Record | None:
+    async def by_id(self, kind: str, identity: str, struct: str = "") -> Record | None:
         """Return one row, None where there is none."""
         url = self._collection(kind, "GET", "can not be looked up by ID", of="resourceMethods")
         try:
-            return unmarshal((await self._send("GET", f"{url}/{identity}")).body, kind)
+            return unmarshal((await self._send("GET", f"{url}/{identity}")).body, struct or kind)
         except BadResponseError as error:
             if error.status == 404:
                 return None
@@ -87,13 +89,15 @@ class GoRancher:
         self._collection(kind, "DELETE", "can not be deleted", of="resourceMethods")
         await self._send("DELETE", existing["links"]["self"])
 
-    async def act(self, kind: str, action: str, existing: Record, given: tuple[str, Record] | None = None) -> Record:
+    async def act(
+        self, kind: str, action: str, existing: Record, given: tuple[str, Record] | None = None, struct: str = ""
+    ) -> Record:
         """Call an action that takes this kind of input, or none, and answers with the row."""
         url = (existing.get("actions") or {}).get(action)
         if url is None:
             raise ClientError(f"Action [{action}] not available on [{existing['id']}]")
         self._schema(kind)
-        return unmarshal((await self._send("POST", url, marshal(*given) if given else b"")).body, kind)
+        return unmarshal((await self._send("POST", url, marshal(*given) if given else b"")).body, struct or kind)
 
     async def follow(self, existing: Record, link: str, kind: str) -> list[Record]:
         """Return the rows behind a link."""

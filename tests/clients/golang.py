@@ -36,8 +36,9 @@ _CONTAINER = _ROW | _fields(
     "[]string capAdd capDrop command dataVolumes dataVolumesFrom devices dns dnsSearch entryPoint expose",
     "[]string extraHosts networkIds ports securityOpt",
     "map[string]string dataVolumeMounts environment instanceLinks labels lxcConf",
-    "map[string]any build logConfig",
+    "map[string]any build",
     "healthCheck healthCheck",
+    "logConfig logConfig",
     "restartPolicy restartPolicy",
 )
 _SERVICE = _ROW | _fields(
@@ -52,6 +53,7 @@ _SERVICE = _ROW | _fields(
 )
 
 STRUCTS = {
+    "resource": _RESOURCE,
     "collection": _fields(
         "string type resourceType",
         "map[string]string links createTypes actions sortLinks",
@@ -105,6 +107,7 @@ STRUCTS = {
         "int unhealthyThreshold",
         "map[string]any recreateOnQuorumStrategyConfig",
     ),
+    "logConfig": _RESOURCE | _fields("string driver", "map[string]any config"),
     "restartPolicy": _fields("string name", "int maximumRetryCount"),
     "serviceConsumeMap": _ROW | _fields("string consumedServiceId serviceId", "[]string ports"),
     "serviceLink": _RESOURCE | _fields("string name serviceId"),
@@ -123,6 +126,26 @@ STRUCTS = {
     "rollingRestart": _RESOURCE | _fields("int batchSize intervalMillis"),
     "hostAccess": _RESOURCE | _fields("string token url"),
     "pullTask": _ROW | _fields("string image mode", "map[string]string labels status"),
+    "host": _ROW
+    | _fields(
+        "string agentId agentState apiProxy hostname physicalHostId",
+        "int computeTotal",
+        "any info",
+        "map[string]any labels",
+        "[]any publicEndpoints",
+    ),
+    "instance": _ROW | _fields("string externalId hostId"),
+    "machine": _ROW | _fields("string driver externalId", "map[string]any labels"),
+    "project": _ROW
+    | _fields(
+        "bool allowSystemRole kubernetes mesos publicDns swarm", "[]any members", "map[string]any servicesPortRange"
+    ),
+    "volume": _ROW
+    | _fields(
+        "string driver externalId imageId instanceId uri",
+        "bool isHostPath",
+        "map[string]any driverOpts",
+    ),
     "setting": _RESOURCE | _fields("string activeValue name source value", "bool inDb"),
 }
 

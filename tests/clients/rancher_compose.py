@@ -1,5 +1,6 @@
 """rancher-compose 0.7.3 as the server sees it: each command's requests in their order (API.md 4.3 to 4.6).
 
+Releases 0.8 and 0.9 ask the same, read more of what the server converts, and make the volumes that a file names.
 Compose files are not read here: a project is the services as the client has them after reading.  Its messages are the
 client's own words, as far as they depend on answers.
 """
@@ -12,11 +13,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.clients.go_rancher import ClientError, GoRancher
-from tests.clients.golang import Record
+from tests.clients.golang import STRUCTS, Record
 from tests.clients.wire import Wire
 
 HASH = "io.rancher.service.hash"
-UNHASHED = {"id", "links", "actions", "scale", "selectorContainer", "selectorLink", "environmentId"}
+UNHASHED = {HASH, "links", "scale", "selector_container", "selector_link", "environment_id"}
+DROPPED = ("kind", "name", "restartPolicy")
+"""Of the server's answer: the client overwrites the first, and Rancher's launchConfig lacks the others."""
 KINDS = {"rancher/load-balancer-service": "loadBalancerService", "rancher/dns-service": "dnsService"}
 
 
@@ -35,6 +38,9 @@ class Wanted:
     metadata: Mapping[str, Any] = field(default_factory=dict)
     health_check: Record | None = None
     sidekicks: Mapping[str, "Wanted"] = field(default_factory=dict)
+    volumes_from: tuple[str, ...] = ()
+    net: str = ""
+    """`container:NAME`."""
 
     @property
     def kind(self) -> str:
@@ -43,6 +49,8 @@ class Wanted:
 
 class RancherCompose:
     """One run of the program, after it has found or made its stack."""
+
+    release = (0, 7)
 
     def __init__(self, client: GoRancher, wire: Wire, stack: Record, services: Mapping[str, Wanted]) -> None:
         self.client = client
@@ -74,6 +82,13 @@ class RancherCompose:
             else:
                 await self._set_links(name, service, replace=service["state"] == "inactive")
 
+    async def make_volumes(self, *names: str) -> None:
+        """What `create` and `up` of 0.9 begin with, for the volumes of a file of version 2."""
+        for name in names:
+            full_name = f"{self.stack['name']}_{name}"
+            if not await self.client.rows("volume", name=full_name):
+                await self.client.create("volume", {"name": full_name, "driver": "local"})
+
     async def up(self, *, upgrade: bool = False, confirm: bool = False, rollback: bool = False) -> None:
         """`up -d`, with or without `--upgrade`, `--confirm-upgrade`, `--rollback`."""
         for name in self._in_order():
@@ -82,7 +97,7 @@ class RancherCompose:
                 if service is not None:
                     await self._act("rollback", service)
                 continue
-            if service is not None and await self._is_outdated(name, service):
+            if service is not None and await self.is_outdated(name, service):
                 if upgrade:
                     service = await self._upgrade(name, service)
                 else:
@@ -232,18 +247,27 @@ class RancherCompose:
             "scale": wanted.scale,
             "metadata": dict(wanted.metadata),
         }
-        service["metadata"][HASH] = _hash(service)
+        check = {} if wanted.health_check is None else {"health_check": _as_yaml("healthCheck", wanted.health_check)}
+        service["metadata"][HASH] = _hash({"service": _as_yaml("service", service), **check})
+        for each in (launch, *seconds):
+            each["labels"] = {**(each.get("labels") or {}), HASH: _hash(_as_yaml("launchConfig", each))}
         return {**service, "launchConfig": launch, "secondaryLaunchConfigs": seconds}
 
     async def _launch(self, name: str, wanted: Wanted) -> Record:
         config = await self.client.transform(_inspected(name, wanted))
         config |= {"networkMode": "managed", "healthCheck": wanted.health_check}
-        config["labels"] = {**(config.get("labels") or {}), HASH: _hash(config)}
+        if wanted.volumes_from:
+            config["dataVolumesFromLaunchConfigs"] = list(wanted.volumes_from)
+        if wanted.net:
+            config |= {"networkMode": "container", "networkLaunchConfig": wanted.net.removeprefix("container:")}
+        if self.release >= (0, 8):
+            # It does not ask whether there is a logConfig, and ends where there is none.
+            config["logConfig"]["config"] = config["logConfig"].get("config") or {}
         if wanted.kind == "loadBalancerService":
             config["imageUuid"] = ""
-        return config
+        return {key: value for key, value in config.items() if key not in DROPPED}
 
-    async def _is_outdated(self, name: str, service: Record) -> bool:
+    async def is_outdated(self, name: str, service: Record) -> bool:
         if self._services[name].kind in ("dnsService", "externalService"):
             return False
         return _hashes(await self._configure(name)) != _hashes(service)
@@ -260,7 +284,8 @@ class RancherCompose:
             service = await self.client.update("service", service, changes, is_whole=True)
             service = await self.client.wait("service", service)
         if new_launches != old_launches:
-            strategy = {"batchSize": 2, "intervalMillis": 1000, "launchConfig": wanted["launchConfig"]}
+            configs = {key: wanted[key] for key in ("launchConfig", "secondaryLaunchConfigs")}
+            strategy = {"batchSize": 2, "intervalMillis": 1000, **configs}
             service = await self._act("upgrade", service, ("serviceUpgrade", {"inServiceStrategy": strategy}))
         return service
 
@@ -272,7 +297,7 @@ class RancherCompose:
         for link in self._services[name].links:
             target, _, alias = link.partition(":")
             if (linked := await self.find(target)) is not None:
-                links.append({"name": alias or target, "serviceId": linked["id"]})
+                links.append({"name": alias, "serviceId": linked["id"]})
         await self.client.act("service", "setservicelinks", service, ("setServiceLinksInput", {"serviceLinks": links}))
 
     async def _activate(self, service: Record) -> Record:
@@ -306,7 +331,7 @@ def _inspected(name: str, wanted: Wanted) -> Mapping[str, Any]:
         "Tty": False, "OpenStdin": False, "StdinOnce": False, "Env": list(wanted.environment),
         "Cmd": list(wanted.command) or None, "Image": wanted.image, "Volumes": {}, "VolumeDriver": "",
         "WorkingDir": "", "Entrypoint": None, "NetworkDisabled": False, "MacAddress": "", "OnBuild": None,
-        "Labels": {},
+        "Labels": {"io.rancher.sidekicks": ",".join(wanted.sidekicks)} if wanted.sidekicks else {},
     }  # fmt: skip
     host = {
         "Binds": None, "ContainerIDFile": "", "LxcConf": None, "Memory": 0, "MemorySwap": 0, "CpuShares": 0,
@@ -322,9 +347,28 @@ def _inspected(name: str, wanted: Wanted) -> Mapping[str, Any]:
     return {"Name": f"/{name}", "Config": config, "HostConfig": host}
 
 
-def _hash(record: Record) -> str:
-    kept = {name: value for name, value in record.items() if value and name not in UNHASHED}
-    return hashlib.sha1(json.dumps(kept, sort_keys=True).encode(), usedforsecurity=False).hexdigest()
+def _hash(fields: Record) -> str:
+    return hashlib.sha1(_dumped(fields).encode(), usedforsecurity=False).hexdigest()
+
+
+def _as_yaml(kind: str, record: Record) -> Record:
+    """A struct as Go's YAML has it: the embedded resource under its own key, and no zero values."""
+    found: Record = {"resource": {"id": "", "type": record.get("type") or "", "actions": {}}}
+    for name, value in record.items():
+        key, inner = re.sub("[A-Z]", lambda upper: f"_{upper[0].lower()}", name), STRUCTS[kind][name]
+        if inner in STRUCTS and value is not None:
+            found[key] = _as_yaml(inner, value)
+        elif value and name != "type":
+            found[key] = value
+    return found
+
+
+def _dumped(value: Any) -> str:
+    if isinstance(value, dict):
+        return "".join(_dumped([key, value[key]]) for key in sorted(value) if key not in UNHASHED)
+    if isinstance(value, list):
+        return "".join(map(_dumped, value))
+    return f"{value if isinstance(value, str) else json.dumps(value)}\0"
 
 
 def _hashes(service: Record) -> list[str | None]:

@@ -1,53 +1,22 @@
 """rancher-compose 0.7.3 against the API of a node: what it asks, what it gets, and what it tells its user."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 import pytest
 import trio
-from trio.testing import MockClock
 
 from node.ports import ERR
+from tests.clients.conftest import URL, Server
 from tests.clients.go_rancher import ClientError
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire, serving
-from tests.fakes.life import live
-from tests.fakes.replica import FakeReplica
-from tests.node.api.client import Client
-from tests.node.api.resources.test_methods import admit
 from tests.node.api.sockets.test_streaming import Scene
 from tests.node.api.test_v1 import with_key
 
-URL = "http://h1:8080"
 WEB = Wanted("nginx:1.8-alpine", ports={"80/tcp": "10086"}, environment=("A=b",), links=("cache",))
 CACHE = Wanted("redis:alpine", command=("redis-server", "--save", ""), scale=2)
 SHOP = {"web": WEB, "cache": CACHE}
-
-
-class Server:
-    """A node with two hosts that do what is wanted, and a key of its default environment."""
-
-    def __init__(self, api_client: Client, wire: Wire) -> None:
-        assert api_client.key is not None
-        self.key = api_client.key
-        self.wire = wire
-
-    async def run(
-        self, services: Mapping[str, Wanted] = SHOP, *, project: str = "Shop", url: str = URL
-    ) -> RancherCompose:
-        return await RancherCompose.start(self.wire, url, self.key, project, services)
-
-
-@pytest.fixture
-async def server(autojump_clock: MockClock) -> AsyncIterator[Server]:
-    replica = FakeReplica()
-    admit(replica, 1)
-    admit(replica, 2)
-    client = await with_key(replica)
-    async with serving(client.api) as dial, trio.open_nursery() as nursery:
-        nursery.start_soon(live, replica)
-        yield Server(client, Wire(dial))
-        nursery.cancel_scope.cancel()
 
 
 async def states(compose: RancherCompose) -> list[tuple[str, int]]:
@@ -61,9 +30,13 @@ async def refusal(command: Awaitable[object]) -> str:
     return str(caught.value)
 
 
-async def test_up_starts_what_is_missing_and_changes_nothing_the_second_time(server: Server) -> None:
-    await (await server.run()).up()
-    compose = await server.run()
+@pytest.mark.parametrize("release", [(0, 7), (0, 8), (0, 9)])
+async def test_up_starts_what_is_missing_and_changes_nothing_the_second_time(
+    release: tuple[int, int], server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(RancherCompose, "release", release)
+    await (await server.run(SHOP)).up()
+    compose = await server.run(SHOP)
     before = [await compose.found(name) for name in SHOP]
     assert await states(compose) == [("active", 1), ("active", 2)]
     assert await compose.containers() == ["shop_cache_1", "shop_cache_2", "shop_web_1"]
@@ -98,19 +71,19 @@ async def test_up_asks_in_the_documented_order(server: Server) -> None:
     "path", ["/", "", "/v1", "/v1/", "/v1/projects/1a5", "/v1/schemas", "/v1/projects/1a5/schemas"]
 )
 async def test_any_url_of_the_api_leads_to_the_schemas(server: Server, path: str) -> None:
-    compose = await server.run(url=URL + path)
+    compose = await server.run(SHOP, url=URL + path)
     await compose.create()
     assert await states(compose) == [("inactive", 1), ("inactive", 2)]
 
 
 async def test_stack_that_people_named_in_capitals_is_found(server: Server) -> None:
-    first = await server.run()
+    first = await server.run(SHOP)
     await first.client.create("environment", {"name": "Default"})
-    assert (await server.run(project="DEFAULT")).stack["name"] == "Default"
+    assert (await server.run(SHOP, project="DEFAULT")).stack["name"] == "Default"
 
 
 async def test_services_are_created_stopped_started_scaled_and_removed(server: Server) -> None:
-    compose = await server.run()
+    compose = await server.run(SHOP)
     await compose.create()
     assert await states(compose) == [("inactive", 1), ("inactive", 2)]
     await compose.start_services()
@@ -142,7 +115,7 @@ async def test_links_follow_the_file_by_alias_and_across_stacks(server: Server) 
 
 
 async def test_changed_file_is_noticed_and_not_applied_without_being_asked(server: Server) -> None:
-    await (await server.run()).up()
+    await (await server.run(SHOP)).up()
     compose = await server.run({**SHOP, "web": replace(WEB, image="nginx:1.9-alpine")})
     await compose.up()
     assert compose.said == ["Service web is out of sync with local configuration file"]
@@ -158,13 +131,13 @@ async def test_logs_are_printed_by_where_the_container_wrote_them() -> None:
     async with serving(scene.client.api) as dial:
         compose = await RancherCompose.start(Wire(dial), URL, client.key, "nginx-app-stack", {"web": Wanted("nginx")})
         printed = await compose.logs(lines=2)
-    at = "2016-04-12T06:00:00.000000000Z"
-    assert printed == {"nginx-app-stack_web_1": [f"out: {at} ready", f"err: {at} oh dear"]}
+    at, later = "2016-04-12T06:00:00.000000000Z", "2016-04-12T06:00:00.000000001Z"
+    assert printed == {"nginx-app-stack_web_1": [f"out: {at} ready", f"err: {later} oh dear"]}
 
 
 async def test_wrong_key_is_told_apart_from_a_wrong_url(server: Server) -> None:
     server.key = ("A" * 20, "b" * 40)
-    said = await refusal(server.run())
+    said = await refusal(server.run(SHOP))
     assert "statusCode [401]" in said
     assert '"message":"Unauthorized"' in said
 
@@ -172,23 +145,21 @@ async def test_wrong_key_is_told_apart_from_a_wrong_url(server: Server) -> None:
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
-        (lambda compose: compose.restart(), "Action [restart] not available on [1s"),
         (lambda compose: compose.up(rollback=True), "Action [rollback] not available on [1s"),
-        (lambda compose: compose.upgrade_to("web", "cache"), "Action [upgrade] not available on [1s"),
     ],
-    ids=["restart", "up --rollback", "upgrade OLD NEW"],
+    ids=["up --rollback"],
 )
 async def test_command_that_needs_what_is_not_built_fails_and_says_so(
     server: Server, command: Callable[[RancherCompose], Awaitable[None]], reason: str
 ) -> None:
-    compose = await server.run()
+    compose = await server.run(SHOP)
     await compose.up()
     assert reason in await refusal(command(compose))
     assert await states(compose) == [("active", 1), ("active", 2)]
 
 
 async def test_pull_waits_until_every_host_has_the_images(server: Server) -> None:
-    compose = await server.run()
+    compose = await server.run(SHOP)
     await compose.pull()
     await compose.pull(cached=True)
     tasks = await compose.client.rows("pullTask")
@@ -196,12 +167,43 @@ async def test_pull_waits_until_every_host_has_the_images(server: Server) -> Non
     assert [(task["image"], task["mode"]) for task in tasks[:3]] == pulled
 
 
-async def test_upgrade_that_is_refused_leaves_the_service_running_as_it_was(server: Server) -> None:
-    await (await server.run()).up()
-    compose = await server.run({**SHOP, "web": replace(WEB, image="nginx:1.9-alpine", metadata={"a": "b"})})
-    assert "Action [upgrade] not available on [1s" in await refusal(compose.up(upgrade=True))
+@pytest.mark.parametrize("goes_back", [False, True], ids=["confirm", "roll back"])
+async def test_upgrade_keeps_the_old_containers_until_it_is_confirmed_or_taken_back(
+    server: Server, *, goes_back: bool
+) -> None:
+    await (await server.run(SHOP)).up()
+    compose = await server.run({"web": replace(WEB, image="nginx:1.9-alpine", metadata={"a": "b"})})
+    await compose.up(upgrade=True)
     web = await compose.found("web")
-    assert (web["state"], web["launchConfig"]["imageUuid"]) == ("active", "docker:nginx:1.8-alpine")
+    assert (web["state"], web["launchConfig"]["imageUuid"]) == ("upgraded", "docker:nginx:1.9-alpine")
+    assert web["upgrade"]["inServiceStrategy"]["previousLaunchConfig"]["imageUuid"] == "docker:nginx:1.8-alpine"
+    await (compose.up(rollback=True) if goes_back else compose.up(confirm=True))
+    web = await compose.found("web")
+    image = "docker:nginx:1.8-alpine" if goes_back else "docker:nginx:1.9-alpine"
+    assert (web["state"], web["launchConfig"]["imageUuid"]) == ("active", image)
+
+
+async def test_upgrade_to_a_new_service_hands_over_its_containers_and_links(server: Server) -> None:
+    compose = await server.run({**SHOP, "web2": replace(WEB, image="nginx:1.9-alpine")})
+    await compose.up()
+    scale = (await compose.found("web"))["scale"]
+    await compose.upgrade_to("web", "web2")
+    old = await compose.client.wait("service", await compose.found("web"))
+    assert (old["state"], old["scale"]) == ("upgraded", 0)
+    assert (await compose.found("web2"))["scale"] == scale
+    assert old["upgrade"]["toServiceStrategy"]["finalScale"] == scale
+
+
+async def test_restart_goes_over_all_containers(server: Server) -> None:
+    compose = await server.run(SHOP)
+    await compose.up()
+    await compose.restart()
+    assert {state for state, _ in await states(compose)} == {"active"}
+
+
+async def test_file_that_names_volumes_is_refused_before_anything_is_made(server: Server) -> None:
+    compose = await server.run(SHOP)
+    assert await refusal(compose.make_volumes("data")) == "Resource type [volume] is not creatable"
 
 
 async def test_dns_service_is_an_alias_for_what_it_is_linked_to(server: Server) -> None:
@@ -211,14 +213,34 @@ async def test_dns_service_is_an_alias_for_what_it_is_linked_to(server: Server) 
     assert (front["type"], front["state"]) == ("dnsService", "active")
 
 
+async def test_service_with_sidekicks_is_started_scaled_upgraded_and_removed(server: Server) -> None:
+    sidekicks = {"data": Wanted("busybox"), "logs": Wanted("fluentd", net="container:web")}
+    web = replace(WEB, links=(), ports={}, volumes_from=("data",), sidekicks=sidekicks)
+    compose = await server.run({"web": web})
+    await compose.up()
+    assert await compose.containers() == ["shop_web_1", "shop_web_data_1", "shop_web_logs_1"]
+    assert (await compose.scale("web", 2))["state"] == "active"
+    assert len(await compose.containers()) == 6
+    await compose.up(upgrade=True)
+    assert compose.said == []
+    changed = {**sidekicks, "data": Wanted("busybox:2")}
+    compose = await server.run({"web": replace(web, scale=2, sidekicks=changed)})
+    await compose.up(upgrade=True)
+    service = await compose.found("web")
+    assert service["state"] == "upgraded"
+    assert [each["imageUuid"] for each in service["secondaryLaunchConfigs"]] == ["docker:busybox:2", "docker:fluentd"]
+    assert len(await compose.containers()) == 12
+    await compose.remove()
+    await trio.sleep(1)
+    assert await compose.find("web") is None
+
+
 @pytest.mark.parametrize(
     ("wanted", "reason"),
     [
-        (replace(WEB, health_check={"port": 80}), "health checks are not built yet"),
-        (replace(WEB, sidekicks={"logger": CACHE}), "sidekicks are not built yet"),
         (Wanted("rancher/load-balancer-service"), "Resource type [loadBalancerService] is not creatable"),
     ],
-    ids=["health check", "sidekick", "load balancer"],
+    ids=["load balancer"],
 )
 async def test_service_that_needs_what_is_not_built_is_refused_whole(
     server: Server, wanted: Wanted, reason: str

@@ -23,7 +23,7 @@ async def dial() -> AsyncIterator[Dial]:
     """A node of one host that everybody administers."""
     replica = FakeReplica(open_access=True)
     admit(replica)
-    feed = Feed(replica.now_ms)
+    feed = Feed(replica.now_ms, lambda: replica.applied_index)
     replica.listeners.append(feed.note)
     api = Client(replica, sockets={"subscribe": SocketRoute(subscribing(feed))}).api
     async with serving(api) as dial, trio.open_nursery() as nursery:

@@ -4,6 +4,7 @@ Keeps what was asked, in order, so that a test can hold a client to the sequence
 """
 
 import base64
+import gzip
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -180,4 +181,6 @@ async def _read_reply(connection: h11.Connection, stream: trio.abc.Stream) -> Re
         elif isinstance(event, h11.Data):
             body += event.data
         elif isinstance(event, h11.EndOfMessage):
-            return Reply(status, headers, bytes(body))
+            # As Go's transport, Python's requests and browsers do before their callers see an answer.
+            is_packed = headers.get("content-encoding") == "gzip"
+            return Reply(status, headers, gzip.decompress(body) if is_packed else bytes(body))

@@ -71,7 +71,7 @@ def entry_of(asked: Asked, response: Response, state: State, host: Host | None, 
     return AuditEntry(
         created=now,
         event=f"api.{UI_NAMES.get(definition.id, definition.id)}.{verb}",
-        who=_who(caller, state, host)[:MAX_WORD],
+        who=name_caller(caller, state, host)[:MAX_WORD],
         account_id=_account(caller),
         auth_type=caller.auth_type if is_known else None,
         client=asked.request.client or (host.address if host else ""),
@@ -150,7 +150,7 @@ def _account(caller: Caller) -> int | None:
     return caller.account_id or caller.environment_id
 
 
-def _who(caller: Caller, state: State, host: Host | None) -> str:
+def name_caller(caller: Caller, state: State, host: Host | None) -> str:
     """Return the caller's current name, as users know it."""
     if caller.is_local:
         return f"root on {host.name}" if host else "root"
@@ -186,7 +186,7 @@ def _kept(definition: Definition | None, body: Mapping[str, Any], resource_id: s
     if definition is None:
         return "{}"
     kept = without_secrets(definition.id, body)
-    if definition.id == "setting" and is_telling(resource_id or ""):
+    if definition.id in ("setting", "activeSetting") and is_telling(resource_id or ""):
         kept |= {name: HIDDEN for name in ("value", "activeValue") if name in kept}
     return to_text(kept, MAX_TEXT)
 

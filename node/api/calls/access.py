@@ -82,13 +82,15 @@ class Access:
             return row.secret_hash
         return await self.hash(password, "password")
 
-    async def seal(self, environment_id: int, text: str, purpose: str) -> SealedSecret:
+    async def seal(
+        self, environment_id: int, text: str | bytes, purpose: str, *, timeout: float = KEY_TIMEOUT
+    ) -> SealedSecret:
         """Encrypt a secret so that only hosts of its environment can read it.
 
         A new environment has no key for a moment, until one of its hosts has created it.
         """
         state = self._replica.state
-        with trio.move_on_after(KEY_TIMEOUT):
+        with trio.move_on_after(timeout):
             while not keys_of(state, environment_id) and any(host.removed is None for host in state.hosts.values()):
                 state = await self._replica.wait_changed(state)
         keys = keys_of(state, environment_id)
@@ -163,6 +165,14 @@ class Access:
             EndSession(session_id=session.session_id, account_id=session.account_id, ends=session.ends)
         )
 
+    async def log_out_everywhere(self, session: Session) -> None:
+        """End all sessions of an account, as a new password does: set the one that it has once more."""
+        rows = (row for row in self._replica.state.passwords.values() if row.account_id == session.account_id)
+        row = next((row for row in rows if row.state == "active"), None)
+        if row is None:
+            raise ApiError("Conflict", "the account has no password any more, which has ended its sessions")
+        await self._replica.submit(SetPassword(id=row.id, old_hash=row.secret_hash, secret_hash=row.secret_hash))
+
     async def _try(self, command: Any) -> None:
         """Submit a command that can also wait until the next login."""
         try:
@@ -183,9 +193,7 @@ def login_of(state: State, account_id: int) -> str | None:
 
 def _too_many(why: str, wait: float) -> ApiError:
     seconds = max(1, -int(-wait // 1))
-    return ApiError(
-        "TooManyRequests", f"{why}: try again in {seconds} s", status=429, headers=(("Retry-After", str(seconds)),)
-    )
+    return ApiError("TooManyRequests", f"{why}: try again in {seconds} s", status=429, retry_after=seconds)
 
 
 def code_of(data: Mapping[str, Any]) -> str:

@@ -18,6 +18,8 @@ from node.plan.api_names import API_NAMES_LABEL, known_names
 
 COOKIE = "CSRF"
 COOKIE_BITS = 80
+SESSION_COOKIE = "token"
+"""Written by a script of Rancher's UI, or set at the login: node.api.resources.session_tokens."""
 API_HOST = "api.host"
 """The setting with the cluster's public URL."""
 OF_BROWSERS = ("accept-language", "cookie", "referer", "sec-fetch-mode", "sec-fetch-site")

@@ -1,16 +1,18 @@
 """The context of an API call for the definitions: caller, environment, state and URLs."""
 
 import uuid
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
 from node.api.derived.index import Index
+from node.api.derived.logs import Frame, LogWish
 from node.auth.access import Caller
 from node.auth.ring import ClusterKeys
 from node.config import PlainHttp
-from node.model import Host, State
+from node.model import Container, Host, JoinToken, Secret, State
+from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.leader.quotas import QuotaAlarm
 from node.ports import ConsensusView, MemberView, Replica
@@ -40,6 +42,38 @@ class HostUsages(Protocol):
 
     async def refresh(self, hosts: Collection[Host]) -> None:
         """Ask hosts whose load is not known or too old; return soon, even if some do not answer."""
+
+
+class AsksNames(Protocol):
+    """Sends DNS questions as a container does."""
+
+    async def ask(self, container: Container, query: bytes) -> Lookup:
+        """Raise LookupFailed if the container's host cannot be asked."""
+
+
+class ReadsLogs(Protocol):
+    """Reads the logs of containers on any host."""
+
+    async def read(self, wish: LogWish, give: Callable[[Sequence[Frame]], Awaitable[None]]) -> None:
+        """Call `give` with the lines in the order of their time, and with what went wrong."""
+
+
+class ComparesSecrets(Protocol):
+    """Compares values with secrets, which only some hosts can open."""
+
+    async def has_value(self, row: Secret, value: bytes) -> bool | None:
+        """Return None if no host can tell now."""
+
+
+class JoinSecrets(Protocol):
+    """The secrets of join tokens, which only some hosts can open."""
+
+    def latest(self, token: JoinToken) -> str | None: ...
+
+    def note(self, secret_hash: bytes, secret: str) -> None: ...
+
+    async def refresh(self, tokens: Collection[JoinToken]) -> None:
+        """Have the secrets opened that are not known yet; return soon, even if no host can."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +110,12 @@ class Here:
     """From where this node accepts plain HTTP."""
     quota_alarms: Callable[[], Sequence[QuotaAlarm]] = tuple
     """Environments that have nearly reached their quota of the state."""
+    lookups: AsksNames | None = None
+    join_secrets: JoinSecrets | None = None
+    lost: Callable[[], Collection[NodeId]] = frozenset
+    """The members whose hosts do not answer."""
+    logs: ReadsLogs | None = None
+    comparer: ComparesSecrets | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +136,8 @@ class Call:
     """The claims of the ticket that opened a websocket; then the caller is anonymous."""
     again: Callable[[], "Call"] | None = None
     """For websockets: returns the same call at the current time, or raises ApiError without the rights."""
+    log_index: int = 0
+    """The last entry of the Raft log that `state` includes."""
     query: Mapping[str, str] = field(default_factory=dict)
     client: str = ""
     is_viewed: bool = False

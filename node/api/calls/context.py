@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from node.api.calls.browser import SESSION_COOKIE, is_browser
 from node.api.calls.call import Urls
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Role
@@ -32,23 +33,43 @@ def caller_of(
 ) -> Caller:
     """Authenticate a request with this query; `keys` verify sessions."""
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"
-    token = _cookie_token(request) or query.get("token")
-    return decide(Credentials(request.header("authorization"), request.is_local, enforce, token), state, keys, now_ms)
+    cookie, authorization = session_cookie(request), request.header("authorization")
+    given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"))
+    caller = decide(given, state, keys, now_ms)
+    if caller.session is None and cookie is not None and _repeats_key(request):
+        person = decide(Credentials(enforce=True, token=cookie), state, keys, now_ms)
+        return caller if person.session is None else person
+    return caller
 
 
-def _cookie_token(request: Request) -> str | None:
-    """Return the session token that the UI keeps in the cookie `token`."""
+def _repeats_key(request: Request) -> bool:
+    """Whether a browser may have added a key that was once typed into its password dialog.
+
+    A session counts more than such a key: otherwise, people who log in would still act as the key, or as nobody if it
+    was deleted.
+    """
+    return request.header("authorization") is not None and is_browser(request) and not request.is_local
+
+
+def session_cookie(request: Request) -> str | None:
+    """Return the session token in the cookie, valid or not."""
     cookie = request.header("cookie")
     if cookie is None:
         return None
     pairs = (part.strip().partition("=") for part in cookie.split(";"))
-    return next((value for name, _, value in pairs if name == "token" and value), None)
+    return next((value for name, _, value in pairs if name == SESSION_COOKIE and value), None)
 
 
 def unauthorized(request: Request) -> ApiError:
-    """Return the 401 answer; without the header that opens a browser's password dialog if the request asks for that."""
-    is_quiet = (request.header("x-api-no-challenge") or "").lower() == "true"
-    return ApiError("Unauthorized", headers=() if is_quiet else (CHALLENGE,))
+    """Return the 401 answer; it tells a page whether its session has ended.
+
+    Scripts that ask for it, and websockets, do not get the header that opens a browser's password dialog.
+    """
+    is_quiet = (request.header("x-api-no-challenge") or "").lower() == "true" or request.header("upgrade") is not None
+    headers = () if is_quiet else (CHALLENGE,)
+    if session_cookie(request) is not None and (request.header("authorization") is None or _repeats_key(request)):
+        return ApiError("SessionEnded", "this session is over: log in again", status=401, headers=headers)
+    return ApiError("Unauthorized", headers=headers)
 
 
 def scope_of(path_scope: str | None, asked: str | None, caller: Caller, state: State) -> Scope:

@@ -4,30 +4,44 @@ from typing import Any
 
 from node.api.definitions.accounts import ACCOUNT, CHANGE_SECRET_INPUT, IDENTITY, LOCAL_AUTH_CONFIG, PASSWORD
 from node.api.definitions.audit import AUDIT_LOG
+from node.api.definitions.balances import BALANCE
 from node.api.definitions.certificates import CERTIFICATE
 from node.api.definitions.cluster import CLUSTER, CLUSTER_MEMBER, DOCTOR_REPORT, LEAVE_INPUT, TRANSFER_LEADER_INPUT
 from node.api.definitions.composing import COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT
 from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
 from node.api.definitions.definition import Definition, define
 from node.api.definitions.endpoints import PUBLIC_ENDPOINT
+from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST
 from node.api.definitions.keys import API_KEY, REGISTRATION_TOKEN
-from node.api.definitions.launch import LAUNCH_CONFIG, LOG_CONFIG, RESTART_POLICY
+from node.api.definitions.launch import LAUNCH_CONFIG, LOG_CONFIG, RESTART_POLICY, ULIMIT, VOLUME_OPTIONS
 from node.api.definitions.links import SERVICE_CONSUME_MAP
+from node.api.definitions.logs import CONTAINER_LOGS
+from node.api.definitions.lookups import DNS_LOOKUP, DNS_LOOKUP_INPUT
 from node.api.definitions.members import CHANGE_MEMBER_INPUT, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT
 from node.api.definitions.networking import NETWORKING
 from node.api.definitions.payloads import PAYLOADS
+from node.api.definitions.placements import SERVICE_PLACEMENT
 from node.api.definitions.preferences import USER_PREFERENCE
 from node.api.definitions.process_instances import PROCESS_INSTANCE
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.pull_tasks import PULL_TASK
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
+from node.api.definitions.secrets import SECRETS
 from node.api.definitions.services import DNS_SERVICE, SERVICE, SERVICE_EXPOSE_MAP, SERVICE_KINDS
-from node.api.definitions.settings import SETTING
+from node.api.definitions.settings import ACTIVE_SETTING, SETTING
 from node.api.definitions.stacks import STACK
 from node.api.definitions.storage import STORAGE
-from node.api.definitions.streams import CONTAINER_EXEC, CONTAINER_LOGS, CONTAINER_PROXY, HOST_ACCESS, STATS_ACCESS
+from node.api.definitions.streams import (
+    CONTAINER_EXEC,
+    CONTAINER_PROXY,
+    HOST_ACCESS,
+    STATS_ACCESS,
+    SUBSCRIBE,
+)
 from node.api.definitions.unsupported import UNSUPPORTED
+from node.api.definitions.upgrades import LAUNCH_VERSION
+from node.model import Environment
 
 SCHEMA = Definition(
     id="schema",
@@ -50,11 +64,13 @@ DEFINITIONS: tuple[Definition, ...] = (
     SCHEMA, LOG_CONFIG, RESTART_POLICY, PUBLIC_ENDPOINT, API_KEY, CONTAINER, INSTANCE_STOP, PROJECT, LAUNCH_CONFIG,
     STACK, HOST, INSTANCE, SERVICE, DNS_SERVICE, SERVICE_EXPOSE_MAP, REGISTRATION_TOKEN, CLUSTER, CLUSTER_MEMBER,
     LEAVE_INPUT, TRANSFER_LEADER_INPUT, CHANGE_MEMBER_INPUT, CONTAINER_PROXY,
-    DOCTOR_REPORT, SERVICE_CONSUME_MAP, *STORAGE, *NETWORKING, *PAYLOADS,
-    COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, PULL_TASK, PROCESS_INSTANCE,
-    CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, *UNSUPPORTED,
+    DOCTOR_REPORT, LAUNCH_VERSION, SERVICE_CONSUME_MAP, *STORAGE, *NETWORKING, *PAYLOADS,
+    COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, DNS_LOOKUP, DNS_LOOKUP_INPUT, SERVICE_PLACEMENT, PULL_TASK, PROCESS_INSTANCE,
+    BALANCE, ULIMIT, VOLUME_OPTIONS,
+    CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
-    SETTING, AUDIT_LOG, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
+    SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
+    *SECRETS,
 )  # fmt: skip
 
 BY_ID = {definition.id: definition for definition in DEFINITIONS}
@@ -72,4 +88,18 @@ def definition_of_row(row: Any, asked: Definition) -> Definition:
     """Return the type of a row in a list of `asked`; for a base type, that is the row's own type."""
     if asked is SERVICE and row is not None:
         return SERVICE_KINDS[row.kind]
-    return CONTAINER if asked.is_base else asked
+    return CONTAINER if asked.is_base else changed_as(row, asked)
+
+
+def listed_types(asked: Definition) -> tuple[Definition, ...]:
+    """Return the types of the rows in a list of `asked`."""
+    if asked is SERVICE:
+        return tuple(SERVICE_KINDS.values())
+    if asked is ACCOUNT:
+        return (ACCOUNT, PROJECT)
+    return (CONTAINER,) if asked.is_base else (asked,)
+
+
+def changed_as(row: Any, asked: Definition) -> Definition:
+    """Return the type whose rules hold for changes: an environment among accounts is a project."""
+    return PROJECT if asked is ACCOUNT and isinstance(row, Environment) else asked

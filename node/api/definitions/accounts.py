@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, Literal
 
 from node.api.calls.access import Access, login_of
@@ -16,6 +17,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.projects import PROJECT
 from node.api.http_server.errors import ApiError
 from node.commands import (
     AnyCommand,
@@ -28,7 +30,7 @@ from node.commands import (
     UpdateAccount,
     UpdatePassword,
 )
-from node.model import ADMIN_ACCOUNT_ID, Account, Password, State
+from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password, State
 from node.state.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER
 from node.state.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed
 
@@ -46,12 +48,23 @@ def _account_values(call: Call, row: Account) -> Values:
     return {**values, "externalId": row.external_id, "externalIdType": row.external_id_type, "identity": identity}
 
 
+def _all_rows(call: Call) -> list[Account | Environment]:
+    """Return accounts and environments, whose ids are never the same: to clients of Rancher, both are accounts."""
+    return sorted((*all_accounts(call.state), *call.state.environments.values()), key=attrgetter("id"))
+
+
 def _find_account(call: Call, text: str) -> Account | None:
     number = parse_id(text)
     return None if number is None else find_account(call.state, number)
 
 
-def _may_see_account(call: Call, row: Account) -> bool:
+def _find_any(call: Call, text: str) -> Account | Environment | None:
+    return call.state.environments.get(parse_id(text) or 0) or _find_account(call, text)
+
+
+def _may_see_account(call: Call, row: Account | Environment) -> bool:
+    if isinstance(row, Environment):
+        return PROJECT.may_see(call, row)
     return call.caller.kind == "admin" or row.id == call.caller.account_id
 
 
@@ -107,9 +120,9 @@ ACCOUNT = Definition(
     plural="accounts",
     fields={
         **{name: field for name, field in common_fields(DEFAULT_STATES).items() if name != "accountId"},
-        "externalId": define("string", "cN", max_length=255),
-        "externalIdType": define("string", "cN", max_length=128),
-        "identity": define("reference[identity]"),
+        "externalId": define("string", "cN", max_length=255, admin_only=True),
+        "externalIdType": define("string", "cN", max_length=128, admin_only=True),
+        "identity": define("reference[identity]", admin_only=True),
         "kind": define("string", "cuN", max_length=255, default="user"),
     },
     links=(
@@ -127,10 +140,11 @@ ACCOUNT = Definition(
         Action("remove", _INACTIVE, output="account", command=_set_account("removed"), when=_may_go),
         Action("purge", frozenset({"removed"}), output="account", command=_set_account("purged")),
     ),
-    acl={"admin": "crud"},
-    rows=lambda call: all_accounts(call.state),
-    find=_find_account,
+    acl={"admin": "crud", "project": "r"},
+    rows=_all_rows,
+    find=_find_any,
     may_see=_may_see_account,
+    may_change=lambda call, row: call.caller.kind == "admin",
     values=_account_values,
     create=_create_account,
     update=_update_account,

@@ -7,7 +7,9 @@ from typing import Any
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.derived.reach import isolated_since, tell_isolation
 from node.model import Cluster, Host
+from node.plan.engine_health import hosts_without_engine, tell_engine
 from node.plan.host.troubles import troubled_hosts
 from protocol.ids import NodeId
 
@@ -65,10 +67,13 @@ def _alarms(call: Call) -> list[str]:
     """
     is_admin, view = call.caller.kind == "admin", call.consensus
     hosts = troubled_hosts(call.state, call.members, view.voters, view.node)
+    engines = [host for host in hosts_without_engine(call.state) if is_admin or call.owns(host.environment_id)]
     quotas = [each for each in call.here.quota_alarms() if is_admin or call.owns(each.share)]
     return [
+        *filter(None, (tell_isolation(call),)),
         *call.here.alarms(),
         *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
+        *(f"{host.name}: {tell_engine(host)}" for host in engines),
         *(each.text for each in quotas),
     ]
 
@@ -83,6 +88,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "commitIndex": view.commit_index,
         "created": row.created,
         "featureLevel": call.state.feature_level,
+        "isolatedSince": isolated_since(call),
         "kind": "cluster",
         "leader": view.leader,
         "learners": list(view.learners),
@@ -131,6 +137,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "created": define("date", "N"),
     "featureLevel": define("int", description="the feature level that all hosts support"),
     "id": define("string"),
+    "isolatedSince": define("date", "N", description="since when the answering node hears too few voters for a leader"),
     "kind": define("string", "N"),
     "leader": define("string", "N", description="the leader's node id, as the answering node knows it"),
     "learners": define(_NODES),

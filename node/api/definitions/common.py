@@ -28,7 +28,7 @@ SERVICE_STATES = (
     "rolling-back", "updating-active", "updating-inactive", "upgraded", "upgrading",
 )  # fmt: skip
 CONTAINER_STATES = (
-    "creating", "error", "erroring", "migrating", "purged", "purging", "removed", "removing", "requested",
+    "creating", "error", "erroring", "migrating", "paused", "purged", "purging", "removed", "removing", "requested",
     "restarting", "restoring", "running", "starting", "stopped", "stopping", "updating-running", "updating-stopped",
 )  # fmt: skip
 CREATED_STATES = ("created", "creating", "removed", "removing", "requested")
@@ -65,14 +65,15 @@ def common_fields(states: tuple[str, ...], *, writable: str = "cu") -> dict[str,
 def common_values(
     row: Any, *, kind: str, owner: int | None, state: str, message: str | None = None, failed: bool = False
 ) -> Values:
-    """Return the values of the common fields; a state with the ending -ing, or `requested`, is transitioning."""
-    is_moving = (state.endswith("ing") and state != "running") or state == "requested" or state.startswith("updating-")
+    """Return the values of the common fields; states such as `requested`, `removing`, `rolling-back` are
+    transitioning."""
+    is_moving = state == "requested" or (state.partition("-")[0].endswith("ing") and state != "running")
     return {
         "accountId": format_id("project", owner) or ADMIN_ACCOUNT,
         "created": row.created,
         "description": getattr(row, "description", None) or None,
         "kind": kind,
-        "name": getattr(row, "name", None),
+        "name": getattr(row, "name", None) or None,
         "removed": row.removed,
         "state": state,
         "transitioning": "error" if failed else "yes" if is_moving else "no",

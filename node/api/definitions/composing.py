@@ -13,7 +13,7 @@ from node.api.definitions.common import LEAVING, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import with_checkpoints
-from node.compose.write import ComposeFiles, write_service
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, described
 from node.model import Service, Stack
 
 AT_A_TIME = 20
@@ -50,10 +50,13 @@ def _exported(call: Call, row: Stack, chosen: set[int]) -> list[Service]:
 
 
 async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
-    services = _exported(call, row, set(data.get("serviceIds") or ()))
-    together = {one.id for one in services}
-    parts = [write_service(call.state, one, together) async for one in with_checkpoints(services, AT_A_TIME)]
-    return ComposeFiles("\n".join(part.docker for part in parts), "\n".join(part.rancher for part in parts))
+    # Imported late, as the reader is in node.api.definitions.stack_files.
+    from node.compose.write import write_files
+
+    chosen = _exported(call, row, set(data.get("serviceIds") or ()))
+    services = [described(call.state, one) async for one in with_checkpoints(chosen, AT_A_TIME)]
+    parts = [part async for part in with_checkpoints(write_files(row.name, services), AT_A_TIME)]
+    return ComposeFiles("".join(part.docker for part in parts), "".join(part.rancher for part in parts))
 
 
 async def _archive(call: Call, row: Stack) -> bytes:
@@ -61,8 +64,8 @@ async def _archive(call: Call, row: Stack) -> bytes:
     archive = io.BytesIO()
     # No times in the archive, so that equal files give an equal archive.
     with zipfile.ZipFile(archive, "w") as packed:
-        packed.writestr(zipfile.ZipInfo("docker-compose.yml"), files.docker)
-        packed.writestr(zipfile.ZipInfo("rancher-compose.yml"), files.rancher)
+        packed.writestr(zipfile.ZipInfo(DOCKER_FILE), files.docker)
+        packed.writestr(zipfile.ZipInfo(RANCHER_FILE), files.rancher)
     return archive.getvalue()
 
 

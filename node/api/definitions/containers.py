@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.calls.privileges import shell_privileges
+from node.api.definitions.balances import MIGRATE
 from node.api.definitions.common import (
     CONTAINER_STATES,
     LEAVING,
@@ -21,58 +23,88 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
 from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values
+from node.api.definitions.logs import CONTAINER_LOG_ACTION, LOG_FILE
+from node.api.definitions.lookups import LOOKUP
 from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
 from node.api.derived.container_states import container_message, container_state
+from node.api.derived.exits import exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateContainer, RestartContainer, SetContainerDesired, UpdateContainer
-from node.model import Container, Host, PortBinding, Service
+from node.model import Container, Host, Service
+from node.plan.engine_health import answers, tell_engine
 from node.plan.host.spec import render_labels
+from node.state.drains import as_its_host_runs_it, runs_nothing
+from node.state.health import container_health
+from node.state.published import mapping_text, wanted_ports
 
 
 def _values(call: Call, row: Container) -> Values:
-    state = container_state(row)
+    host = None if row.host_id is None else call.state.hosts.get(row.host_id)
+    state = container_state(row if host is None else as_its_host_runs_it(host, row))
     values = common_values(
         row,
         kind="container",
         owner=row.environment_id,
         state=state,
-        message=container_message(row, state),
+        message=_engine_message(call, row) or container_message(row, state),
         failed=state == "error",
     )
     return {
         **launch_values(row.launch),
         **values,
         "createIndex": row.create_index or None,
+        "environmentId": format_id("environment", row.stack_id),
         "deploymentUnitUuid": row.deployment_unit or None,
+        "exitCode": row.seen.exit_code,
+        "exitReason": exit_reason(row),
         "externalId": row.seen.external_id,
+        "finishedAt": row.seen.finished,
         "firstRunning": None,
+        "healthState": container_health(row),
         "hostId": format_id("host", row.host_id),
+        "hostPrivileges": [f"{field} {text}" for field, text in shell_privileges(row.launch)],
+        "movesToHostId": format_id("host", row.moves_to),
         "labels": {**row.launch.labels, **render_labels(row, call.state)},
         "nativeContainer": False,
-        "ports": [_port_text(port) for port in row.ports] or list(row.launch.ports),
+        "networkContainerId": format_id("container", row.network_of),
+        "ports": _ports_shown(row),
         "primaryIpAddress": row.address,
+        "serviceId": format_id("service", row.service_id),
         "startCount": row.seen.starts,
+        "startedAt": row.seen.started,
     }
 
 
-def _port_text(port: PortBinding) -> str:
-    """Return a published port with its chosen public port: `10086:80/tcp`."""
-    bound = f"{port.bind}:" if port.bind else ""
-    return f"{bound}{port.public}:{port.private}/{port.protocol}"
+def _ports_shown(row: Container) -> list[str]:
+    """Return the published ports, or those to publish; none on a network where ports are not published."""
+    if row.ports or not wanted_ports(row.launch):
+        return [mapping_text(port) for port in row.ports]
+    return list(row.launch.ports)
+
+
+def _engine_message(call: Call, row: Container) -> str | None:
+    """Return why the container waits for Docker on its host: that says more than the last error of a dying Docker."""
+    host = None if row.host_id is None else call.state.hosts.get(row.host_id)
+    if host is None or row.desired != "running" or row.seen.status == "running" or row.removed:
+        return None
+    if runs_nothing(host):
+        return f"{host.name} is drained: `node host activate {host.name}` starts it again"
+    if answers(host):
+        return None
+    return f"{host.name}: {tell_engine(host)}" if host.up else None
 
 
 def _create(call: Call, data: Input) -> Creation:
-    if not data.get("name"):
-        raise ApiError("MissingRequired", "a container needs a name", field="name")
     return Creation(
         CreateContainer(
             uuid=call.draw_uuid(),
             environment_id=environment_for_new(call),
-            name=data["name"],
-            launch=launch_of(data),
+            name=data.get("name") or "",
+            # The command's `start` says it for a stand-alone container, also to releases without the field.
+            launch=launch_of({**data, "startOnCreate": None}),
             description=data.get("description"),
             start=data["startOnCreate"],
         )
@@ -80,7 +112,7 @@ def _create(call: Call, data: Input) -> Creation:
 
 
 def _update(call: Call, row: Container, data: Input) -> UpdateContainer:
-    if data.get("name") not in (None, row.name):
+    if (data.get("name") or row.name) != row.name:
         raise ApiError("InvalidOption", "a container keeps its name for life: it is Docker's name too", field="name")
     return UpdateContainer(id=row.id, description=text_or_keep(data, "description"))
 
@@ -124,11 +156,17 @@ def _volumes(call: Call, row: Container) -> Iterator[Volume | None]:
     yield from (known[number] for number in numbers if number in known)
 
 
-_SETTLED = frozenset({"running", "stopped", "error"})
+_SETTLED = frozenset({"running", "paused", "stopped", "error"})
 _KEPT = frozenset(CONTAINER_STATES) - LEAVING
-_HEALTH = "health checks are not built yet"
+_HEALTH = "the hosts that check a container set its health"
 
-_COMMON = common_fields(CONTAINER_STATES)
+_COMMON = {
+    **common_fields(CONTAINER_STATES),
+    "environmentId": define("reference[environment]", "N", description="the stack"),
+    "externalId": define("string", "N", max_length=128),
+    "hostId": define("reference[host]", "N"),
+    "serviceId": define("reference[service]", "N"),
+}
 _LINKS = (
     Link("account", "project", account_of),
     Link("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
@@ -149,26 +187,28 @@ _ACTIONS = (
     Action("start", frozenset({"stopped", "error"}), output="instance", command=_start),
     Action(
         "stop",
-        frozenset({"running", "starting", "restarting", "creating", "requested"}),
+        frozenset({"running", "paused", "starting", "restarting", "creating", "requested"}),
         input="instanceStop",
         output="instance",
         command=_stop,
     ),
     Action(
         "restart",
-        frozenset({"running"}),
+        frozenset({"running", "paused"}),
         output="instance",
         command=lambda call, row, data: RestartContainer(id=row.id),
     ),
     Action("remove", frozenset({"stopped", "error", "requested", "creating"}), output="instance", command=_remove),
-    Action("migrate", output="instance", later="containers are not moved between hosts"),
+    MIGRATE,
     Action("updatehealthy", output="instance", later=_HEALTH),
     Action("updatereinitializing", output="instance", later=_HEALTH),
     Action("updateunhealthy", output="instance", later=_HEALTH),
     Action("console", input="instanceConsoleInput", output="instanceConsole", later="virtual machines are not built"),
 )
 _CONTAINER_ACTIONS = (
+    CONTAINER_LOG_ACTION,
     *CONTAINER_STREAMS,
+    LOOKUP,
     Action("setlabels", input="setLabelsInput", output="container", later="labels are set when a container is made"),
 )
 
@@ -181,7 +221,9 @@ CONTAINER = Definition(
         **CONFIG_FIELDS,
         "createIndex": define("int", "N", max_length=255),
         "deploymentUnitUuid": define("string", "N", max_length=128),
-        "externalId": define("string", "N", max_length=128),
+        "exitCode": define("int", "N", description="of its last process, unless it runs again"),
+        "exitReason": define("string", "N", description="why it does not run, such as `exit code 3`"),
+        "finishedAt": define("date", "N", description="when it last ended"),
         "firstRunning": define("date", "N", max_length=255),
         "healthState": define(
             "enum",
@@ -189,13 +231,18 @@ CONTAINER = Definition(
             max_length=128,
             options=("healthy", "unhealthy", "updating-healthy", "updating-unhealthy", "initializing"),
         ),
-        "hostId": define("reference[host]", "N"),
+        "hostPrivileges": define(
+            "array[string]", description="what gives a shell in it privileges on its host, such as `pidMode host`"
+        ),
+        "movesToHostId": define("reference[host]", "N"),
         "nativeContainer": define("boolean", max_length=255),
         "primaryIpAddress": define("string"),
         "startCount": define("int", "N", max_length=255),
+        "startedAt": define("date", "N", description="when it last started"),
         "systemContainer": define("enum", "N", max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
     },
     links=_LINKS,
+    files=(LOG_FILE,),
     actions=(*_ACTIONS, *_CONTAINER_ACTIONS),
     acl={"admin": "crud", "project": "crud"},
     rows=rows_of("containers"),
@@ -212,11 +259,7 @@ INSTANCE = Definition(
     id="instance",
     prefix="1i",
     plural="instances",
-    fields={
-        **_COMMON,
-        "externalId": define("string", "N", max_length=128),
-        "hostId": define("reference[host]", "N"),
-    },
+    fields=_COMMON,
     links=_LINKS,
     actions=_ACTIONS,
     acl={"admin": "r", "project": "r"},
@@ -232,7 +275,7 @@ INSTANCE_STOP = Definition(
     plural="instanceStops",
     fields={
         "remove": define("boolean", "c"),
-        "timeout": define("int", "c", later="a container gets 10 seconds to stop"),
+        "timeout": define("int", "c", later="a container gets its stopTimeout to stop, or 10 seconds"),
     },
     acl={"admin": "c", "project": "c"},
 )

@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import PREFIXES
+from node.api.http_server.messages import Response
 from node.commands import AnyCommand
 
 Role = Literal[
@@ -40,11 +41,13 @@ class Field:
     min_length: int | None = None
     max_length: int | None = None
     valid_chars: str | None = None
+    max_items: int | None = None
+    """Of an array whose entries take long to read."""
     description: str | None = None
     is_once: bool = False
     """Shown only in the response to its creation."""
     is_private: bool = False
-    """Users write secrets into it, for example as arguments of commands: the audit log leaves it out."""
+    """It holds a secret, or users write some into it, such as arguments of commands: the audit log leaves it out."""
     is_filter: bool = True
     admin_only: bool = False
     """Not in the schemas inside an environment's scope."""
@@ -88,11 +91,12 @@ class File:
     name: str
     media_type: str
     file_name: str
-    write: Callable[[Call, Any], Awaitable[bytes]]
+    write: Callable[[Call, Any], Awaitable[bytes | Response]]
+    """Returns the contents, or a whole response if that depends on the query."""
 
 
 Deferred = Callable[[Any], Awaitable[AnyCommand]]
-"""A command that first needs node.api.calls.access.Access, to hash or verify a password."""
+"""A command that takes long to make; it gets node.api.calls.access.Access, to hash or verify a password."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +115,10 @@ class Action:
     answer: Callable[[Call, Any, Input], Awaitable[Any]] | None = None
     """For actions that change nothing and may take long: returns the row to answer with."""
     later: str | None = None
-    """Why it is never available: the feature that Corral lacks."""
+    """Why it is never available: the feature that Corral lacks.
+
+    With `states`, it is shown there all the same: clients of Rancher that miss an action cannot say why.
+    """
     local_only: bool = False
     """Only available over the unix socket."""
     status: int = 202
@@ -154,6 +161,9 @@ class Definition:
     """Computes with pauses what `find` needs, if that can take long."""
     refresh: Callable[[Call, str | None], Awaitable[None]] | None = None
     """Requests data from other hosts that the state lacks, before a row (None: all) is shown."""
+    is_written_back: bool = False
+    """Clients read all its rows and send them back as the new ones: lists leave out removed rows at once, or they
+    would return."""
     may_see: Callable[[Call, Any], bool] = lambda call, row: True
     may_change: Callable[[Call, Any], bool] = lambda call, row: True
     """Whether the caller may update, delete or run actions on a row that it sees."""
@@ -173,8 +183,12 @@ class Definition:
     """Why clients cannot create or change resources of this type, although Rancher's can."""
     is_fleeting: bool = False
     """Its rows are made for one answer: they have neither id nor URL."""
+    shown_as: str | None = None
+    """The type that its resources name, if that is another one."""
     is_base: bool = False
     """Its rows are shown with their own types."""
+    is_socket: bool = False
+    """Its URL is that of a websocket."""
 
     def __post_init__(self) -> None:
         if self.prefix is not None:

@@ -6,6 +6,7 @@ from itertools import islice
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
+from node.api.derived.reach import runs
 from node.model import Container
 
 MAX_ENDPOINTS = 1000
@@ -37,10 +38,7 @@ def endpoints_of(call: Call, containers: Iterable[Container]) -> list[Values]:
             "serviceId": format_id("service", row.service_id),
         }
         for row in containers
-        if row.seen.status == "running"
-        and row.removed is None
-        and row.host_id is not None
-        and (host := call.state.hosts.get(row.host_id)) is not None
+        if runs(call, row) and row.host_id is not None and (host := call.state.hosts.get(row.host_id)) is not None
         for port in row.ports
     )
     return list(islice(endpoints, MAX_ENDPOINTS))

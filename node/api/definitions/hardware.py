@@ -6,6 +6,7 @@ The hardware comes from the state, the load from the host itself; `corral.usageA
 from node.api.calls.call import Call
 from node.api.calls.times import format_time
 from node.api.definitions.definition import Values
+from node.api.derived.reach import is_reachable
 from node.model import Host, HostFacts
 from node.plan.host.machine import SeenUsage, Space
 
@@ -42,6 +43,7 @@ def info_of(call: Call, row: Host) -> Values:
             "dockerApi": facts.docker_api,
             "mtu": facts.mtu or None,
             "overlay": facts.overlay_kind,
+            "reachable": is_reachable(call, row),
             "usageAt": None if seen is None else format_time(seen.at),
             "version": facts.node_version,
         },

@@ -21,9 +21,14 @@ from node.api.definitions.hardware import info_of
 from node.api.definitions.networking import labels_named, machine_of
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
+from node.api.derived.drains import drain_values
+from node.api.derived.reach import is_reachable, tell_absence, tell_isolation
 from node.api.derived.rows import Address, host_address
-from node.commands import RemoveHost, SetHostState, UpdateHost
+from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
+from node.plan.engine_health import answers, tell_engine
+from node.plan.host.troubles import trouble_text
+from node.state.reservations import amounts_of, reserved_on
 
 COMPUTE_TOTAL = 1_000_000
 """Rancher reports this for all hosts; it has no meaning."""
@@ -46,22 +51,40 @@ async def _refresh(call: Call, text: str | None) -> None:
     await call.here.usages.refresh([row for row in rows if row and row.up and may_see_owned(call, row)])
 
 
-def _agent_state(row: Host) -> str | None:
+def _agent_state(call: Call, row: Host) -> str | None:
     if row.state == "removed":
         return None
-    return "active" if row.up else "reconnecting"
+    # Rancher's agent was a container: without Docker it did not answer either.
+    return "active" if row.up and answers(row) and is_reachable(call, row) else "reconnecting"
+
+
+def _message(call: Call, row: Host) -> str | None:
+    """Return what the host reports as its problems, or that it is not heard."""
+    if row.removed is not None:
+        return None
+    absence = tell_isolation(call) if row.node == call.consensus.node else tell_absence(call, row)
+    told = (absence, tell_engine(row), trouble_text(call.members.get(row.node)))
+    return "; ".join(each for each in told if each) or None
 
 
 def _values(call: Call, row: Host) -> Values:
-    values = common_values(row, kind="docker", owner=row.environment_id, state=row.state)
+    # `transitioning` stays "no": clients that wait for a host would take "error" for the result of their change.
+    values = common_values(row, kind="docker", owner=row.environment_id, state=row.state, message=_message(call, row))
+    drain = row.drain
+    has, reserved = amounts_of(row), reserved_on(_containers(call, row))
     return {
         **values,
         "agentIpAddress": row.address or None,
-        "agentState": _agent_state(row),
+        "agentState": _agent_state(call, row),
         "computeTotal": COMPUTE_TOTAL,
+        "drain": drain and drain_values(call.state, drain, _containers(call, row), call.index.containers_of_service),
         "hostname": row.name,
         "info": info_of(call, row),
         "labels": row.all_labels,
+        "memory": has.memory or None,
+        "memoryReserved": reserved.memory,
+        "milliCpu": has.milli_cpu or None,
+        "milliCpuReserved": reserved.milli_cpu,
         "nodeId": row.node,
         "physicalHostId": format_id("physicalHost", row.id),
         "overlaySubnet": row.subnet or None,
@@ -96,9 +119,14 @@ HOST = Definition(
         "agentIpAddress": define("string", "N"),
         "agentState": define("string", "N", max_length=128),
         "computeTotal": define("int", "N", max_length=255),
+        "drain": define("json", "N"),
         "hostname": define("string"),
         "info": define("json"),
         "labels": define("map[string]", "u"),
+        "memory": define("int", "N", description="bytes that containers can reserve"),
+        "memoryReserved": define("int", description="by the memoryReservation of its containers"),
+        "milliCpu": define("int", "N", description="thousandths of a processor that containers can reserve"),
+        "milliCpuReserved": define("int", description="by the milliCpuReservation of its containers"),
         "nodeId": define("string"),
         "overlaySubnet": define("string", "N"),
         "physicalHostId": define("reference[physicalHost]", "N", max_length=255),
@@ -131,6 +159,13 @@ HOST = Definition(
             _ACTIVE,
             output="host",
             command=lambda call, row, data: SetHostState(id=row.id, state="inactive"),
+        ),
+        Action(
+            "evacuate",  # The name that later releases of Rancher 1 have for it.
+            _ACTIVE | _INACTIVE,
+            input="hostEvacuation",
+            output="host",
+            command=lambda call, row, data: DrainHost(id=row.id, deadline_ms=data.get("deadlineMillis")),
         ),
         Action("remove", _INACTIVE, output="host", command=_remove),
         *HOST_STREAMS,

@@ -1,9 +1,14 @@
-"""API keys and registration tokens: secrets are shown once, at their creation; the state has only hashes."""
+"""API keys, whose secrets are shown once, and registration tokens, whose secrets administrators can see again."""
 
 import hashlib
+import re
 from collections.abc import Callable
 from typing import Literal
 
+import msgspec
+
+from node.api.calls.access import Access
+from node.api.calls.browser import API_HOST
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import (
@@ -26,8 +31,14 @@ from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, 
 from node.config import api_url
 from node.model import ApiKey, JoinToken, host_of_node
 from node.plan.tokens import Maker, new_token_uuid, why_over
-from protocol.tokens import new_join_token, render_token, token_secret_hash
+from node.ports import Unavailable
+from node.sealing import token_purpose
+from protocol.tokens import DIGEST_BYTES, JoinToken as TokenText, new_join_token, render_token, token_secret_hash
 
+KEY_TIMEOUT = 1.0
+"""Seconds that a new token waits for the key of a new environment."""
+_URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
+"""The line that new hosts run has the URL, so that it must not have anything that a shell understands."""
 _LOOPBACK = ("localhost", "127.", "[::1]")
 
 
@@ -80,13 +91,36 @@ def _remove_key(call: Call, row: ApiKey, data: Input | None = None) -> UpdateApi
 def _token_values(call: Call, row: JoinToken) -> Values:
     values = common_values(row, kind="registrationToken", owner=row.environment_id, state=row.state)
     why = why_over(call.state, row) if row.state == "active" else None
-    return {**values, "expires": row.expires, "description": why and f"refused: it {why}"}
+    secret = None if call.here.join_secrets is None else call.here.join_secrets.latest(row)
+    shown = {}
+    if secret is not None and row.state == "active" and why is None:
+        environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
+        shown = _shown(call, TokenText(environment, digest[:DIGEST_BYTES], row.token_id, secret))
+    return {**values, "expires": row.expires, "description": why and f"refused: it {why}", **shown}
+
+
+def ca_digest(call: Call) -> bytes:
+    return hashlib.sha256(call.state.cluster.ca).digest()
+
+
+def _shown(call: Call, token: TokenText) -> Values:
+    """Return what a new host is given."""
+    text, url = render_token(token), url_for_hosts(call)
+    return {"token": text, "command": pasted_line(url, text), "registrationUrl": f"{url}/v1/scripts/{text}"}
+
+
+async def _open_tokens(call: Call, text: str | None) -> None:
+    """Have the secrets opened that the answer will show."""
+    if call.here.join_secrets is None:
+        return
+    rows = rows_of("tokens")(call) if text is None else [find_in("tokens")(call, text)]
+    shown = [row for row in rows if row and row.state == "active" and may_see_owned(call, row)]
+    await call.here.join_secrets.refresh(shown)
 
 
 def _create_token(call: Call, data: Input) -> Creation:
     environment_id = environment_for_new(call) if data.get("accountId") is None else int(data["accountId"])
-    name = format_id("project", environment_id) or ""
-    token = new_join_token(name, hashlib.sha256(call.state.cluster.ca).digest(), call.rng)
+    token = new_join_token(format_id("project", environment_id) or "", ca_digest(call), call.rng)
     command = CreateToken(
         uuid=new_token_uuid(_maker(call.caller), call.rng),
         environment_id=environment_id,
@@ -94,10 +128,18 @@ def _create_token(call: Call, data: Input) -> Creation:
         secret_hash=token_secret_hash(token.secret),
         expires=_future(call, data.get("expires")),
     )
-    text = render_token(token)
-    url = url_of_this_node(call)
-    shown = {"token": text, "command": pasted_line(url, text), "registrationUrl": f"{url}/v1/scripts/{text}"}
-    return Creation(command, shown)
+
+    async def seal(access: Access) -> AnyCommand:
+        try:
+            secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)
+        except Unavailable:
+            return command  # The token works, and is shown only now.
+        if call.here.join_secrets is not None:
+            call.here.join_secrets.note(command.secret_hash, token.secret)
+        return msgspec.structs.replace(command, secret=secret)
+
+    # Clusters below feature level 3 do not know the field.
+    return Creation(seal if call.state.feature_level >= 3 else command, _shown(call, token))
 
 
 def _maker(caller: Caller) -> Maker:
@@ -114,8 +156,11 @@ def _future(call: Call, expires: int | None) -> int | None:
     return expires
 
 
-def url_of_this_node(call: Call) -> str:
-    """Return this node's URL for other hosts: the client's, unless the client is on this host."""
+def url_for_hosts(call: Call) -> str:
+    """Return the URL with which hosts join: the setting `api.host`, else the client's, unless that is on this host."""
+    told = call.state.settings.get(API_HOST, "").rstrip("/")
+    if _URL.match(url := told if "://" in told else f"http://{told}"):
+        return url
     if not call.caller.is_local and not call.urls.base.partition("://")[2].startswith(_LOOPBACK):
         return call.urls.base
     host = host_of_node(call.state, call.consensus.node)
@@ -178,10 +223,10 @@ REGISTRATION_TOKEN = Definition(
         **common_fields(CREDENTIAL_STATES, writable=""),
         "accountId": _ACCOUNT,
         "expires": define("date", "cN", description="when it expires; null: never"),
-        "command": define("string", is_once=True, is_filter=False),
+        "command": define("string", is_private=True, is_filter=False),
         "image": define("string", is_filter=False, description="always null: there is no agent image"),
-        "registrationUrl": define("string", is_once=True, is_filter=False),
-        "token": define("string", is_once=True, is_filter=False),
+        "registrationUrl": define("string", is_private=True, is_filter=False),
+        "token": define("string", is_private=True, is_filter=False),
     },
     links=(Link("account", "project", account_of),),
     actions=(
@@ -194,6 +239,7 @@ REGISTRATION_TOKEN = Definition(
     whom_to_ask="only administrators make and see join tokens, since root on any host administers the cluster: "
     "ask one to add the host",
     rows=rows_of("tokens"),
+    refresh=_open_tokens,
     find=find_in("tokens"),
     may_see=may_see_owned,
     values=_token_values,

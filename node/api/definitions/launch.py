@@ -3,28 +3,24 @@
 Fields marked `later` accept only their default: no setting is accepted and then ignored.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 import msgspec
 
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Field, Input, Values, define
 from node.api.http_server.errors import ApiError
-from node.model import LaunchConfig
-
-CAPABILITIES = (
-    "ALL", "AUDIT_CONTROL", "AUDIT_WRITE", "BLOCK_SUSPEND", "CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER",
-    "FSETID", "IPC_LOCK", "IPC_OWNER", "KILL", "LEASE", "LINUX_IMMUTABLE", "MAC_ADMIN", "MAC_OVERRIDE", "MKNOD",
-    "NET_ADMIN", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_RAW", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYSLOG",
-    "SYS_ADMIN", "SYS_BOOT", "SYS_CHROOT", "SYS_MODULE", "SYS_NICE", "SYS_PACCT", "SYS_PTRACE", "SYS_RAWIO",
-    "SYS_RESOURCE", "SYS_TIME", "SYS_TTY_CONFIG", "WAKE_ALARM",
-)  # fmt: skip
+from node.model import HealthCheck, LaunchConfig, Sidekick
+from node.model.launch import CAPABILITIES
+from node.state.rules import check_labels
+from node.state.secret_files import MAX_MOUNTS
 
 _TEXTS = "array[string]"
-_SIDEKICKS = "containers that share volumes or a network come with sidekicks, which this version does not have"
+_SIDEKICKS = "only a service's containers share volumes or a network: make a service with sidekicks"
 _MACHINES = "virtual machines are not built"
 
-CONFIG_FIELDS: dict[str, Field] = {
+_OF_RANCHER: dict[str, Field] = {
     "build": define("dockerBuild", "cN", later="build the image, push it, and name it in imageUuid"),
     "capAdd": define("array[enum]", "cN", options=CAPABILITIES),
     "capDrop": define("array[enum]", "cN", options=CAPABILITIES),
@@ -43,7 +39,7 @@ CONFIG_FIELDS: dict[str, Field] = {
     "environment": define("map[string]", "c"),
     "expose": define(_TEXTS, "cN"),
     "extraHosts": define(_TEXTS, "cN"),
-    "healthCheck": define("instanceHealthCheck", "cN", later="health checks are not built yet"),
+    "healthCheck": define("instanceHealthCheck", "cN"),
     "hostname": define("string", "cN", min_length=1, max_length=255, is_filter=True),
     "imageUuid": define("string", "cN", max_length=512),
     "instanceLinks": define(
@@ -53,7 +49,9 @@ CONFIG_FIELDS: dict[str, Field] = {
     "logConfig": define("logConfig", "cN"),
     "lxcConf": define("map[string]", "cN", later="Docker has no LXC driver any more"),
     "memory": define("int", "cN"),
+    "memoryReservation": define("int", "cN", description="bytes that its host keeps for it"),
     "memorySwap": define("int", "cN"),
+    "milliCpuReservation": define("int", "cN", description="thousandths of a processor that its host keeps for it"),
     "networkContainerId": define("reference[container]", "cN", max_length=255, later=_SIDEKICKS),
     "networkIds": define("array[reference[network]]", "cN", later="choose a network by networkMode"),
     "networkMode": define(
@@ -67,6 +65,7 @@ CONFIG_FIELDS: dict[str, Field] = {
     "registryCredentialId": define("reference[registryCredential]", "cN", max_length=255),
     "requestedHostId": define("reference[host]", "cN"),
     "restartPolicy": define("restartPolicy", "cN"),
+    "secrets": define("array[secretMount]", "cN", max_items=MAX_MOUNTS),
     "securityOpt": define(_TEXTS, "cN"),
     "startOnCreate": define("boolean", "c", default=True),
     "stdinOpen": define("boolean", "c", default=False),
@@ -77,13 +76,54 @@ CONFIG_FIELDS: dict[str, Field] = {
     "workingDir": define("string", "cN", min_length=1, max_length=4096),
 }
 
+
+def _option(type_: str, description: str, **more: Any) -> Field:
+    return define(type_, "cN", description=description, is_filter=False, **more)
+
+
+NEWER_FIELDS: dict[str, Field] = {
+    "cgroupParent": _option("string", "the control group above the container's", max_length=255),
+    "cpuPeriod": _option("int", "microseconds in which cpuQuota is counted; 100000 without it"),
+    "cpuQuota": _option("int", "microseconds of processor time in each cpuPeriod"),
+    "deviceCgroupRules": _option(_TEXTS, "devices that it may open, such as c 188:* rw"),
+    "dnsOpt": _option(_TEXTS, "options in its resolv.conf, such as timeout:2"),
+    "groupAdd": _option(_TEXTS, "more groups of its user"),
+    "healthCmd": _option(_TEXTS, "Docker's check: CMD and arguments, CMD-SHELL and a line, or NONE", is_private=True),
+    "healthIntervalMillis": _option("int", "between two runs of Docker's check"),
+    "healthRetries": _option("int", "failures in a row that make it unhealthy"),
+    "healthStartPeriodMillis": _option("int", "after a start, in which failures do not count"),
+    "healthTimeoutMillis": _option("int", "that one run of Docker's check may take"),
+    "ipcMode": _option("enum", "its IPC namespace", options=("host", "private", "shareable", "none")),
+    "memorySwappiness": _option("int", "0 to 100"),
+    "netAlias": _option(_TEXTS, "more DNS names of a service's containers in their stack"),
+    "oomKillDisable": _option("boolean", "it waits when it is out of memory, and is not killed"),
+    "oomScoreAdj": _option("int", "-1000 to 1000; a host without memory kills the highest first"),
+    "pidsLimit": _option("int", "the most processes; -1 is no limit"),
+    "platform": _option("string", "of the image, such as linux/arm64", max_length=255),
+    "runInit": _option("boolean", "Docker's init is its first process"),
+    "runtime": _option("string", "a runtime that its host's Docker has", max_length=255),
+    "shmSize": _option("int", "bytes of /dev/shm"),
+    "stopSignal": _option("string", "such as SIGQUIT", max_length=255),
+    "stopTimeout": _option("int", "seconds between the stop signal and SIGKILL"),
+    "storageOpt": _option("map[string]", "options of the storage driver, such as size"),
+    "sysctls": _option("map[string]", "kernel parameters of its own namespaces"),
+    "tmpfs": _option("map[string]", "folders in memory, with their mount options"),
+    "ulimits": _option("array[ulimit]", "resource limits of its processes", max_items=32),
+    "usernsMode": _option("enum", "its user namespace", options=("host",)),
+    "uts": _option("enum", "its UTS namespace", options=("host",)),
+    "volumeOptions": _option("map[volumeOptions]", "how hosts create named volumes of dataVolumes", is_private=True),
+}
+"""Options of Docker that Rancher 1.0 lacks."""
+
+CONFIG_FIELDS = dict(sorted((_OF_RANCHER | NEWER_FIELDS).items()))
+
 _LAUNCH_ONLY: dict[str, Field] = {
-    "dataVolumesFromLaunchConfigs": define(_TEXTS, "cN", later=_SIDEKICKS),
+    "dataVolumesFromLaunchConfigs": define(_TEXTS, "cN"),
     "description": define("string", "cN", max_length=1024),
     "disks": define("array[virtualMachineDisk]", "cN", later=_MACHINES),
     "kind": define("enum", "cN", max_length=255, options=("container", "virtualMachine"), default="container"),
     "memoryMb": define("int", "cN", max_length=255, later=_MACHINES),
-    "networkLaunchConfig": define("string", "cN", later=_SIDEKICKS),
+    "networkLaunchConfig": define("string", "cN"),
     "requestedIpAddress": define("string", "cN", later="addresses are chosen by the cluster"),
     "userdata": define("string", "cN", max_length=65535, is_private=True, later=_MACHINES),
     "vcpu": define("int", "cN", default=1, later=_MACHINES),
@@ -107,27 +147,21 @@ LOG_CONFIG = Definition(
     fields={"config": define("map[string]", "cN"), "driver": define("string", "cN")},
     acl={"admin": "c", "project": "c"},
 )
+ULIMIT = Definition(
+    id="ulimit",
+    plural="ulimits",
+    fields={"hard": define("int", "cR"), "name": define("string", "cR"), "soft": define("int", "cR")},
+    acl={"admin": "c", "project": "c"},
+)
+VOLUME_OPTIONS = Definition(
+    id="volumeOptions",
+    plural="volumeOptionses",
+    fields={"driver": define("string", "cN", max_length=255), "options": define("map[string]", "cN")},
+    acl={"admin": "c", "project": "c"},
+)
 
 _MODEL_NAMES = tuple(field.encode_name for field in msgspec.structs.fields(LaunchConfig))
 """Fields with the same name and format in the model and in the API; the others are converted one by one."""
-
-LABELS_LATER = {
-    "io.rancher.scheduler.global": "one container on every host is not built yet; give the service a scale",
-    "io.rancher.scheduler.affinity:": "hosts are not chosen by labels yet; name one in requestedHostId",
-    "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
-    "io.rancher.container.create_agent": "containers get no keys of the API yet; make an apiKey and pass it on",
-}
-"""Labels that request something unsupported, by their beginning."""
-_WISHES = ("_soft", "_soft_ne")
-"""Endings of rules that a scheduler may ignore."""
-
-
-def _check_labels(labels: Mapping[str, str]) -> None:
-    """Refuse labels with unsupported scheduling rules: if ignored, containers would run on the wrong hosts."""
-    for label, value in labels.items():
-        reason = next((why for start, why in LABELS_LATER.items() if label.startswith(start)), None)
-        if reason is not None and value.lower() != "false" and not label.endswith(_WISHES):
-            raise ApiError("InvalidOption", f"label {label}: {reason}", field="labels")
 
 
 def launch_of(data: Input) -> LaunchConfig:
@@ -136,17 +170,26 @@ def launch_of(data: Input) -> LaunchConfig:
         raise ApiError("MissingRequired", "an image is needed, such as docker:nginx:1.8-alpine", field="imageUuid")
     if data.get("kind") == "virtualMachine":
         raise ApiError("InvalidOption", f"{_MACHINES}; leave kind out", field="kind")
-    if data.get("networkMode") == "container":
-        raise ApiError("InvalidOption", _SIDEKICKS, field="networkMode")
-    _check_labels(data.get("labels") or {})
+    check_labels(data.get("labels") or {})
     wanted = {name: data[name] for name in _MODEL_NAMES if data.get(name) is not None}
     log = data.get("logConfig") or {}
     wanted |= {"logDriver": log.get("driver") or None, "logOptions": log.get("config") or {}}
     wanted["restartPolicy"] = _restart_text(data.get("restartPolicy") or {})
+    wanted |= {name: _without_nulls(wanted[name]) for name in ("healthCheck", "volumeOptions") if name in wanted}
     try:
         return msgspec.convert(wanted, LaunchConfig)
     except msgspec.ValidationError as error:
         raise ApiError("InvalidFormat", str(error), field="launchConfig") from None
+
+
+def sidekicks_of(data: Iterable[Input]) -> tuple[Sidekick, ...]:
+    """Convert checked secondaryLaunchConfigs."""
+    return tuple(Sidekick(name=each["name"], launch=launch_of(each)) for each in data)
+
+
+def _without_nulls(values: Mapping[str, Any]) -> Values:
+    found = {name: value for name, value in values.items() if value is not None}
+    return {name: _without_nulls(value) if isinstance(value, Mapping) else value for name, value in found.items()}
 
 
 def _restart_text(policy: Input) -> str | None:
@@ -165,9 +208,21 @@ def launch_values(launch: LaunchConfig) -> Values:
         name, _, count = str(restart).partition(":")
         retries = int(count) if count.isdigit() else None
         values["restartPolicy"] = {"type": "restartPolicy", "maximumRetryCount": retries, "name": name}
+    if launch.health_check is not None:
+        values["healthCheck"] = _health_values(launch.health_check)
     values["requestedHostId"] = format_id("host", launch.requested_host_id)
     values["registryCredentialId"] = format_id("registryCredential", launch.registry_credential_id)
     return {**_CONFIG_DEFAULTS, **values}
+
+
+def _health_values(check: HealthCheck) -> Values:
+    """Return a health check with the values that apply where none was given."""
+    values: Values = {field.encode_name: getattr(check, field.name) for field in msgspec.structs.fields(HealthCheck)}
+    quorum = check.recreate_on_quorum_strategy_config
+    if quorum is not None:
+        shown = {"type": "recreateOnQuorumStrategyConfig", "quorum": quorum.quorum}
+        values["recreateOnQuorumStrategyConfig"] = shown
+    return {"type": "instanceHealthCheck", **values}
 
 
 def launch_config_values(launch: LaunchConfig) -> Values:
@@ -175,6 +230,13 @@ def launch_config_values(launch: LaunchConfig) -> Values:
     values = {**_LAUNCH_DEFAULTS, **launch_values(launch)}
     shown = {name: values[name] for name in sorted(values) if values[name] is not None}
     return {"type": "launchConfig", **shown}
+
+
+def sidekick_values(sidekicks: Iterable[Sidekick]) -> list[Values]:
+    """Return a service's secondaryLaunchConfigs."""
+    return [
+        {**launch_config_values(each.launch), "type": "secondaryLaunchConfig", "name": each.name} for each in sidekicks
+    ]
 
 
 def _defaults(fields: dict[str, Field]) -> Values:

@@ -85,11 +85,13 @@ def consuming_services(call: Call, row: Service) -> Iterator[Service | None]:
 
 def _all_maps(index: Index) -> Generator[None, None, dict[int, ConsumeMap]]:
     maps: dict[int, ConsumeMap] = {}
-    paused = 0
+    work = 0
     for row in index.rows("services"):
-        maps |= {one.id: one for one in maps_of(index.state, row)}
-        if len(maps) - paused >= AT_ONCE:
-            paused = len(maps)
+        if row.links:
+            maps |= {one.id: one for one in maps_of(index.state, row)}
+        work += 1 + len(row.links)
+        if work >= AT_ONCE:
+            work = 0
             yield
     ids = list(maps)
     pieces = []
@@ -149,6 +151,7 @@ SERVICE_CONSUME_MAP = Definition(
     rows=_maps_in_order,
     find=_find_map,
     prepare=lambda call, text: call.index.work_out(_all_maps),
+    is_written_back=True,
     may_see=may_see_owned,
     values=_map_values,
 )

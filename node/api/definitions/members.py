@@ -70,6 +70,7 @@ PROJECT_MEMBER = Definition(
     links=(Link("project", "project", lambda call, row: call.state.environments.get(row.environment_id)),),
     acl={"admin": "r", "project": "r", "user": "r"},
     rows=rows_of("members"),
+    is_written_back=True,
     find=find_in("members"),
     may_see=_may_see,
     values=_values,

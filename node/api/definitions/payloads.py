@@ -6,6 +6,7 @@ They have no lists.  Fields of such types are checked with these definitions.  R
 from node.api.definitions.common import LABEL_CHARS
 from node.api.definitions.definition import Definition, Field, define
 from node.api.definitions.launch import LAUNCH_CONFIG
+from node.state.units import MAX_SIDEKICKS
 
 
 def _taken(id_: str, /, **fields: Field) -> Definition:
@@ -25,6 +26,8 @@ def _batches() -> dict[str, Field]:
     }
 
 
+_PATIENCE = "new containers that do not run, or are not healthy, for so long take the upgrade back; null: people do"
+
 SECONDARY_LAUNCH_CONFIG = Definition(
     id="secondaryLaunchConfig",
     plural="secondaryLaunchConfigs",
@@ -38,7 +41,7 @@ SECONDARY_LAUNCH_CONFIG = Definition(
 _SERVICES = (
     _taken(
         "serviceLink",
-        name=define("string", "cN", valid_chars="a-zA-Z0-9-._"),
+        name=define("string", "cN", valid_chars="a-zA-Z0-9-._/"),
         serviceId=define("reference[service]", "cR"),
         uuid=define("string"),
     ),
@@ -59,9 +62,12 @@ _SERVICES = (
         "inServiceUpgradeStrategy",
         **_batches(),
         launchConfig=define("launchConfig", "cN"),
+        newAfterIndex=define("int", "N", description="its new containers have a higher createIndex"),
+        newUntilIndex=define("int", "N", description="and, once it is rolled back, none above this one"),
         previousLaunchConfig=define("launchConfig", "N"),
         previousSecondaryLaunchConfigs=define("array[secondaryLaunchConfig]"),
-        secondaryLaunchConfigs=define("array[secondaryLaunchConfig]", "c"),
+        rollbackAfterMillis=define("int", "cN", min=1000, description=_PATIENCE),
+        secondaryLaunchConfigs=define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
         startFirst=define("boolean", "c", default=False),
     ),
     _taken(
@@ -81,12 +87,12 @@ _SERVICES = (
         "instanceHealthCheck",
         healthyThreshold=define("int", "cN"),
         initializingTimeout=define("int", "cN"),
-        interval=define("int", "cN"),
+        interval=define("int", "cN", min=500),
         name=define("string", "cuN"),
         port=define("int", "cNR", min=1, max=65535),
         recreateOnQuorumStrategyConfig=define("recreateOnQuorumStrategyConfig", "cN"),
         reinitializingTimeout=define("int", "cN"),
-        requestLine=define("string", "cN"),
+        requestLine=define("string", "cN", max_length=1024),
         responseTimeout=define("int", "cN"),
         strategy=define("enum", "cN", default="recreate", options=("none", "recreate", "recreateOnQuorum")),
         unhealthyThreshold=define("int", "cN"),
@@ -110,6 +116,8 @@ _STACKS = (
 )
 
 _CONTAINERS = (
+    _taken("containerMigration", hostId=define("reference[host]", "cN")),
+    _taken("hostEvacuation", deadlineMillis=define("int", "cN", min=0)),
     _taken(
         "dockerBuild",
         context=define("string", "cN"),

@@ -82,7 +82,8 @@ def _of_containers(state: State) -> Iterator[ProcessInstance | None]:
         if place % AT_ONCE == 0:
             yield None
         stage = container_state(row)
-        if (name := _OF_CONTAINERS.get(stage)) is not None:
+        name = "create" if stage == "error" and row.host_id is None else _OF_CONTAINERS.get(stage)
+        if name is not None:
             yield _make(row, "instance", name, _why_waiting(state, row, stage))
 
 

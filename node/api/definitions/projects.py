@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.definitions.balances import BALANCE_OF_PROJECT
 from node.api.definitions.common import (
     DEFAULT_STATES,
     common_fields,
@@ -86,10 +87,12 @@ def _may_see(call: Call, row: Environment) -> bool:
 
 
 def _rows(call: Call) -> list[Environment]:
-    """Return the caller's projects; for administrators with an account, `all=true` returns all."""
+    """Return the caller's projects; administrators with an account get all with `all=true`, or if access control is
+    off: then memberships mean nothing."""
     rows: list[Environment] = list(rows_of("environments")(call))
     mine = call.caller.account_id
-    if mine is None or call.query.get("all", "").lower() == "true":
+    is_open = call.caller.kind == "admin" and call.state.cluster.open_access
+    if mine is None or is_open or call.query.get("all", "").lower() == "true":
         return rows
     return [row for row in rows if roles_in(call.state, mine, row.id)]
 
@@ -188,9 +191,11 @@ PROJECT = Definition(
         Link("projectMembers", "projectMember", owned("members"), many=True),
         Link("serviceConsumeMaps", "serviceConsumeMap", _consumed, many=True),
         Link("serviceExposeMaps", "serviceExposeMap", _exposed, many=True),
+        Link("secrets", "secret", owned("secrets"), many=True),
         Link("services", "service", owned("services"), many=True),
         Link("storagePools", "storagePool", _of_hosts(pool_of), many=True),
         Link("volumes", "volume", _derived(lambda call: all_volumes(call.index)), many=True),
+        BALANCE_OF_PROJECT,
         *PROJECT_LINKS,
     ),
     actions=(

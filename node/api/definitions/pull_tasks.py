@@ -26,9 +26,16 @@ def _text(pull: HostPull) -> str:
     return _TEXTS.get(pull.status) or pull.message or "failed"
 
 
+def _warnings(row: PullTask) -> str | None:
+    return (
+        "; ".join(f"{pull.name}: {pull.message}" for pull in row.hosts if pull.status == "done" and pull.message)
+        or None
+    )
+
+
 def _values(call: Call, row: PullTask) -> Values:
     ended = sum(pull.status != "pulling" for pull in row.hosts)
-    message = f"{ended} of {len(row.hosts)} hosts are done" if row.finished is None else None
+    message = f"{ended} of {len(row.hosts)} hosts are done" if row.finished is None else _warnings(row)
     state = "activating" if row.finished is None else "active"
     return {
         **common_values(row, kind="pullTask", owner=row.environment_id, state=state, message=message),

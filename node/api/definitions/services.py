@@ -3,12 +3,13 @@
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
+from node.api.definitions.balances import BALANCE_OF_SERVICE
 from node.api.definitions.common import (
     LABEL_CHARS,
     LEAVING,
@@ -25,30 +26,42 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
 from node.api.definitions.endpoints import endpoints_of
-from node.api.definitions.launch import launch_config_values, launch_of
+from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of
 from node.api.definitions.links import add_link, consumed_services, consuming_services, remove_link, set_links
+from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
+from node.api.definitions.placements import PLACEMENT_LINK
 from node.api.definitions.streams import SERVICE_LINKS
+from node.api.definitions.upgrades import UPGRADE_ACTIONS, upgrade_values
+from node.api.derived.container_states import container_state
+from node.api.derived.reach import runs
 from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
-from node.model import Container, Service, ServiceConfig, ServiceKind
+from node.model import Container, DependencyCondition, Service, ServiceConfig, ServiceKind
+from node.state.launch_history import versions_of
 from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.service_states import STAGES, states_before
+from node.state.units import MAX_SIDEKICKS
 
-_UPGRADES = "upgrades are not built yet"
 _SELECTORS = "selectors are not built yet"
 _VIPS = "virtual addresses of services are not built"
 
-_API_NAMES = {field: name for field in ServiceConfig.__struct_fields__ if (name := api_name(field)) != "launch"}
+_CONFIGS = ("launch", "sidekicks")
+_API_NAMES = {field: name for field in ServiceConfig.__struct_fields__ if (name := api_name(field)) not in _CONFIGS}
 """Fields that a service's row and its commands share, with their names in the API."""
-_EMPTY: dict[str, Any] = {"description": "", "metadata": {}}
+_EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
 """The values that null stands for; for other fields, null changes nothing."""
 
 
 def health_of(row: Service) -> str | None:
-    """Return the health of a service without a health check: it is healthy when all its containers run."""
+    """Return the health of a service: what its containers tell, else it is healthy when all of them run."""
     if not STAGES[row.state].runs:
         return None
-    return {"active": "healthy", "activating": "initializing"}.get(row.state, "degraded")
+    if row.health:
+        return row.health
+    if row.state == "active" and row.message is not None:
+        return "degraded"
+    health = {"active": "healthy", "upgraded": "healthy", "canceled-upgrade": "healthy", "activating": "initializing"}
+    return health.get(row.state, "degraded")
 
 
 def containers_of(call: Call, row: Service) -> Sequence[Container]:
@@ -56,18 +69,27 @@ def containers_of(call: Call, row: Service) -> Sequence[Container]:
     return call.index.containers_of_service.get(row.id, ())
 
 
+def _count_running(call: Call, row: Service) -> int:
+    """Count the containers that run, as the scale does: without sidekicks."""
+    running = (each for each in containers_of(call, row) if container_state(each) == "running" and not each.sidekick)
+    return sum(runs(call, each) for each in running)
+
+
 def _values(call: Call, row: Service) -> Values:
-    values = common_values(row, kind=row.kind, owner=row.environment_id, state=row.state, message=row.message)
+    message = "; ".join(filter(None, (row.upgrade_failure, row.message)))
+    values = common_values(row, kind=row.kind, owner=row.environment_id, state=row.state, message=message)
     return {
         **{name: getattr(row, field) for field, name in _API_NAMES.items()},
         **values,
         "createIndex": row.create_index or None,
+        "currentScale": _count_running(call, row) if KINDS[row.kind].has_containers else None,
         "environmentId": format_id("environment", row.stack_id),
         "healthState": health_of(row),
         "launchConfig": launch_config_values(row.launch) if KINDS[row.kind].has_containers else None,
         "metadata": row.metadata or None,
         "publicEndpoints": endpoints_of(call, containers_of(call, row)),
-        "secondaryLaunchConfigs": [],
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "upgrade": upgrade_values(row),
     }
 
 
@@ -76,14 +98,23 @@ def _create(call: Call, data: Input) -> Creation:
         raise ApiError("MissingRequired", "a service needs a launchConfig with an imageUuid", field="launchConfig")
     launch = launch_of(data["launchConfig"])
     said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
-    given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "launch": launch}
+    sidekicks = sidekicks_of(data.get("secondaryLaunchConfigs") or ())
+    given = {
+        "uuid": call.draw_uuid(),
+        "stack_id": data["environmentId"],
+        "launch": launch,
+        "sidekicks": sidekicks,
+    }
     return Creation(msgspec.convert(said | given, CreateService))
 
 
 def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said = {field: data[name] for field, name in _API_NAMES.items() if name in data}
     emptied = {field: _EMPTY.get(_API_NAMES[field]) for field, value in said.items() if value is None}
-    return msgspec.convert({"id": row.id, **said, **emptied}, UpdateService)
+    said |= emptied
+    if said.get("depends_on") == row.depends_on == {}:
+        del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
+    return msgspec.convert({"id": row.id, **said}, UpdateService)
 
 
 def _remove(call: Call, row: Service, data: Input | None = None) -> RemoveService:
@@ -98,6 +129,14 @@ def _handled(name: str, input: str, command: Callable[[Call, Service, Input], An
     return Action(name, _KEPT, input=input, output="service", command=command, status=200)
 
 
+_OF_OWN_CONTAINERS = (
+    Link("launchVersions", "launchVersion", lambda call, row: versions_of(row), many=True),
+    PLACEMENT_LINK,
+    BALANCE_OF_SERVICE,
+    *SERVICE_LINKS,
+)
+"""Links that an alias lacks."""
+
 SERVICE = Definition(
     id="service",
     prefix="1s",
@@ -106,6 +145,13 @@ SERVICE = Definition(
         **common_fields(SERVICE_STATES),
         "assignServiceIpAddress": define("boolean", "c", default=False, later=_VIPS, is_filter=False),
         "createIndex": define("int", "N", max_length=255),
+        "currentScale": define("int", "N", description="containers that run, without sidekicks"),
+        "dependsOn": define(
+            "map[enum]",
+            "cuN",
+            options=get_args(DependencyCondition),
+            description="services of its stack that it waits for when it is activated",
+        ),
         "environmentId": define("reference[environment]", "cR", max_length=255),
         "externalId": define("string", "N", max_length=255),
         "fqdn": define("string", "N", is_filter=False),
@@ -116,7 +162,7 @@ SERVICE = Definition(
         "publicEndpoints": define("array[publicEndpoint]", "N"),
         "retainIp": define("boolean", "cN", is_filter=False),
         "scale": define("int", "cu", default=1, is_filter=False),
-        "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", "c", later="sidekicks are not built yet"),
+        "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
         "selectorContainer": define("string", "cuN", max_length=4096, later=_SELECTORS),
         "selectorLink": define("string", "cuN", max_length=4096, later=_SELECTORS),
         "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
@@ -130,9 +176,11 @@ SERVICE = Definition(
         Link("environment", "environment", lambda call, row: call.state.stacks.get(row.stack_id)),
         Link("instances", "instance", containers_of, many=True),
         Link("serviceExposeMaps", "serviceExposeMap", containers_of, many=True),
-        *SERVICE_LINKS,
+        *_OF_OWN_CONTAINERS,
     ),
+    files=(LOG_FILE,),
     actions=(
+        SERVICE_LOG_ACTION,
         Action("update", _KEPT, output="service", command=_update),
         Action("remove", _KEPT, output="service", command=_remove),
         Action(
@@ -147,12 +195,7 @@ SERVICE = Definition(
             output="service",
             command=lambda call, row, data: DeactivateService(id=row.id),
         ),
-        Action("restart", input="serviceRestart", output="service", later="rolling restarts are not built yet"),
-        Action("upgrade", input="serviceUpgrade", output="service", later=_UPGRADES),
-        Action("finishupgrade", output="service", later=_UPGRADES),
-        Action("cancelupgrade", output="service", later=_UPGRADES),
-        Action("rollback", output="service", later=_UPGRADES),
-        Action("cancelrollback", output="service", later=_UPGRADES),
+        *UPGRADE_ACTIONS,
         _handled("addservicelink", "addRemoveServiceLinkInput", add_link),
         _handled("removeservicelink", "addRemoveServiceLinkInput", remove_link),
         _handled("setservicelinks", "setServiceLinksInput", set_links),
@@ -180,7 +223,10 @@ def _find_alias(call: Call, text: str) -> Service | None:
     return row if row is not None and row.kind == "dnsService" else None
 
 
-_OF_CONTAINERS = ("createIndex", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip")
+_OF_CONTAINERS = (
+    *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
+    "dependsOn",
+)
 
 DNS_SERVICE = replace(
     SERVICE,
@@ -190,7 +236,9 @@ DNS_SERVICE = replace(
         **{name: spec for name, spec in SERVICE.fields.items() if name not in _OF_CONTAINERS},
         "launchConfig": define("launchConfig", "N"),
     },
-    links=tuple(link for link in SERVICE.links if link not in SERVICE_LINKS),
+    links=tuple(link for link in SERVICE.links if link not in _OF_OWN_CONTAINERS),
+    files=(),
+    actions=tuple(action for action in SERVICE.actions if action is not SERVICE_LOG_ACTION),
     rows=RowsOf("services", lambda row: row.kind == "dnsService"),
     find=_find_alias,
     create=_create_alias,

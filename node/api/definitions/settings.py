@@ -1,6 +1,6 @@
 """Settings: the values in the state, or else the defaults listed here."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
@@ -10,15 +10,25 @@ from node.plan import docker_access
 from node.plan.leader import quotas
 from node.state.accounts import ACCESS_MODE, PROVIDER, SECURITY
 
+PLATFORMS = ("linux", "darwin", "windows")
+"""Of rancher-compose, in the names of settings and in the paths of downloads."""
+DOWNLOADS = "/rancher-compose"
+"""Where links to rancher-compose lead as long as no other place is set: node.api.downloads answers there."""
 DEFAULTS = {
     ACCESS_MODE: "unrestricted",
     PROVIDER: "",
     SECURITY: "",
     "api.host": "",
+    "api.ui.index": "",
     "catalog.url": "",
+    "cattle.version": "",
+    "docker.machine.version": "",
+    "engine.install.url": "",
     "help.enabled": "true",
     docker_access.SETTING: docker_access.DEFAULT,
     quotas.SETTING: str(quotas.DEFAULT_MIB),
+    **{f"rancher.compose.{platform}.url": "" for platform in PLATFORMS},
+    "rancher.compose.version": "v0.7.3",
     "rancher.server.image": "",
     "vm.enabled": "false",
 }
@@ -50,13 +60,19 @@ def _values(call: Call, row: Setting) -> Values:
     value = call.state.settings.get(row.id)
     if row.id == SECURITY:
         value = "false" if call.state.cluster.open_access else "true"
+    active = _default(call, row.id) if value is None else value
     return {
-        "activeValue": DEFAULTS.get(row.id) if value is None else value,
+        "activeValue": active,
         "inDb": value is not None,
         "name": row.id,
         "source": "Default Settings" if value is None else "Database",
-        "value": value,
+        "value": active,
     }
+
+
+def _default(call: Call, name: str) -> str | None:
+    platform = name.removeprefix("rancher.compose.").removesuffix(".url")
+    return f"{call.urls.base}{DOWNLOADS}/{platform}" if platform in PLATFORMS else DEFAULTS.get(name)
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -86,4 +102,23 @@ SETTING = Definition(
     delete=lambda call, row: SetSetting(name=row.id, value=None),
     identify=lambda row: f"1s!{row.id}",
     is_admins=True,
+    shown_as="activeSetting",
 )
+
+ACTIVE_SETTING = replace(
+    SETTING,
+    id="activeSetting",
+    plural="activeSettings",
+    fields={
+        "activeValue": define("json", is_filter=False),
+        "id": define("string"),
+        "inDb": define("boolean", is_filter=False, admin_only=True),
+        "name": define("string"),
+        "source": define("string", is_filter=False, admin_only=True),
+        "value": define("string", "u"),
+    },
+    acl={"admin": "rud", "project": "r"},
+    create=None,
+    shown_as=None,
+)
+"""What resources of SETTING say they are; they are read and changed as settings."""

@@ -16,14 +16,25 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.composing import COMPOSE_ARCHIVE, EXPORT_CONFIG
-from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Link, Values, define
+from node.api.definitions.logs import LOG_FILE, STACK_LOG_ACTION
 from node.api.definitions.services import health_of
-from node.commands import ActivateService, Batch, CreateStack, DeactivateService, RemoveStack, UpdateStack
-from node.model import DEFAULT_ENVIRONMENT_ID, Service, Stack
-from node.state.service_states import states_before
+from node.api.definitions.stack_files import upgrade_by_files, with_services
+from node.api.derived.processes import NO_WAY_BACK, start_states
+from node.commands import (
+    ActivateService,
+    Batch,
+    ChangeStackUpgrade,
+    CreateStack,
+    DeactivateService,
+    RemoveStack,
+    UpdateStack,
+    UpgradeMove,
+)
+from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
+from node.state.service_states import states_before, upgrade_state
 
-_COMPOSE = "compose files are not read yet; create the services one by one"
-_UPGRADES = "upgrades are not built yet"
+_OUTPUTS = "outputs of a stack are not built"
 
 
 def environment_for_new(call: Call) -> int:
@@ -36,34 +47,51 @@ def _services(call: Call, row: Stack) -> Sequence[Service]:
 
 
 def _values(call: Call, row: Stack) -> Values:
-    values = common_values(row, kind="environment", owner=row.environment_id, state=row.state)
+    services = _services(call, row)
+    unfinished: tuple[ServiceState, ...] = () if row.previous is None else ("upgraded",)
+    state = upgrade_state([*unfinished, *(each.state for each in services)]) if row.state == "active" else None
+    values = common_values(row, kind="environment", owner=row.environment_id, state=state or row.state)
     return {
         **values,
         "dockerCompose": row.docker_compose,
         "environment": row.variables or None,
         "externalId": row.external_id,
-        "healthState": _health_of(_services(call, row)),
+        "healthState": _health_of(services),
+        "previousEnvironment": row.previous and (row.previous.variables or None),
+        "previousExternalId": row.previous and row.previous.external_id,
         "rancherCompose": row.rancher_compose,
+        "warnings": list(row.warnings),
     }
 
 
 def _health_of(services: Iterable[Service]) -> str:
-    """Return the worst health of the services that are to run."""
-    found = {health_of(service) for service in services if service.removed is None}
-    return next((health for health in ("degraded", "initializing") if health in found), "healthy")
+    """Return the health of a stack, from that of the services that are to run."""
+    found = {health_of(service) for service in services if service.removed is None} - {None}
+    if len(found) == 1:
+        return str(*found)
+    if found & {"unhealthy", "degraded"}:
+        return "degraded"
+    return "initializing" if "initializing" in found else "healthy"
 
 
 def _create(call: Call, data: Input) -> Creation:
-    return Creation(
-        CreateStack(
-            uuid=call.draw_uuid(),
-            environment_id=environment_for_new(call),
-            name=data["name"],
-            description=data.get("description"),
-            external_id=data.get("externalId"),
-            variables=data.get("environment") or {},
-        )
+    command = CreateStack(
+        uuid=call.draw_uuid(),
+        environment_id=environment_for_new(call),
+        name=data["name"],
+        description=data.get("description"),
+        external_id=data.get("externalId"),
+        variables=data.get("environment") or {},
+        docker_compose=data.get("dockerCompose") or None,
+        rancher_compose=data.get("rancherCompose") or None,
     )
+    if not (data.get("dockerCompose", "") + data.get("rancherCompose", "")).strip():
+        return Creation(command)
+    return Creation(lambda access: with_services(call, command, start=bool(data.get("startOnCreate"))))
+
+
+def _upgrade(call: Call, row: Stack, data: Input) -> Deferred:
+    return lambda access: upgrade_by_files(call, row, data)
 
 
 def _update(call: Call, row: Stack, data: Input) -> UpdateStack:
@@ -86,18 +114,32 @@ def _deactivate_services(call: Call, row: Stack, data: Input) -> Batch:
 
 _FIELDS = {
     **common_fields(STACK_STATES),
-    "dockerCompose": define("string", "c", later=_COMPOSE, is_filter=False, is_private=True),
+    "dockerCompose": define("string", "c", is_filter=False, is_private=True),
     "environment": define("map[string]", "c"),
     "externalId": define("string", "cN", max_length=128),
     "healthState": define("string", "N", max_length=128),
     "name": define("string", "cuNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
-    "outputs": define("map[string]", "cuN", later=_UPGRADES),
-    "previousEnvironment": define("map[string]", "cuN", later=_UPGRADES),
-    "previousExternalId": define("string", "cuN", later=_UPGRADES, is_filter=False),
-    "rancherCompose": define("string", "c", later=_COMPOSE, is_filter=False, is_private=True),
+    "outputs": define("map[string]", "cuN", later=_OUTPUTS),
+    "previousEnvironment": define("map[string]", "N"),
+    "previousExternalId": define("string", "N", is_filter=False),
+    "rancherCompose": define("string", "c", is_filter=False, is_private=True),
     "startOnCreate": define("boolean", "cN", is_filter=False),
+    "warnings": define(
+        "array[string]", description="what its files say that has no effect, or another one", is_private=True
+    ),
 }
-_ACTIVE = frozenset({"active"})
+_KEPT = start_states("environment", "update")
+
+
+def _move(name: UpgradeMove, *states: str) -> Action:
+    """Define an action on the upgrades of all services: the stack has their state."""
+    return Action(
+        name,
+        frozenset(states),
+        output="environment",
+        command=lambda call, row, data: ChangeStackUpgrade(id=row.id, move=name),
+    )
+
 
 STACK = Definition(
     id="environment",
@@ -108,18 +150,20 @@ STACK = Definition(
         Link("account", "project", account_of),
         Link("services", "service", _services, many=True, reference="environmentId"),
     ),
-    files=(COMPOSE_ARCHIVE,),
+    files=(COMPOSE_ARCHIVE, LOG_FILE),
     actions=(
-        Action("update", _ACTIVE, output="environment", command=_update),
-        Action("remove", _ACTIVE, output="environment", command=_remove),
-        Action("activateservices", _ACTIVE, output="environment", command=_activate_services),
-        Action("deactivateservices", _ACTIVE, output="environment", command=_deactivate_services),
-        Action("upgrade", input="environmentUpgrade", output="environment", later=_UPGRADES),
-        Action("finishupgrade", output="environment", later=_UPGRADES),
-        Action("cancelupgrade", output="environment", later=_UPGRADES),
-        Action("rollback", output="environment", later=_UPGRADES),
-        Action("cancelrollback", output="environment", later=_UPGRADES),
-        Action("addoutputs", input="addOutputsInput", output="environment", later=_UPGRADES),
+        STACK_LOG_ACTION,
+        Action("update", _KEPT, output="environment", command=_update),
+        Action("remove", _KEPT, output="environment", command=_remove),
+        Action("activateservices", _KEPT, output="environment", command=_activate_services),
+        Action("deactivateservices", _KEPT, output="environment", command=_deactivate_services),
+        Action("upgrade", frozenset({"active"}), input="environmentUpgrade", output="environment", command=_upgrade),
+        _move("finishupgrade", "upgraded", "canceled-upgrade"),
+        _move("cancelupgrade", "upgrading"),
+        _move("continueupgrade", "canceled-upgrade"),
+        _move("rollback", "upgrading", "canceling-upgrade", "canceled-upgrade", "upgraded"),
+        Action("cancelrollback", output="environment", later=NO_WAY_BACK),
+        Action("addoutputs", input="addOutputsInput", output="environment", later=_OUTPUTS),
         EXPORT_CONFIG,
     ),
     acl={"admin": "crud", "project": "crud"},

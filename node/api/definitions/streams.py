@@ -1,4 +1,4 @@
-"""Actions and links that give access to websockets: logs, commands, stats, and a host's Docker.
+"""Actions and links that give access to websockets: commands, stats, and a host's Docker; logs.py has those for logs.
 
 Nothing is stored.  They return a ticket, whose claims say what it gives access to; some are for Rancher's clients,
 others for our own websocket handlers (API.md section 7).
@@ -15,25 +15,17 @@ from node.api.calls.privileges import check_shell
 from node.api.definitions.definition import Action, Definition, Input, Link, Values, define
 from node.api.http_server.errors import ApiError
 from node.auth import tickets
-from node.auth.access import Caller
+from node.auth.access import Caller, still
 from node.model import Container, Host, State, Table
 from node.plan import docker_access
 from node.state.members import roles_in
+from node.state.units import uses_of
 
-LOGS, EXEC, STATS, DOCKER, PROXY = "logs", "exec", "stats", "dockersocket", "proxy"
+EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The claims of tickets; each gives access to one kind of websocket."""
-MAX_LINES = 100_000
+HOLDER = "holder"
+"""The claim that says who got the ticket, and in which environment."""
 
-CONTAINER_LOGS = Definition(
-    id="containerLogs",
-    plural="containerLogses",
-    fields={
-        "follow": define("boolean", "c", default=True),
-        "lines": define("int", "cN", default=100, min=0, max=MAX_LINES),
-        "since": define("int", "cN", min=0, description="Only lines since then, in milliseconds since the epoch."),
-    },
-    acl={"admin": "c", "project": "c"},
-)
 CONTAINER_EXEC = Definition(
     id="containerExec",
     plural="containerExecs",
@@ -69,15 +61,18 @@ class Access:
     path: str
     claims: Mapping[str, Any]
     is_socket: bool = True
+    longest: str = "command"
+    """The field of the input that can make the ticket too long."""
     id: None = None
 
 
 def _access_values(call: Call, row: Access) -> Values:
     if call.keys is None:
         raise ApiError("Service Unavailable", "this node gives no tickets")
-    token = tickets.issue(call.keys, row.claims, call.now)
+    holder = {"caller": msgspec.to_builtins(call.caller), "environmentId": call.scope}
+    token = tickets.issue(call.keys, {**row.claims, HOLDER: holder}, call.now)
     if len(token) > tickets.MAX_TOKEN_CHARS:
-        raise ApiError("MaxLengthExceeded", "the command is too long for a ticket", field="command")
+        raise ApiError("MaxLengthExceeded", f"the {row.longest} is too long for a ticket", field=row.longest)
     # `https` becomes `wss`.
     base = call.urls.base.replace("http", "ws", 1) if row.is_socket else call.urls.base
     return {"url": f"{base}/v1/{row.path}", "token": token, "state": None}
@@ -97,22 +92,30 @@ def _access(name: str, plural: str) -> Definition:
 HOST_ACCESS = _access("hostAccess", "hostAccesses")
 STATS_ACCESS = _access("statsAccess", "statsAccesses")
 
+SUBSCRIBE = Definition(
+    id="subscribe",
+    plural="subscribe",
+    fields={"eventNames": define("array[string]", "c", min_length=1, valid_chars="*._0-9a-zA-Z;=")},
+    acl={"admin": "r", "project": "r"},
+    is_socket=True,
+)
+"""Clients look here for the URL that node.api.sockets.subscribe serves."""
 
-def _claims(call: Call, row: Container) -> dict[str, Any]:
+
+def claims_of(call: Call, row: Container) -> dict[str, Any]:
+    """Return what every ticket for a container says of it."""
     host = call.state.hosts.get(row.host_id or 0)
     return {"containerId": row.id, "environmentId": row.environment_id, "hostUuid": host.uuid if host else None}
-
-
-def _logs(call: Call, row: Container, data: Input) -> Access:
-    lines, since = data.get("lines"), data.get("since")
-    opened = {"Container": row.seen.external_id, "Lines": lines, "Follow": data["follow"], "Since": since}
-    return Access("logs/", {**_claims(call, row), LOGS: opened})
 
 
 def _exec(call: Call, row: Container, data: Input) -> Access:
     if not data["command"]:
         raise ApiError("MinLengthExceeded", "a command has at least one word", field="command")
     check_shell(call, row.launch)
+    if uses_of(row.launch):  # It may have the volumes of all others in its unit.
+        for other in call.index.containers_of_service.get(row.service_id or 0, ()):
+            if other.deployment_unit == row.deployment_unit:
+                check_shell(call, other.launch)
     opened = {
         "AttachStdin": data["attachStdin"],
         "AttachStdout": data["attachStdout"],
@@ -120,7 +123,7 @@ def _exec(call: Call, row: Container, data: Input) -> Access:
         "Cmd": data["command"],
         "Container": row.seen.external_id,
     }
-    return Access("exec/", {**_claims(call, row), EXEC: opened})
+    return Access("exec/", {**claims_of(call, row), EXEC: opened})
 
 
 def _proxy(call: Call, row: Container, data: Input) -> Access:
@@ -128,23 +131,18 @@ def _proxy(call: Call, row: Container, data: Input) -> Access:
     if not 1 <= port <= 65535:
         raise ApiError("MaxLimitExceeded", f"{port} is no port: expected 1 to 65535", field="port")
     opened = {"Container": row.seen.external_id, "address": f"{row.address}:{port}", "port": port, "scheme": "http"}
-    return Access("container-proxy", {**_claims(call, row), PROXY: opened}, is_socket=False)
+    return Access("container-proxy", {**claims_of(call, row), PROXY: opened}, is_socket=False)
 
 
-def _has_log(call: Call, row: Container) -> bool:
+def has_process(call: Call, row: Container) -> bool:
+    """Whether there is such a container in Docker."""
     return row.seen.external_id is not None and row.host_id is not None
 
 
 CONTAINER_STREAMS = (
     Action(
-        "logs",
-        frozenset({"running", "stopping", "stopped"}),
-        input="containerLogs",
-        output="hostAccess",
-        access=_logs,
-        when=_has_log,
+        "execute", frozenset({"running"}), input="containerExec", output="hostAccess", access=_exec, when=has_process
     ),
-    Action("execute", frozenset({"running"}), input="containerExec", output="hostAccess", access=_exec, when=_has_log),
     Action(
         "proxy",
         frozenset({"running"}),
@@ -155,6 +153,24 @@ CONTAINER_STREAMS = (
         status=200,
     ),
 )
+
+
+def why_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
+    """Return why the holder of a ticket may no longer use what it has opened, or None if it may."""
+    if (holder := claims.get(HOLDER)) is None:
+        return None  # A host with an earlier release gave it.
+    caller = still(msgspec.convert(holder["caller"], Caller), state, now_ms)
+    figures = claims.get(STATS, {})
+    # An environment itself is read outside of all scopes.
+    environment_id = figures["id"] if figures.get("kind") == "project" else holder["environmentId"]
+    if caller.kind == "anonymous":
+        return "your session, key or account has ended"
+    if caller.kind == "user" and caller.account_id is not None:
+        roles = roles_in(state, caller.account_id, environment_id)
+        # Who may only read, may read logs and stats.
+        if not roles or (EXEC in claims and set(roles) == {"readonly"}):
+            return "you have lost your rights in this environment"
+    return None
 
 
 _OWNERS = "a host's Docker is root there: only owners of the environment and administrators may talk to it"

@@ -31,7 +31,7 @@ _AGENTS = "Corral has no agents apart from its nodes: see clusterMember"
 _SNAPSHOTS = "snapshots of volumes are not built"
 _REGISTERING = "hosts join by running the command of a registrationToken"
 _EVENTS = "a host's agent reports what it sees to the cluster itself, not through the API"
-_HEALTH = "health checks are not built yet"
+_HEALTH = "the hosts that check a container report to the cluster, and not by the API"
 _LINKS = "containers reach each other by name without links"
 _PROXIES = "a service's ports are reached directly, not through the API"
 

@@ -1,7 +1,10 @@
 """The state of a container in the API (API.md 3), from its desired state and what its host has reported."""
 
+from collections.abc import Mapping
+
+from node.api.definitions.common import api_name
 from node.model import Container
-from node.plan.leader.services import START_ONCE
+from node.state.health import START_ONCE, has_ended
 
 _RUNNING = {"none": "creating", "pulling": "creating", "gone": "creating", "created": "starting"}
 
@@ -14,7 +17,8 @@ def container_state(row: Container) -> str:
     if row.desired == "removed":
         return "stopping" if seen == "running" else "removing"
     if row.host_id is None:
-        return "requested"
+        # It is placed as soon as a host fits, but its owner must hear of it now.
+        return "requested" if row.message is None else "error"
     if seen == "error":
         return "error"
     if row.desired == "stopped":
@@ -27,20 +31,47 @@ def container_state(row: Container) -> str:
 def _state_of_started(row: Container) -> str:
     is_due = row.seen.starts <= row.restarts_wanted
     if row.seen.status == "running":
-        return "restarting" if is_due else "running"
+        if is_due:
+            return "restarting"
+        return "paused" if row.seen.paused else "running"
     # An exited container of a service is restarted unless it runs once; a standalone one has its own restart policy.
-    ends_for_good = row.service_id is None or row.launch.labels.get(START_ONCE) == "true"
-    return "stopped" if ends_for_good and not is_due else "starting"
+    return "stopped" if has_ended(row) else "starting"
 
 
 def container_message(row: Container, state: str) -> str | None:
     """Return why a container is not in its desired state, or how it exited."""
-    if state == "requested":
+    if row.host_id is None:
         return row.message
+    if row.desired == "stopped" and row.seen.status == "exited":
+        return None  # What the host said of an earlier end is over.
     if row.seen.message:
         return row.seen.message
     if row.seen.status == "pulling" and state == "creating":
         return "Pulling image"
     if row.seen.status == "exited" and row.desired == "running" and row.seen.exit_code is not None:
         return f"Exited with code {row.seen.exit_code}"
-    return None
+    return without_effect(row)
+
+
+WITHOUT_EFFECT: Mapping[str, tuple[str, tuple[str, ...]]] = {
+    "host": ("it uses its host's network, with all ports", ("ports", "publish_all_ports")),
+    "none": ("it has no network", ("ports", "publish_all_ports", "dns", "dns_search")),
+}
+"""Network mode → the fields that cannot have an effect there, and why.  Compose files often have them, so they are
+accepted."""
+
+
+def without_effect(row: Container) -> str | None:
+    """Return which settings of a container have no effect, and why."""
+    launch, found = row.launch, []
+    why, fields = WITHOUT_EFFECT.get(launch.network_mode, ("", ()))
+    if names := [api_name(field) for field in fields if getattr(launch, field)]:
+        found.append(f"no effect of {', '.join(names)}: {why}")
+    if launch.net_alias and row.service_id is None:
+        found.append("no effect of netAlias: aliases are names in a stack, for containers of services")
+    policy = launch.restart_policy or "always"
+    is_kept_running = row.service_id is not None and launch.labels.get(START_ONCE) != "true"
+    if is_kept_running and policy.startswith(("no", "on-failure")):
+        remedy = f"the label {START_ONCE}=true prevents that"
+        found.append(f"no effect of restartPolicy {policy}: its service starts it again; {remedy}")
+    return "; ".join(found) or None

@@ -7,10 +7,12 @@ API gives when they are called.  Changes nothing; node.state and the planners do
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-_UPGRADES = "upgrades are not built yet"
-_HEALTH = "health checks are not built yet"
+NO_WAY_BACK = "a rollback runs to its end; then upgrade again"
+_HEALTH = "the hosts that check a container set its health"
 _ENGINE = "a step of Rancher's process engine that no client asks for"
 _MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
+_UPGRADES = "upgrading canceling-upgrade canceled-upgrade upgraded rolling-back finishing-upgrade"
+"""The states of a stack while some of its services are upgraded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,12 +77,12 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
     "container": _each(
         ("create", "requested", "creating", "starting stopped"),
         ("start", "stopped error", "starting", "running"),
-        ("stop", "running starting restarting creating requested", "stopping", "stopped"),
-        ("restart", "running", "restarting", "running"),
-        ("update", "running stopped error", "updating-running updating-stopped", "running stopped"),
+        ("stop", "running paused starting restarting creating requested", "stopping", "stopped"),
+        ("restart", "running paused", "restarting", "running"),
+        ("update", "running paused stopped error", "updating-running updating-stopped", "running stopped"),
         ("error", "creating starting", "erroring", "error"),
         ("remove", "stopped error requested creating updating-running updating-stopped", "removing", "removed"),
-        ("migrate", "running", "migrating", "running", "containers are not moved between hosts"),
+        ("migrate", "running", "migrating", "running"),
         ("updatehealthy", "running", "updating-running", "running", _HEALTH),
         ("updateunhealthy", "running", "updating-running", "running", _HEALTH),
         ("updatereinitializing", "running", "updating-running", "running", _HEALTH),
@@ -89,14 +91,15 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
     ),
     "environment": _each(
         ("create", "requested", "activating", "active"),
-        ("update", "active", "updating-active", "active"),
-        ("upgrade", "active", "upgrading", "upgraded", _UPGRADES),
-        ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade", _UPGRADES),
-        ("rollback", "upgraded canceled-upgrade", "rolling-back", "active", _UPGRADES),
-        ("cancelrollback", "rolling-back", "canceling-rollback", "canceled-upgrade", _UPGRADES),
-        ("finishupgrade", "upgraded canceled-upgrade", "finishing-upgrade", "active", _UPGRADES),
+        ("update", f"active {_UPGRADES}", "updating-active", "active"),
+        ("upgrade", "active", "upgrading", "upgraded"),
+        ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade"),
+        ("continueupgrade", "canceled-upgrade", "upgrading", "upgraded"),
+        ("rollback", "upgraded canceled-upgrade upgrading canceling-upgrade", "rolling-back", "active"),
+        ("cancelrollback", "rolling-back", "canceling-rollback", "canceled-upgrade", NO_WAY_BACK),
+        ("finishupgrade", "upgraded canceled-upgrade", "finishing-upgrade", "active"),
         ("error", "activating upgrading", "erroring", "error", _ENGINE),
-        ("remove", "active error upgraded canceled-upgrade requested updating-active", "removing", "removed"),
+        ("remove", f"active error requested updating-active {_UPGRADES}", "removing", "removed"),
     ),
     "service": _each(
         ("create", "requested", "registering", "inactive"),
@@ -109,13 +112,14 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
             "updating-active updating-inactive",
             "active inactive",
         ),
-        ("deactivate", "active activating updating-active", "deactivating", "inactive"),
-        ("restart", "active", "restarting", "active", "rolling restarts are not built yet"),
-        ("upgrade", "active inactive", "upgrading", "upgraded", _UPGRADES),
-        ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade", _UPGRADES),
-        ("rollback", "upgraded canceled-upgrade", "rolling-back", "active", _UPGRADES),
-        ("cancelrollback", "rolling-back", "canceling-rollback", "canceled-rollback", _UPGRADES),
-        ("finishupgrade", "upgraded canceled-upgrade canceled-rollback", "finishing-upgrade", "active", _UPGRADES),
+        ("deactivate", "active activating updating-active restarting", "deactivating", "inactive"),
+        ("restart", "active", "restarting", "active"),
+        ("upgrade", "active inactive activating updating-active restarting", "upgrading", "upgraded"),
+        ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade"),
+        ("continueupgrade", "canceled-upgrade", "upgrading", "upgraded"),
+        ("rollback", "upgraded canceled-upgrade upgrading canceling-upgrade", "rolling-back", "active"),
+        ("cancelrollback", "rolling-back", "canceling-rollback", "canceled-rollback", NO_WAY_BACK),
+        ("finishupgrade", "upgraded canceled-upgrade canceled-rollback", "finishing-upgrade", "active"),
         (
             "remove",
             "active inactive activating deactivating updating-active updating-inactive upgraded canceled-upgrade "

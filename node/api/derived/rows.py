@@ -20,7 +20,7 @@ PLACES = 10_000
 """More than the ports or volumes that a container can have."""
 AT_ONCE = 2000
 """Mounts, labels or rows that are processed between two pauses."""
-ON_HOST = frozenset({"running", "stopped", "stopping", "starting", "restarting"})
+ON_HOST = frozenset({"running", "paused", "stopped", "stopping", "starting", "restarting"})
 """States of a container that exists on its host, and has mounts."""
 
 

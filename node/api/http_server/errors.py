@@ -1,6 +1,7 @@
 """The error format of the v1 API, and its codes (API.md 1.4)."""
 
 import uuid
+from math import ceil
 
 import msgspec
 
@@ -16,6 +17,7 @@ HTTP_CODES = {
     405: "Method not allowed",
     408: "Request Timeout",
     409: "Conflict",
+    412: "Precondition Failed",
     413: "Request Entity Too Large",
     422: "Unprocessable Entity",
     426: "Upgrade Required",
@@ -28,6 +30,7 @@ STATUS_OF_CODE = {
     **{code: status for status, code in HTTP_CODES.items()},
     "NotFound": 404,
     "InvalidBodyContent": 400,
+    "ServerAddressUsed": 400,
     "UnsupportedVersion": 404,
     "ServiceUnavailable": 503,
 }
@@ -37,7 +40,7 @@ STATUS_OF_CODE = {
 class ApiError(Exception):
     """A request that is answered with an error.
 
-    `detail` says what is wrong and what to do; `field` names the invalid input field.
+    `detail` says what is wrong and what to do; `field` names the invalid input field; `retry_after` is in seconds.
     """
 
     def __init__(
@@ -47,6 +50,7 @@ class ApiError(Exception):
         *,
         field: str | None = None,
         status: int | None = None,
+        retry_after: float | None = None,
         headers: tuple[tuple[str, str], ...] = (),
     ) -> None:
         super().__init__(detail or code)
@@ -54,7 +58,8 @@ class ApiError(Exception):
         self.detail = detail
         self.field = field
         self.status = status or STATUS_OF_CODE.get(code, 422)
-        self.headers = headers
+        self.retry_after = None if retry_after is None else max(1, ceil(retry_after))
+        self.headers = headers if retry_after is None else (*headers, ("Retry-After", str(self.retry_after)))
 
     def response(self) -> Response:
         """Render the error; the order of its keys is part of the contract with clients."""
@@ -70,10 +75,12 @@ class ApiError(Exception):
         }
         if self.field is not None:
             body["fieldName"] = self.field
+        if self.retry_after is not None:
+            body["retryAfter"] = self.retry_after
         return Response(self.status, msgspec.json.encode(body), (("Content-Type", JSON), *self.headers))
 
 
 def http_error(status: int, detail: str | None = None, *, retry_after: int | None = None) -> Response:
     """Return the error response for an HTTP status."""
-    headers = () if retry_after is None else (("Retry-After", str(retry_after)),)
-    return ApiError(HTTP_CODES.get(status, "Bad Request"), detail, status=status, headers=headers).response()
+    code = HTTP_CODES.get(status, "Bad Request")
+    return ApiError(code, detail, status=status, retry_after=retry_after).response()

@@ -63,8 +63,13 @@ def _read_package(name: str) -> dict[str, bytes]:
     assert spec is not None
     assert spec.origin is not None
     root = Path(spec.origin).parent
-    paths = sorted(path for path in root.rglob("*") if path.is_file() and "__pycache__" not in path.parts)
+    paths = sorted(path for path in root.rglob("*") if path.is_file() and not _is_left_out(path.relative_to(root)))
     return {f"{name}/{path.relative_to(root).as_posix()}": path.read_bytes() for path in paths}
+
+
+def _is_left_out(path: Path) -> bool:
+    """Whether a package has no use for a file: compiled code, and what the web pages in `web/dist` were made from."""
+    return "__pycache__" in path.parts or (path.parts[0] == "web" and path.parts[1] != "dist")
 
 
 def _record(files: dict[str, bytes]) -> bytes:

@@ -1,10 +1,11 @@
-"""Serves the style sheet and the script of the API's pages, which are public."""
+"""Serves the public files below /static/: those of the API's pages, and those of the web pages."""
 
 from functools import lru_cache
 from pathlib import Path
 
 from node.api.http_server.errors import http_error
 from node.api.http_server.messages import Request, Response
+from node.api.pages import ui
 
 _FOLDER = Path(__file__).parent / "static"
 _TYPES = {"explorer.css": "text/css; charset=utf-8", "explorer.js": "text/javascript; charset=utf-8"}
@@ -14,8 +15,10 @@ _PREFIX = "/static/"
 async def answer_asset(request: Request) -> Response:
     """Return the file at a path."""
     name = request.path.removeprefix(_PREFIX)
-    if request.path != _PREFIX + name or name not in _TYPES or request.method not in ("GET", "HEAD"):
+    if request.path != _PREFIX + name or request.method not in ("GET", "HEAD"):
         return http_error(404)
+    if name not in _TYPES:
+        return ui.answer_file(request, name) or http_error(404)
     headers = (
         ("Content-Type", _TYPES[name]),
         ("Cache-Control", "max-age=300"),

@@ -38,12 +38,17 @@ def read_input(definition: Definition, data: Mapping[str, Any], mode: Mode, call
         if not may_set(spec, mode, call.role):
             continue
         if name in data:
-            _take(name, spec, data[name], wanted, call)
-        elif mode == "create" and spec.default is not None:
+            _take(name, spec, None if _is_unnamed(name, spec, data[name], mode) else data[name], wanted, call)
+        if mode == "create" and name not in wanted and spec.default is not None:
             wanted[name] = spec.default
         if mode == "create" and spec.required and wanted.get(name) is None:
             raise ApiError("MissingRequired", f"{name} is needed", field=name)
     return wanted
+
+
+def _is_unnamed(name: str, spec: Field, value: Any, mode: Mode) -> bool:
+    """Whether a form has sent an empty name where none is needed."""
+    return name == "name" and value == "" and mode == "create" and spec.nullable and not spec.required
 
 
 def may_set(spec: Field, mode: Mode, role: str) -> bool:
@@ -54,6 +59,8 @@ def may_set(spec: Field, mode: Mode, role: str) -> bool:
 
 
 def _take(name: str, spec: Field, value: Any, wanted: Input, call: Call) -> None:
+    if value is None and spec.default is not None and not spec.nullable:
+        return  # Clients send null for what they do not set: a new resource gets the default, an existing one keeps it.
     if value is None:
         if not spec.nullable:
             raise ApiError("NotNullable", f"{name} cannot be null", field=name)
@@ -81,7 +88,7 @@ def _convert_wrapped(wrapper: str, inner: str, value: Any, name: str, spec: Fiel
         return _to_reference(inner, value, name, call)
     if wrapper == "array":
         items = value if isinstance(value, list) else [value]
-        _check_size(items, name)
+        _check_size(items, name, spec.max_items or MAX_ITEMS)
         return [convert(inner, item, name, spec, call) for item in items]
     if not isinstance(value, Mapping):
         raise _wrong_kind(name, "an object", value)
@@ -90,7 +97,7 @@ def _convert_wrapped(wrapper: str, inner: str, value: Any, name: str, spec: Fiel
         raise ApiError("MaxLengthExceeded", f"a name in {name} has more than {MAX_KEY} characters", field=name)
     if inner == "json":
         return _to_json(value, name, spec)
-    return {key: "" if item is None else convert(inner, item, name, spec, call) for key, item in value.items()}
+    return {key: convert(inner, "" if item is None else item, name, spec, call) for key, item in value.items()}
 
 
 def _to_reference(target: str, value: Any, name: str, call: Call) -> int:
@@ -194,9 +201,9 @@ _SCALARS = {
 }
 
 
-def _check_size(items: Any, name: str) -> None:
-    if len(items) > MAX_ITEMS:
-        raise ApiError("MaxLimitExceeded", f"{name} has more than {MAX_ITEMS} entries", field=name)
+def _check_size(items: Any, name: str, most: int = MAX_ITEMS) -> None:
+    if len(items) > most:
+        raise ApiError("MaxLimitExceeded", f"{name} has more than {most} entries", field=name)
 
 
 def _wrong(name: str, expected: str, value: Any) -> ApiError:

@@ -18,7 +18,7 @@ from node.api.definitions import definition_of_row
 from node.api.definitions.definition import Definition, Field, Values
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import RENDERED_AT_A_TIME, ROWS_AT_A_TIME, with_checkpoints
-from node.api.resources.output import Json, ResourceWriter, embed, id_of, is_shown, render
+from node.api.resources.output import Json, ResourceWriter, chosen_fields, embed, id_of, is_shown, render
 from node.api.resources.schemas import modifiers_of
 
 DEFAULT_LIMIT = 100
@@ -53,6 +53,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
     filters, sort = parse_filters(definition, params), _sort_of(definition, params)
     limit, start = _limit_of(params), _start_of(params)
     most = None if sort is not None or limit is None else start + limit + 1
+    only = chosen_fields(call, definition, values_named(params, "fields"))
     chosen = await _choose(call, definition, rows, filters, most)
     if sort is not None:
         name, is_reverse = sort
@@ -61,7 +62,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
         keyed = [(_sort_key(_values(call, definition, row).get(name)), row) async for row in rows_with_pauses]
         chosen = await _sorted(keyed, is_reverse=is_reverse)
     page, pagination = _page(chosen, params, self_url)
-    includes = list(dict.fromkeys(value for name, value in params if name == "include"))
+    includes = list(dict.fromkeys(values_named(params, "include")))
     writer = ResourceWriter()
     return {
         "type": "collection",
@@ -70,7 +71,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
         "createTypes": {},
         "actions": {},
         "data": [
-            writer.write(await _with_embedded(call, definition, row, includes, writer))
+            writer.write(await render_whole(call, definition, row, includes, writer, only=only))
             async for row in with_checkpoints(page, RENDERED_AT_A_TIME)
         ],
         "sortLinks": {name: _with(self_url, [("sort", name)]) for name in _filterable(definition)},
@@ -95,13 +96,25 @@ async def _choose(
     return chosen
 
 
-async def _with_embedded(
-    call: Call, definition: Definition, row: Any, includes: Sequence[str], writer: ResourceWriter
+async def render_whole(
+    call: Call,
+    definition: Definition,
+    row: Any,
+    includes: Sequence[str],
+    writer: ResourceWriter,
+    *,
+    only: frozenset[str] | None,
 ) -> Json:
-    resource = render(call, definition, row)
+    """Return a resource with those that it includes."""
+    resource = render(call, definition, row, only=only)
     if includes:
         resource |= await embed(call, definition_of_row(row, definition), row, includes, writer)
     return resource
+
+
+def values_named(params: Params, wanted: str) -> list[str]:
+    """Return the values of a parameter that may be given several times."""
+    return [value for name, value in params if name == wanted]
 
 
 def empty_collection(resource_type: str, self_url: str) -> Json:
@@ -249,7 +262,7 @@ _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
     "gte": lambda have, want: _ordered(have, want) and bool(have >= want),
 }
 _ON_TEXT: dict[str, Callable[[str, str], bool]] = {
-    "prefix": str.startswith,
+    "prefix": lambda have, want: have.lower().startswith(want.lower()),
     "like": is_like,
     "notlike": lambda have, want: not is_like(have, want),
 }

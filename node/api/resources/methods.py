@@ -6,19 +6,19 @@ from typing import Any, NoReturn
 
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
-from node.api.definitions import BY_ID, definition_of_row
+from node.api.definitions import BY_ID, changed_as, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, File, Input
 from node.api.definitions.rights import may_act
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Response
 from node.api.http_server.turns import finish
 from node.api.resources.inputs import read_input
-from node.api.resources.listing import Params, list_rows
+from node.api.resources.listing import Params, list_rows, render_whole, values_named
 from node.api.resources.output import (
     Json,
     ResourceWriter,
     as_role,
-    embed,
+    chosen_fields,
     follow,
     id_of,
     is_visible,
@@ -80,6 +80,9 @@ async def prepare(call: Call, definition: Definition, text: str | None) -> None:
 async def read_collection(call: Call, definition: Definition, params: Params) -> Json:
     """GET /TYPE."""
     require(call, definition, "r", "GET")
+    if definition.is_socket:
+        url = call.urls.collection(definition.plural).replace("http", "ws", 1)
+        raise ApiError("Upgrade Required", f"this is a websocket: open {url}?eventNames=resource.change")
     rows = () if definition.rows is None else definition.rows(call)
     return await list_rows(call, definition, rows, params, call.urls.collection(definition.plural))
 
@@ -88,9 +91,8 @@ async def read_one(call: Call, definition: Definition, text: str, params: Params
     """GET /TYPE/ID."""
     require(call, definition, "r", "GET")
     row = find_row(call, definition, text)
-    includes = [value for name, value in params if name == "include"]
-    embedded = await embed(call, definition_of_row(row, definition), row, includes, ResourceWriter())
-    return {**render(call, definition, row), **embedded}
+    only = chosen_fields(call, definition, values_named(params, "fields"))
+    return await render_whole(call, definition, row, values_named(params, "include"), ResourceWriter(), only=only)
 
 
 async def read_link(call: Call, definition: Definition, text: str, name: str, params: Params) -> Json | Response:
@@ -99,7 +101,8 @@ async def read_link(call: Call, definition: Definition, text: str, name: str, pa
     row = find_row(call, definition, text)
     file = next((file for file in definition.files if file.name.lower() == name.lower()), None)
     if file is not None:
-        return Response(200, await file.write(call, row), _headers_of(file))
+        written = await file.write(call, row)
+        return written if isinstance(written, Response) else Response(200, written, _headers_of(file))
     link = link_named(definition_of_row(row, definition), name)
     if link is None or not is_visible(call, BY_ID[link.type]):
         raise ApiError("Not Found", f"a {definition.id} has no link {name[:60]}")
@@ -109,7 +112,7 @@ async def read_link(call: Call, definition: Definition, text: str, name: str, pa
         return await list_rows(call, target, followed, params, self_url)
     if followed is None or not target.may_see(call, followed):
         raise ApiError("Not Found")
-    return render(call, target, followed)
+    return render(call, target, followed, only=chosen_fields(call, target, values_named(params, "fields")))
 
 
 def _headers_of(file: File) -> tuple[tuple[str, str], ...]:
@@ -141,6 +144,7 @@ def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str
     """PUT /TYPE/ID; without changes, answer at once."""
     require(call, definition, "u", "PUT")
     row = find_row(call, definition, text)
+    definition = changed_as(row, definition)
     if definition.update is None:
         not_allowed("PUT", definition)
     _check_may_change(call, definition, row)
@@ -154,6 +158,7 @@ def plan_delete(call: Call, definition: Definition, text: str) -> Change | Json:
     """DELETE /TYPE/ID; if the resource is being removed already, return it as it is."""
     require(call, definition, "d", "DELETE")
     row = find_row(call, definition, text)
+    definition = changed_as(row, definition)
     if definition.delete is None:
         not_allowed("DELETE", definition)
     _check_may_change(call, definition, row)

@@ -1,8 +1,10 @@
 """Rows as JSON: `id`, `type`, `links`, `actions`, then the fields by name (API.md 1.2)."""
 
+import difflib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
+from hashlib import blake2b
 from typing import Any
 from weakref import WeakSet
 
@@ -11,7 +13,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.calls.times import format_time
-from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_row
+from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_row, listed_types
 from node.api.definitions.definition import Action, Definition, Link, Role, Values
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.rights import ADMIN_ROLES, letters_of, may_act
@@ -20,33 +22,92 @@ from node.api.http_server.turns import RENDERED_AT_A_TIME, filter_rows, finish, 
 
 Json = dict[str, Any]
 
+ALWAYS = ("id", "type")
+URLS = ("links", "actions")
+REVISION = "revision"
+"""A name in `fields` for a value that no type has as a field; clients send it back in If-Match."""
+MAX_GUESSED = 60
+"""The characters of an unknown name that are quoted, and compared with the known ones."""
 MAX_ANSWER_BYTES = 48 * 1024 * 1024
 """The size of all resources in one answer: they are put together in one step of the event loop."""
 
 
-def render(call: Call, asked: Definition, row: Any, reveal: Mapping[str, Any] | None = None) -> Json:
-    """Return a resource as JSON; `reveal` overrides values in this answer only."""
+def render(
+    call: Call,
+    asked: Definition,
+    row: Any,
+    reveal: Mapping[str, Any] | None = None,
+    *,
+    only: frozenset[str] | None = None,
+) -> Json:
+    """Return a resource as JSON; `reveal` overrides values in this answer only.
+
+    With `only`, it has its id, its type, and what `only` names.
+    """
     definition = definition_of_row(row, asked)
     assert definition.values is not None
     values = {**definition.values(call, row), **(reveal or {})}
-    resource: Json
-    if definition.is_fleeting:
-        resource = {"id": None, "type": definition.id, "links": {}, "actions": {}}
-    else:
-        identity = id_of(definition, row)
-        self_url = collection_url(call, definition)
-        if identity is not None:
-            self_url = f"{self_url}/{identity}"
-        resource = {
-            "id": identity,
-            "type": definition.id,
-            "links": _links(call, definition, row, self_url),
-            "actions": _action_urls(call, definition, row, values.get("state", "active"), self_url),
-        }
-    for name, source, is_text, default in _columns(definition.id, role_for(call, definition)):
+    identity = None if definition.is_fleeting else id_of(definition, row)
+    resource: Json = {"id": identity, "type": definition.shown_as or definition.id}
+    if only is None or not only.isdisjoint(URLS):
+        urls = _urls(call, definition, row, identity, values.get("state", "active"))
+        resource |= {name: value for name, value in urls.items() if only is None or name in only}
+    if only is not None and REVISION in only:
+        resource[REVISION] = _revision(call, definition, values)
+    for name, source, is_text, default in _columns(definition.id, role_for(call, definition), only):
         value = values.get(source, default)
         resource[name] = format_time(value) if is_text and isinstance(value, int) else value
     return resource
+
+
+def _revision(call: Call, definition: Definition, values: Values) -> str:
+    """Return a digest of what people can set, so that it stays the same while only the state of a resource moves."""
+    columns = _columns(definition.id, role_for(call, definition), None)
+    fields = ((name, definition.fields.get(name)) for name, *_ in columns)
+    told = [(name, values.get(name)) for name, spec in fields if spec is not None and (spec.create or spec.update)]
+    return blake2b(msgspec.json.encode(told, order="deterministic"), digest_size=8).hexdigest()
+
+
+def check_revision(call: Call, asked: Definition, row: Any, wanted: str) -> None:
+    """Refuse a change if somebody has changed the resource since the client saw the revision in its If-Match."""
+    revision = render(call, asked, row, only=frozenset({REVISION}))[REVISION]
+    if wanted.strip() != "*" and revision not in [each.strip().strip('"') for each in wanted.split(",")]:
+        what = definition_of_row(row, asked).id
+        detail = f"somebody has changed this {what} since you saw it: look at it again, then repeat your change"
+        raise ApiError("PreconditionFailed", detail, status=412)
+
+
+def _urls(call: Call, definition: Definition, row: Any, identity: str | None, state: str) -> Json:
+    """Return a resource's links and actions."""
+    if definition.is_fleeting:
+        return {"links": {}, "actions": {}}
+    self_url = collection_url(call, definition)
+    if identity is not None:
+        self_url = f"{self_url}/{identity}"
+    return {
+        "links": _links(call, definition, row, self_url),
+        "actions": _action_urls(call, definition, row, state, self_url),
+    }
+
+
+def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozenset[str] | None:
+    """Return the names in `fields=`, of which each value may have several; None if there are none.
+
+    ApiError if no resource in a list of `asked` has such a field.
+    """
+    names = frozenset(name for value in given for each in value.split(",") if (name := each.strip()))
+    types = listed_types(asked)
+    known = {column[0] for one in types for column in _columns(one.id, role_for(call, one), None)} | {
+        *ALWAYS,
+        *URLS,
+        REVISION,
+    }
+    if unknown := sorted(names - known):
+        near = difflib.get_close_matches(unknown[0][:MAX_GUESSED], sorted(known), n=1, cutoff=0.5)
+        hint = f"did you mean {near[0]}?" if near else f"see {call.urls.collection('schemas')}/{asked.id}"
+        detail = f"a {asked.id} has no field {unknown[0][:MAX_GUESSED]!r}: {hint}"
+        raise ApiError("InvalidOption", detail, field="fields", status=400)
+    return names or None
 
 
 def collection_url(call: Call, definition: Definition) -> str:
@@ -63,9 +124,9 @@ def id_of(definition: Definition, row: Any) -> str | None:
     return format_id(definition.id, row.id) or "" if isinstance(row.id, int) else definition.id
 
 
-@lru_cache(maxsize=256)
-def _columns(type_id: str, role: str) -> tuple[tuple[str, str, bool, Any], ...]:
-    """Return a type's columns in output order: name, attribute, whether it is a date, and default."""
+@lru_cache(maxsize=512)
+def _columns(type_id: str, role: str, only: frozenset[str] | None) -> tuple[tuple[str, str, bool, Any], ...]:
+    """Return a type's columns in output order, or some: name, attribute, whether it is a date, and default."""
     columns: list[tuple[str, str, bool, Any]] = []
     for name, spec in BY_ID[type_id].fields.items():
         if name == "id" or (spec.admin_only and role not in ADMIN_ROLES):
@@ -74,7 +135,7 @@ def _columns(type_id: str, role: str) -> tuple[tuple[str, str, bool, Any], ...]:
         columns.append((name, name, is_date, spec.default))
         if is_date:
             columns.append((f"{name}TS", name, False, None))
-    return tuple(sorted(columns, key=lambda column: column[0]))
+    return tuple(sorted((one for one in columns if only is None or one[0] in only), key=lambda column: column[0]))
 
 
 def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
@@ -101,8 +162,8 @@ def _visible_links(definition: Definition, role: Role, is_ruling: bool) -> tuple
 
 @cache
 def _actions_by_name(definition: Definition) -> tuple[Action, ...]:
-    """Return the actions that can be available."""
-    possible = (action for action in definition.actions if action.later is None)
+    """Return the actions that can be shown."""
+    possible = (action for action in definition.actions if action.states)
     return tuple(sorted(possible, key=lambda action: action.name))
 
 
@@ -143,8 +204,8 @@ def _is_ruling(call: Call) -> bool:
 
 
 def offered(call: Call, definition: Definition, action: Action, row: Any, state: str) -> bool:
-    """Whether an action is available to this caller now."""
-    if action.later is not None or state not in action.states or not action.when(call, row):
+    """Whether an action is shown to this caller now."""
+    if state not in action.states or not action.when(call, row):
         return False
     if action.local_only:
         return call.caller.is_local
@@ -168,7 +229,9 @@ def link_named(definition: Definition, name: str) -> Link | None:
 
 def is_shown(call: Call, definition: Definition, row: Any) -> bool:
     """Whether the caller may see a row, and it is still listed."""
-    return definition.may_see(call, row) and call.shows(getattr(row, "removed", None))
+    removed = getattr(row, "removed", None)
+    is_listed = removed is None if definition.is_written_back else call.shows(removed)
+    return is_listed and definition.may_see(call, row)
 
 
 def is_includeable(call: Call, link: Link) -> bool:
@@ -227,7 +290,8 @@ async def embed(call: Call, definition: Definition, row: Any, names: Iterable[st
                 writer.write(render(call, target, child)) async for child in with_checkpoints(shown, RENDERED_AT_A_TIME)
             ]
         else:
-            embedded[link.name] = None if followed is None else render(call, target, followed)
+            may_see = followed is not None and target.may_see(call, followed)
+            embedded[link.name] = render(call, target, followed) if may_see else None
     return embedded
 
 

@@ -1,8 +1,17 @@
-"""`/v1/token`: log in and out; the only type that needs no credentials."""
+"""`/v1/token`: log in and out, and who is logged in; the only type that needs no credentials.
 
+Rancher's UI takes the session from `jwt` and has a script write it into a cookie, which it deletes to log out.  A page
+that sends `cookie` gets the session in a cookie that no script can read, and no `jwt`.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from node.api.audit.entries import Asked
 from node.api.calls.access import Access, Login, code_of, login_of
-from node.api.calls.browser import cookie_header, cookie_of, is_browser
+from node.api.calls.browser import SESSION_COOKIE, cookie_header, cookie_of, is_browser
 from node.api.calls.call import Urls
+from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
 from node.api.definitions.accounts import identity_values
 from node.api.http_server.errors import ApiError
@@ -11,44 +20,38 @@ from node.api.resources.listing import empty_collection
 from node.api.resources.output import Json
 from node.api.resources.parse import parse_body
 from node.auth import devices
-from node.auth.access import Caller
+from node.auth.sessions import SESSION_MS
 from node.model import Account, State
+from node.ports import Unavailable
 from node.state.accounts import PROVIDER
+from node.state.members import find_account
 
 Headers = tuple[tuple[str, str], ...]
 
+_SCOPE = "Path=/v1; HttpOnly"
+"""Browsers send cookies to all ports of a host, and so to containers there: at least not with each of their pages."""
 
-def _values(state: State, urls: Urls) -> Json:
+
+def _values(state: State, urls: Urls, account: Account | None = None, token: str | None = None) -> Json:
+    """Return the token of an account that is logged in, or what a client must know to log in."""
+    identity = None if account is None else identity_values(state, account, urls)
     return {
         "id": None,
         "type": "token",
         "links": {"self": urls.collection("tokens")},
         "actions": {},
-        "accountId": None,
+        "accountId": None if account is None else format_id("project", account.id),
         "authProvider": state.settings.get(PROVIDER),
         "clientId": None,
         "code": None,
         "enabled": not state.cluster.open_access and PROVIDER in state.settings,
-        "identities": None,
-        "jwt": None,
+        "identities": None if identity is None else [identity],
+        "jwt": token,
         "redirectUrl": None,
         "security": not state.cluster.open_access,
-        "user": None,
-        "userIdentity": None,
-        "userType": None,
-    }
-
-
-def _granted(state: State, urls: Urls, token: str, account: Account) -> Json:
-    identity = identity_values(state, account, urls)
-    return {
-        **_values(state, urls),
-        "accountId": format_id("project", account.id),
-        "identities": [identity],
-        "jwt": token,
-        "user": login_of(state, account.id),
+        "user": None if account is None else login_of(state, account.id),
         "userIdentity": identity,
-        "userType": account.kind,
+        "userType": None if account is None else account.kind,
     }
 
 
@@ -60,21 +63,47 @@ def _device_cookie(request: Request, urls: Urls, login: Login) -> Headers:
     return (cookie_header(devices.COOKIE, login.device, scope, urls),)
 
 
-async def answer_token(
-    request: Request, method: str, urls: Urls, state: State, caller: Caller, access: Access
-) -> tuple[int, Json, Headers]:
-    """GET describes how to log in, POST logs in, DELETE ends the session with which it was sent."""
-    match method:
+async def _log_in(request: Request, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
+    data = parse_body(request, [])
+    wants_cookie = _is_set(data, "cookie")
+    login = await access.log_in(code_of(data), request.client, cookie_of(request, devices.COOKIE))
+    headers = _device_cookie(request, urls, login)
+    if not wants_cookie:
+        return 201, _values(state, urls, login.account, login.token), headers
+    cookie = cookie_header(SESSION_COOKIE, login.token, f"{_SCOPE}; Max-Age={SESSION_MS // 1000}", urls)
+    return 201, _values(state, urls, login.account), (*headers, cookie)
+
+
+def _is_set(data: Mapping[str, Any], name: str) -> bool:
+    value = data.get(name)
+    if value not in (None, True, False, "true", "false"):
+        raise ApiError("InvalidFormat", f"{name} is true or false", field=name)
+    return value in (True, "true")
+
+
+async def _log_out(asked: Asked, urls: Urls, access: Access) -> Headers:
+    """End the session; in any case have the browser forget it, since scripts cannot delete the cookie."""
+    has_cookie, session = session_cookie(asked.request) is not None, asked.caller.session
+    headers = (cookie_header(SESSION_COOKIE, "", f"{_SCOPE}; Max-Age=0", urls),) if has_cookie else ()
+    end = access.log_out_everywhere if _is_set(dict(asked.params), "all") else access.log_out
+    if session is None:
+        raise ApiError("Unauthorized", "log out with the session's own token", headers=headers)
+    try:
+        await end(session)
+    except Unavailable as missing:
+        raise ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after, headers=headers) from None
+    return headers
+
+
+async def answer_token(asked: Asked, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
+    """GET tells how to log in and who is logged in, POST logs in, DELETE ends the session with which it was sent."""
+    match asked.method:
         case "GET":
-            self_url = urls.collection("tokens")
-            return 200, {**empty_collection("token", self_url), "data": [_values(state, urls)]}, ()
+            account = find_account(state, asked.caller.account_id or 0)
+            rows = [_values(state, urls, account)]
+            return 200, {**empty_collection("token", urls.collection("tokens")), "data": rows}, ()
         case "POST":
-            known = cookie_of(request, devices.COOKIE)
-            login = await access.log_in(code_of(parse_body(request, [])), request.client, known)
-            return 201, _granted(state, urls, login.token, login.account), _device_cookie(request, urls, login)
+            return await _log_in(asked.request, urls, state, access)
         case "DELETE":
-            if caller.session is None:
-                raise ApiError("Unauthorized", "log out with the session's own token")
-            await access.log_out(caller.session)
-            return 200, _values(state, urls), ()
+            return 200, _values(state, urls), await _log_out(asked, urls, access)
     raise ApiError("Method not allowed")

@@ -17,6 +17,7 @@ _UNTOLD = ("volumeDriver",)
 """Fields that Rancher's answer lacks, since clients take them from their own files."""
 _ONCE_IN_CONFIG = {"cpuSet": "Cpuset", "cpuShares": "CpuShares", "memory": "Memory", "memorySwap": "MemorySwap"}
 """Where clients of old engines wrote limits."""
+_NETWORK_MODES = ("bridge", "host", "none")
 
 
 def transform(body: Mapping[str, Any]) -> Json:
@@ -36,7 +37,7 @@ def transform(body: Mapping[str, Any]) -> Json:
         "kind": "container",
         "logConfig": _log_config(host),
         "name": (_text(body, "Name") or "").removeprefix("/") or None,
-        "networkMode": _network_mode(host),
+        "networkMode": _network_mode(config, host),
         "ports": _ports(config, host),
         "restartPolicy": _restart_policy(host),
         "securityOpt": _texts(host, "SecurityOpt") if host.get("SecurityOpt") is not None else None,
@@ -50,10 +51,17 @@ def _plain(name: str, source: Mapping[str, Any], theirs: str) -> Any:
     return _READERS[CONFIG_FIELDS[name].type](source, theirs)
 
 
-def _network_mode(host: Mapping[str, Any]) -> str:
+def _network_mode(config: Mapping[str, Any], host: Mapping[str, Any]) -> str:
     mode = _text(host, "NetworkMode") or "bridge"
+    if _flag(config, "NetworkDisabled"):
+        return "none"
+    if mode == "default":
+        return "bridge"
     if mode.startswith("container:"):
         detail = "a container's network is named by an id that only its host knows; use networkLaunchConfig"
+        raise ApiError("InvalidOption", detail, field="networkMode")
+    if mode not in _NETWORK_MODES:
+        detail = f"there is no network {mode[:60]}: expected one of {', '.join(_NETWORK_MODES)}"
         raise ApiError("InvalidOption", detail, field="networkMode")
     return mode
 
@@ -77,8 +85,8 @@ def _port_order(port: str) -> tuple[int, str]:
 
 
 def _devices(host: Mapping[str, Any]) -> list[str]:
-    names = ("PathOnHost", "PathInContainer", "CgroupPermissions")
-    return [":".join(_text(device, name) or "" for name in names) for device in _objects(host, "Devices")]
+    names = (("PathOnHost", ""), ("PathInContainer", ""), ("CgroupPermissions", "rwm"))
+    return [":".join(_text(device, name) or default for name, default in names) for device in _objects(host, "Devices")]
 
 
 def _environment(config: Mapping[str, Any]) -> dict[str, str]:
@@ -88,10 +96,11 @@ def _environment(config: Mapping[str, Any]) -> dict[str, str]:
 
 def _log_config(host: Mapping[str, Any]) -> Json | None:
     """Keep an empty one: clients of Rancher read it without asking whether it is there."""
-    if host.get("LogConfig") is None:
-        return None
     config = _object(host, "LogConfig")
-    return {"driver": _text(config, "Type") or "", "config": _strings(config, "Config") or None}
+    if config.get("Type") is None and config.get("Config") is None:
+        return None
+    options = None if config.get("Config") is None else _strings(config, "Config")
+    return {"driver": _text(config, "Type") or "", "config": options}
 
 
 def _restart_policy(host: Mapping[str, Any]) -> Json | None:

@@ -9,7 +9,7 @@ or one subscriber is logged, and does not affect the others.
 import logging
 import uuid
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
@@ -18,15 +18,16 @@ import msgspec
 import trio
 
 from node.api.calls.call import Call
-from node.api.definitions import DEFINITIONS, definition_of_row
-from node.api.definitions.common import RowsOf
-from node.api.definitions.definition import Definition
 from node.api.http_server.errors import ApiError
-from node.api.resources.output import MAX_ANSWER_BYTES, ResourceWriter, embed, id_of, is_visible, render
-from node.model import TABLES, Change, State, Table
+from node.api.http_server.turns import with_checkpoints
+from node.api.resources.output import MAX_ANSWER_BYTES, ResourceWriter, embed, is_visible, render
+from node.api.sockets.affected import Changed, Key, affected, differences, find_gone
+from node.model import Change, State, Table
+from protocol.ids import Index
 
 log = logging.getLogger(__name__)
 
+CHANGE, GONE = "resource.change", "resource.gone"
 MAX_BEHIND = 4096
 """Resources in a subscriber's backlog."""
 MAX_HELD_BYTES = 256 * 1024 * 1024
@@ -37,9 +38,6 @@ AT_A_TIME = 100
 """Subscribers that are processed before other tasks run."""
 RIGHTS: frozenset[Table] = frozenset({"accounts", "api_keys", "environments", "members", "passwords"})
 """Tables that determine who may see what: after a change in them, all subscribers are checked."""
-
-Key = tuple[str, str]
-"""Type and id of a resource."""
 
 
 class Frame(str):
@@ -72,15 +70,30 @@ class Held:
         self.bytes += size
 
 
+@dataclass(frozen=True, slots=True)
+class Wishes:
+    """What a subscriber has asked for."""
+
+    includes: tuple[str, ...] = ()
+    types: frozenset[str] | None = None
+    """The types of its events; None for all."""
+    fields: frozenset[tuple[str, frozenset[str]]] = frozenset()
+    """The only fields of resources, by type; types that are not named have all."""
+    is_indexed: bool = False
+    """Whether its events have the log index, and tell also what is gone."""
+
+
 class Subscriber:
     """A subscriber's backlog."""
 
-    def __init__(self, call: Call, includes: tuple[str, ...]) -> None:
+    def __init__(self, call: Call, wishes: Wishes) -> None:
         assert call.again is not None
         self.again: Callable[[], Call] = call.again
         self.call = call
-        self.includes = includes
+        self.wishes = wishes
         self.is_behind = False
+        self.why_behind = "too far behind"
+        self.is_ping_due = wishes.is_indexed
         self.lost: str | None = None
         """Why it was disconnected."""
         self.owed = 0
@@ -94,7 +107,7 @@ class Subscriber:
     def view(self) -> tuple[Any, ...]:
         """Equal for subscribers that see all resources alike."""
         call = self.call
-        return (replace(call.caller, key_id=None, session=None), call.scope, call.role, call.urls, self.includes)
+        return (replace(call.caller, key_id=None, session=None), call.scope, call.role, call.urls, self.wishes)
 
     def offer(self, key: Key, frame: str) -> None:
         """Add an event; it replaces an earlier one of the same resource."""
@@ -108,13 +121,19 @@ class Subscriber:
         self.lost, self._frames = why, {}
         self._news.set()
 
-    def lose_track(self) -> None:
+    def lose_track(self, why: str = "too far behind") -> None:
         """Have it list everything again, since it has missed changes."""
-        self.is_behind = True
+        self.is_behind, self.why_behind = True, why
         self._news.set()
 
+    def ask_ping(self) -> None:
+        """Have a ping sent at once, if this subscriber's pings say anything."""
+        if self.wishes.is_indexed:
+            self.is_ping_due = True
+            self._news.set()
+
     async def wait_news(self) -> None:
-        """Wait until there are events, or the subscriber was disconnected."""
+        """Wait until there are events or a ping to send, or the subscriber was disconnected."""
         await self._news.wait()
 
     def take(self) -> list[str]:
@@ -124,18 +143,16 @@ class Subscriber:
         return frames
 
 
-@dataclass(frozen=True, slots=True)
-class _Changed:
-    definition: Definition
-    row: Any
-
-
 class Feed:
     """The subscribers of a node, and the changes to send to them."""
 
-    def __init__(self, now_ms: Callable[[], int], *, most_bytes: int = MAX_ANSWER_BYTES) -> None:
-        """`most_bytes` limits the resources that an event may include."""
-        self._now_ms = now_ms
+    def __init__(
+        self, now_ms: Callable[[], int], log_index: Callable[[], Index], *, most_bytes: int = MAX_ANSWER_BYTES
+    ) -> None:
+        """`log_index` returns the last entry that this node has applied; `most_bytes` limits the resources that an
+        event may include."""
+        self.now_ms = now_ms
+        self._log_index = log_index
         self._most_bytes = most_bytes
         self.held, self.most_held = Held(), MAX_HELD_BYTES
         self._clearing = trio.Lock()
@@ -147,6 +164,20 @@ class Feed:
         self._is_whole = False
         """Whether a new state came without a list of its changes."""
         self._wakeup = trio.Event()
+        self._is_telling = False
+        self._told_index = Index(0)
+        self._group_changed = trio.Event()
+
+    @property
+    def told_index(self) -> Index:
+        """The log entry up to which subscribers have all changes, or have them in their backlogs."""
+        if not self._is_telling and not self._wakeup.is_set():
+            self._told_index = self._log_index()
+        return self._told_index
+
+    def note_group(self) -> None:
+        """Have subscribers told that the leader may have changed."""
+        self._group_changed.set()
 
     def note(self, state: State, changes: Sequence[Change]) -> None:
         """Accept a new state; does nothing without subscribers."""
@@ -188,40 +219,64 @@ class Feed:
         self.discard(slowest)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Send the changes of new states until cancelled."""
+        """Send the changes of new states, and ask for pings, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._ask_pings)
+            task_status.started()
+            await self._tell_states()
+
+    async def _ask_pings(self) -> None:
+        """Have a ping sent to all whenever the leader changes, even while many changes are sent."""
+        while True:
+            await self._group_changed.wait()
+            self._group_changed = trio.Event()
+            for number, subscriber in enumerate(tuple(self._subscribers), 1):
+                subscriber.ask_ping()
+                if number % AT_A_TIME == 0:
+                    await trio.lowlevel.checkpoint()
+
+    async def _tell_states(self) -> None:
         # After a failure, compare states to find the changes that were not sent.
         self._is_whole = self._state is not None
         self._wakeup.set()
-        task_status.started()
         while True:
+            self._is_telling = False
             await self._wakeup.wait()
             self._wakeup = trio.Event()
             if self._state is None:
                 continue
-            state = self._state
+            self._is_telling = True
+            state, index = self._state, self._log_index()
             try:
                 await self._tell_changes(state)
             except Exception:
                 log.exception("changes could not be sent: all subscribers are disconnected, to list again")
                 for subscriber in self._subscribers:
                     subscriber.lose_track()
-            self._told = state if self._subscribers else None
+            self._told, self._told_index = state if self._subscribers else None, index
 
     async def _tell_changes(self, state: State) -> None:
         """Send the changes up to a state."""
         changes, is_whole = tuple(self._pending), self._is_whole
         self._pending, self._is_whole = {}, False
         if is_whole and self._told is not None:
-            changes = tuple(await _differences(self._told, state))
+            changes = tuple(await differences(self._told, state))
         if is_whole or any(change.table in RIGHTS for change in changes):  # Sessions expire without a change of a row.
-            await self._renew_all()
+            await self._renew_all(any(change.table == "members" for change in changes))
         await self._tell(changes)
 
-    async def _renew_all(self) -> None:
-        """Disconnect subscribers that have lost their rights."""
+    async def _renew_all(self, has_new_members: bool) -> None:
+        """Disconnect subscribers that have lost their rights.
+
+        Those that are told what is gone have to list again if they see other things, or the same ones differently.
+        """
         for number, subscriber in enumerate(tuple(self._subscribers), 1):
             try:
-                subscriber.call = subscriber.again()
+                view, subscriber.call = subscriber.view, subscriber.again()
+                sees_projects = subscriber.call.scope is None and subscriber.call.caller.kind == "user"
+                is_new = subscriber.view != view or (has_new_members and sees_projects)
+                if subscriber.wishes.is_indexed and is_new:
+                    subscriber.lose_track("your rights have changed")
             except ApiError as error:
                 subscriber.end(error.detail or error.code)
                 self.discard(subscriber)
@@ -249,12 +304,14 @@ class Feed:
 
     async def _tell_alike(self, members: Sequence[Subscriber], changes: Sequence[Change]) -> None:
         """Send changes to subscribers that see all resources alike."""
-        call = members[0].again()
-        for changed in affected(call, changes):
+        call, wishes = members[0].again(), members[0].wishes
+        for changed in affected(call, changes, self._told):
             await trio.lowlevel.checkpoint()
+            if wishes.types is not None and changed.definition.id not in wishes.types:
+                continue
             await self.make_room()
             try:
-                frame = await self._frame(call, changed, members[0].includes)
+                frame = await self._frame(call, changed, wishes)
             except ApiError as error:
                 # The resources that they include no longer fit into one event; the others go on.
                 for member in members:
@@ -266,19 +323,32 @@ class Feed:
                 continue
             if frame is not None:
                 await _offer(members, *frame)
+        if wishes.is_indexed and self._told is not None:
+            await self._tell_gone(members, call, changes, self._told)
 
-    async def _frame(self, call: Call, changed: _Changed, includes: tuple[str, ...]) -> tuple[Key, str] | None:
+    async def _tell_gone(
+        self, members: Sequence[Subscriber], call: Call, changes: Sequence[Change], told: State
+    ) -> None:
+        """Send which resources the subscribers have seen and will not see again."""
+        async for type_, identity in with_checkpoints(find_gone(call, changes, told)):
+            if (types := members[0].wishes.types) is None or type_ in types:
+                gone = {"name": GONE, "resourceType": type_, "resourceId": identity, "index": call.log_index}
+                await _offer(members, (type_, identity), self.held.frame(msgspec.json.encode(gone).decode()))
+
+    async def _frame(self, call: Call, changed: Changed, wishes: Wishes) -> tuple[Key, str] | None:
         definition, row = changed.definition, changed.row
         if not is_visible(call, definition) or not definition.may_see(call, row):
             return None
-        writer = ResourceWriter(self._most_bytes)
-        resource = {**render(call, definition, row), **await embed(call, definition, row, includes, writer)}
+        only = dict(wishes.fields).get(definition.id)
+        resource = render(call, definition, row, only=only)
+        resource |= await embed(call, definition, row, wishes.includes, ResourceWriter(self._most_bytes))
         frame = {
-            "name": "resource.change",
+            "name": CHANGE,
             "id": str(uuid.UUID(int=call.rng.getrandbits(128), version=4)),
             "resourceType": definition.id,
             "resourceId": resource["id"],
-            "time": self._now_ms(),
+            "time": self.now_ms(),
+            **({"index": call.log_index} if wishes.is_indexed else {}),
             "data": {"resource": resource},
         }
         return (definition.id, resource["id"]), self.held.frame(msgspec.json.encode(frame).decode())
@@ -289,64 +359,3 @@ async def _offer(members: Sequence[Subscriber], key: Key, frame: str) -> None:
         member.offer(key, frame)
         if number % AT_A_TIME == 0:
             await trio.lowlevel.checkpoint()
-
-
-async def _differences(old: State, new: State) -> list[Change]:
-    """Compare two states row by row, if there is no list of changes."""
-    found: list[Change] = []
-    for table in TABLES:
-        known: dict[int, Any] = getattr(old, table)
-        for number, row in getattr(new, table).items():
-            if known.get(number) != row:
-                found.append(Change(table, number))
-            if number % 200 == 0:
-                await trio.lowlevel.checkpoint()
-    return found
-
-
-def affected(call: Call, changes: Iterable[Change]) -> Iterable[_Changed]:
-    """Return the resources that changes affect, each once, without purged rows."""
-    seen: set[tuple[str, int]] = set()
-    for change in _with_derived(call, changes):
-        try:
-            found = tuple(_resources_of(call, change, seen))
-        except Exception:
-            log.exception("row %d of %s cannot be shown to subscribers", change.id, change.table)
-            continue
-        yield from found
-
-
-def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Iterable[_Changed]:
-    """Return the resources that show a row, without those in `seen`."""
-    row = getattr(call.state, change.table).get(change.id)
-    for asked in () if row is None else _SHOWING.get(change.table, ()):
-        definition = definition_of_row(row, asked)
-        if (definition.id, change.id) in seen or definition.find is None:
-            continue
-        seen.add((definition.id, change.id))
-        identity = id_of(definition, row)
-        if identity is not None and definition.find(call, identity) is not None:
-            yield _Changed(definition, row)
-
-
-def _with_derived(call: Call, changes: Iterable[Change]) -> Iterable[Change]:
-    """Add services whose containers have changed, since they show the containers' addresses."""
-    for change in changes:
-        yield change
-        if change.table == "containers":
-            row = call.state.containers.get(change.id)
-            if row is not None and row.service_id is not None:
-                yield Change("services", row.service_id)
-
-
-def _showing() -> dict[Table, tuple[Definition, ...]]:
-    """Return the types that show the rows of each table."""
-    found: dict[Table, tuple[Definition, ...]] = {}
-    for definition in DEFINITIONS:
-        if isinstance(definition.rows, RowsOf):
-            table = definition.rows.table
-            found[table] = (*found.get(table, ()), definition)
-    return found
-
-
-_SHOWING = _showing()

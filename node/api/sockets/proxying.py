@@ -12,11 +12,12 @@ from typing import Any
 
 import trio
 
-from node.api.definitions.streams import PROXY
+from node.api.definitions.streams import PROXY, why_lost
 from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import Request, Response, Tunnel
 from node.api.sockets.http_heads import Answer, InvalidHead, render_request, take_answer
-from node.api.sockets.streaming import INPUT_BYTES, HasState, Opens, container_of
+from node.api.sockets.merged_logs import Opens, Watched
+from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
 from node.auth.ring import ClusterKeys
 from node.error_groups import first_error
@@ -37,7 +38,7 @@ class Proxying:
     """Takes over the connections of such requests."""
 
     streams: Opens
-    replica: HasState
+    replica: Watched
     keys: ClusterKeys
     now_ms: Callable[[], int]
 
@@ -47,6 +48,8 @@ class Proxying:
         claims = tickets.read(self.keys, token, self.now_ms())
         if claims is None or PROXY not in claims:
             return http_error(401, "this needs a token of the last five minutes, as the container's `proxy` gives it")
+        if (why := why_lost(self.replica.state, claims, self.now_ms())) is not None:
+            return http_error(401, why)
         row = container_of(self.replica.state, claims)
         if row is None:
             return http_error(404, "the container is gone")
@@ -66,7 +69,7 @@ class Proxying:
         except* StreamClosed:
             why = "its host broke off"
         if not client.has_heard:
-            await client.write(_refusal(f"container {row.name}: {why}"))
+            await client.write(_refusal(f"container {row.title}: {why}"))
 
 
 @dataclass(slots=True)

@@ -9,23 +9,26 @@ import base64
 import binascii
 import logging
 import re
-from collections.abc import Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 import msgspec
 import trio
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.streams import DOCKER, EXEC, LOGS, STATS, find_stats_sources, is_there, why_no_docker
+from node.api.definitions.logs import LOGS, WISH
+from node.api.definitions.streams import DOCKER, EXEC, STATS, find_stats_sources, is_there, why_lost, why_no_docker
+from node.api.derived.logs import Frame, LogWish, encode_frames, from_claim
 from node.api.http_server.websocket import Socket, SocketClosed
 from node.api.resources.listing import Params
-from node.api.sockets.socket_routes import SocketRoute, SocketRoutes
+from node.api.sockets.merged_logs import MergedLogs, Opens, Watched
+from node.api.sockets.socket_routes import Serve, SocketRoute, SocketRoutes
 from node.auth.access import Caller, still
 from node.error_groups import first_error
 from node.model import Container, State
+from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
     Ended,
@@ -42,6 +45,7 @@ from node.peers.stream_messages import (
     StreamRequest,
 )
 from node.peers.streams import StreamFailed
+from node.ports import LogLine
 
 INPUT_BYTES = 32 * 1024
 COLUMNS, ROWS = 80, 24
@@ -49,32 +53,23 @@ COLUMNS, ROWS = 80, 24
 GATHER = 1.0
 LOOK_AGAIN = 2.0
 """How often to look for new containers and hosts of a service or an environment."""
+MAX_LINE_BYTES = 1024 * 1024
+"""The longest line of a log; the rest of a longer one is a line of its own."""
+WAITING = 4
+"""Parts of logs that wait until the client has room for them."""
 GONE, BROKEN = 1008, 1011
 _RESIZE = re.compile(r":resize ([0-9]{1,4}) ([0-9]{1,4})\Z")
 
 log = logging.getLogger(__name__)
 
 
-class Opens(Protocol):
-    """The part of node.peers.streams.Streams that this module needs."""
-
-    def open(self, host_id: int, request: StreamRequest) -> AbstractAsyncContextManager[StreamEnd]: ...
-
-
-class HasState(Protocol):
-    """The part of a replica that this module needs."""
-
-    @property
-    def state(self) -> State: ...
-
-
-def stream_routes(streams: Opens, replica: HasState) -> SocketRoutes:
+def stream_routes(streams: Opens, replica: Watched) -> SocketRoutes:
     """Return the routes of these websockets."""
     serving = _Serving(streams, replica)
-    stats = SocketRoute(serving.stats, STATS)
+    stats = SocketRoute(serving.for_holders(serving.stats), STATS)
     return {
-        "logs": SocketRoute(serving.logs, LOGS),
-        "exec": SocketRoute(serving.exec, EXEC),
+        "logs": SocketRoute(serving.for_holders(serving.logs), LOGS),
+        "exec": SocketRoute(serving.for_holders(serving.exec), EXEC),
         "stats": stats,
         "containerstats": stats,
         "hoststats": stats,
@@ -83,12 +78,36 @@ def stream_routes(streams: Opens, replica: HasState) -> SocketRoutes:
 
 
 class _Serving:
-    def __init__(self, streams: Opens, replica: HasState) -> None:
+    def __init__(self, streams: Opens, replica: Watched) -> None:
         self._streams = streams
         self._replica = replica
+        self._merged = MergedLogs(streams, replica)
+
+    def for_holders(self, serve: Serve) -> Serve:
+        """Return a handler that closes the websocket when the holder of its ticket has lost the right to it."""
+
+        async def watched(call: Call, socket: Socket, params: Params) -> None:
+            began = trio.current_time()
+
+            def why_not() -> str | None:
+                state, now_ms = self._replica.state, call.now + int((trio.current_time() - began) * 1000)
+                return why_lost(state, call.ticket or {}, now_ms)
+
+            if (why := why_not()) is not None:
+                await socket.close(GONE, why)
+                return
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_close_once, why_not, socket, nursery.cancel_scope)
+                await serve(call, socket, params)
+                nursery.cancel_scope.cancel()
+
+        return watched
 
     async def logs(self, call: Call, socket: Socket, params: Params) -> None:
         claims = call.ticket or {}
+        if claims[LOGS] is None or dict(params).get("format") == "json":
+            await self._send_frames(socket, from_claim(claims[WISH]))
+            return
         wanted, row = claims[LOGS], container_of(call.state, claims)
         if row is None or row.host_id is None:
             await socket.close(GONE, "the container is gone")
@@ -101,6 +120,26 @@ class _Serving:
             since=None if since is None else since / 1000,
         )
         await self._talk(socket, row.host_id, request, _send_log)
+
+    async def _send_frames(self, socket: Socket, wish: LogWish) -> None:
+        """Send the logs as JSON arrays, with as many frames in each as there are when the client has room."""
+        put, come = trio.open_memory_channel[Sequence[Frame]](WAITING)
+
+        async def read() -> None:
+            async with put:
+                await self._merged.read(wish, put.send)
+
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_cancel_when_closed, socket, nursery.cancel_scope)
+                nursery.start_soon(read)
+                async for frames in come:
+                    await socket.send_text(encode_frames(frames, times=wish.times).decode())
+                if wish.follow:
+                    await socket.close(GONE, f"the {wish.kind} is gone")
+                nursery.cancel_scope.cancel()
+        except* SocketClosed:
+            pass
 
     async def exec(self, call: Call, socket: Socket, params: Params) -> None:
         claims = call.ticket or {}
@@ -259,14 +298,22 @@ async def _cancel_when_closed(socket: Socket, scope: trio.CancelScope) -> None:
 
 
 async def _send_log(socket: Socket, stream: StreamEnd) -> Ended:
+    joiner = LineJoiner(MAX_LINE_BYTES)
     while (message := await stream.receive()) is not None:
         match message:
             case Lines(lines=lines):
                 for line in lines:
-                    await socket.send_text(f"{line.kind:02d} {line.at} {line.line.decode('utf-8', 'replace')}")
+                    if (whole := joiner.feed(line)) is not None:
+                        await socket.send_text(_text_of(whole))
             case Ended():
+                for rest in joiner.end():
+                    await socket.send_text(_text_of(rest))
                 return message
     return Ended(error="the container's host broke off")
+
+
+def _text_of(line: LogLine) -> str:
+    return f"{line.kind:02d} {line.at} {line.line.decode('utf-8', 'replace')}"
 
 
 async def _send_output(socket: Socket, stream: StreamEnd, *, has_control: bool) -> Ended:

@@ -2,40 +2,81 @@
 
 `eventNames` may be given several times, contain commas, and end with filters after a semicolon, which are ignored.
 Event names other than `resource.change` belong to the inner workings of Rancher: they are accepted, but there are no
-such events.
+such events.  Rancher's clients get exactly what Rancher sends; the other parameters are Corral's own.
 """
 
+import msgspec
 import trio
 
 from node.api.calls.call import Call
+from node.api.definitions import BY_PATH
+from node.api.http_server.errors import ApiError
 from node.api.http_server.websocket import TRY_AGAIN, Socket
 from node.api.resources.listing import Params
-from node.api.sockets.feed import Feed, Subscriber
+from node.api.resources.output import chosen_fields
+from node.api.sockets.affected import event_types
+from node.api.sockets.feed import CHANGE, Feed, Subscriber, Wishes
 from node.api.sockets.socket_routes import Serve
+from node.model import host_of_node
+from node.ports import Replica
+from protocol.ids import Index, NodeId
 
 PING_EVERY = 5.0
 PING = '{"name":"ping"}'
-CHANGE = "resource.change"
 POLICY = 1008
+FIELDS = "fields."
+"""Begins the parameters that choose the fields of a type."""
+
+
+def values_of(params: Params, wanted: str) -> list[str]:
+    """Return the values of a parameter that may be a list, and may be given several times."""
+    given = (value for name, value in params if name.lower() == wanted.lower())
+    return [text for value in given for one in value.split(",") if (text := one.strip())]
 
 
 def event_names(params: Params) -> frozenset[str]:
     """Return the event names in a query."""
-    given = (value for name, value in params if name.lower() == "eventnames")
-    names = (one.partition(";")[0].strip() for value in given for one in value.split(","))
+    names = (one.partition(";")[0].strip() for one in values_of(params, "eventNames"))
     return frozenset(name for name in names if name)
+
+
+def wishes_of(call: Call, params: Params) -> Wishes:
+    """Return what a subscriber asks for; ApiError if it names a type without events, or an unknown field."""
+    types: frozenset[str] | None = None
+    for name in values_of(params, "resourceTypes"):
+        types = (types or frozenset()) | _types_of(name)
+    fields: dict[str, frozenset[str]] = {}
+    for name, value in params:
+        if name.lower().startswith(FIELDS):
+            of = name[len(FIELDS) :]
+            for each in _types_of(of):
+                chosen = chosen_fields(call, BY_PATH[of.lower()], [value]) or frozenset()
+                fields[each] = fields.get(each, frozenset()) | chosen
+    if CHANGE not in event_names(params):
+        types = frozenset()
+    includes = tuple(sorted({value for name, value in params if name == "include"}))
+    return Wishes(includes, types, frozenset(fields.items()), is_indexed=values_of(params, "corral") == ["1"])
+
+
+def _types_of(name: str) -> frozenset[str]:
+    if not (found := event_types(name)):
+        raise ApiError("InvalidOption", f"there are no events for the type {name[:40]!r}")
+    return found
 
 
 def subscribing(feed: Feed) -> Serve:
     """Return the handler for the websockets of a node's subscribers."""
 
     async def serve(call: Call, socket: Socket, params: Params) -> None:
-        names = event_names(params)
-        if not names:
+        if not event_names(params):
             await socket.close(POLICY, f"say what to follow: eventNames={CHANGE}")
             return
-        subscriber = Subscriber(call, tuple(sorted({value for name, value in params if name == "include"})))
-        if CHANGE in names:
+        try:
+            subscriber = Subscriber(call, wishes_of(call, params))
+        except ApiError as error:
+            await socket.close(POLICY, str(error))
+            return
+        if subscriber.wishes.types != frozenset() or subscriber.wishes.is_indexed:
             feed.add(subscriber)
         try:
             async with trio.open_nursery() as nursery:
@@ -58,18 +99,42 @@ async def _send_news(subscriber: Subscriber, socket: Socket, feed: Feed) -> None
     """Send events, and a ping as often as clients expect; return when the subscriber was disconnected."""
     ping_at = trio.current_time() + PING_EVERY
     while True:
-        with trio.move_on_at(ping_at):
-            await subscriber.wait_news()
+        # Read it first: a ping follows all events up to its index.
+        index = feed.told_index
         await _send_frames(subscriber, socket, feed)
         if subscriber.lost is not None:
             await socket.close(POLICY, subscriber.lost)
             return
         if subscriber.is_behind:
-            await socket.close(TRY_AGAIN, "too far behind; list again what you follow, then subscribe")
+            await socket.close(TRY_AGAIN, f"{subscriber.why_behind}; list again what you follow, then subscribe")
             return
-        if trio.current_time() >= ping_at:
-            await socket.send_text(PING)
+        if subscriber.is_ping_due or trio.current_time() >= ping_at:
+            subscriber.is_ping_due = False
+            here = subscriber.call.here.replica
+            await socket.send_text(render_ping(here, index, feed.now_ms()) if subscriber.wishes.is_indexed else PING)
             ping_at = trio.current_time() + PING_EVERY
+        with trio.move_on_at(ping_at):
+            await subscriber.wait_news()
+
+
+def render_ping(replica: Replica, index: Index, now_ms: int) -> str:
+    """Return a ping that says who leads, and since when this node has known no leader."""
+    view = replica.consensus
+    ping = {
+        "name": "ping",
+        "time": now_ms,
+        "index": index,
+        "leader": None if view.leader is None else _name_of(replica, view.leader),
+        "staleSince": view.stale_since,
+        "node": _name_of(replica, view.node),
+    }
+    return msgspec.json.encode(ping).decode()
+
+
+def _name_of(replica: Replica, node: NodeId) -> str:
+    """Return the name of a node's host, or the start of its id before the state knows the host."""
+    host = host_of_node(replica.state, node)
+    return node[:8] if host is None else host.name
 
 
 async def _send_frames(subscriber: Subscriber, socket: Socket, feed: Feed) -> None:

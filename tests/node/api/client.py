@@ -6,9 +6,10 @@ from dataclasses import dataclass
 from typing import Any
 
 import msgspec
+import trio
 
 from node.api.calls.access import Access
-from node.api.calls.call import HostUsages, Operations
+from node.api.calls.call import HostUsages, JoinSecrets, Operations, ReadsLogs
 from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
@@ -16,7 +17,9 @@ from node.api.v1 import Api
 from node.auth.ring import ClusterKeys, derive_keys
 from node.model import AuditEntry
 from protocol.seal import Keyring
+from tests.fakes.lookups import FakeLookups
 from tests.fakes.replica import FakeReplica
+from tests.fakes.sealed import KeyHolder
 
 BASE = "http://h1:8080"
 KEYS = derive_keys(Keyring(bytes(range(32))))
@@ -38,6 +41,13 @@ class Answer:
         return list(self.body["data"])
 
 
+class NoLogs:
+    """The logs of containers that print nothing."""
+
+    async def read(self, wish: object, give: object) -> None:
+        await trio.lowlevel.checkpoint()
+
+
 class Client:
     """Talks to one node's API in process."""
 
@@ -52,6 +62,8 @@ class Client:
         keys: ClusterKeys | None = None,
         sockets: SocketRoutes | None = None,
         usages: HostUsages | None = None,
+        join_secrets: JoinSecrets | None = None,
+        logs: ReadsLogs | None = None,
     ) -> None:
         self.audited: list[AuditEntry] = []
         """What the audit log was told."""
@@ -67,6 +79,10 @@ class Client:
             keys=keys or KEYS,
             sockets=sockets,
             usages=usages,
+            comparer=KeyHolder(),
+            lookups=FakeLookups(),
+            join_secrets=join_secrets,
+            logs=logs or NoLogs(),
             quota_alarms=lambda: replica.quotas.alarms,
             audit=self.audited.append,
         )

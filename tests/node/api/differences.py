@@ -3,6 +3,8 @@
 A row of DIFFERENCES is a regular expression over a line of the comparison; CAPTURED names every type of both documents.
 """
 
+from node.api.definitions.launch import NEWER_FIELDS
+
 DIFFERENCES = (
     (
         "type (cluster|clusterMember|doctorReport|leaveInput|transferLeaderInput)",
@@ -16,6 +18,44 @@ DIFFERENCES = (
         "there are no agents apart from nodes",
     ),
     (r"host field missing (agentId|apiProxy)", "there are no agents apart from nodes"),
+    (
+        r"activeSetting (collectionMethods|link extra collection|field value\.update).*",
+        "settings answer as this type, so it is read and changed like setting",
+    ),
+    (r"instanceHealthCheck field (interval\.min|requestLine\.maxLength)", "checks have bounds"),
+    (r"serviceLink field name\.validChars", "`shop/stock` is a name too: containers look up `stock.shop`"),
+    (r"(dnsService|environment|service) actions extra continueupgrade", "goes on with an upgrade that was cancelled"),
+    (r"inServiceUpgradeStrategy field extra rollbackAfterMillis", "rolls back by itself"),
+    (r"inServiceUpgradeStrategy field extra new(After|Until)Index", "which containers an upgrade made"),
+    (r"type launchVersion|service links extra launchVersions", "what a service ran before"),
+    (r"type dnsLookup(Input)?|container actions extra lookup", "looks up a name as the container does"),
+    (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
+    (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
+    (r"service field extra currentScale", "how many containers run, as later releases of Rancher 1 tell"),
+    (r"\w+ field extra (memory|milliCpu)(Reservation|Reserved)?", "what hosts have, and keep for containers"),
+    (
+        r"(container|instance|virtualMachine) (field|link) extra (serviceId|environmentId)",
+        "lists of containers say what they belong to, without a request for each",
+    ),
+    (rf"type (ulimit|volumeOptions)|\w+ field extra ({'|'.join(NEWER_FIELDS)})", "options that Docker has today"),
+    (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
+    (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),
+    (
+        r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra secrets",
+        "secrets as files in containers, as later releases of Rancher 1 have them",
+    ),
+    (r"environment field extra warnings", "what the compose files of a stack say without effect"),
+    (r"environment field previous(Environment|ExternalId)\.\w+", "the cluster sets them itself at an upgrade"),
+    (r"type historyEvent", "what has happened to a resource, and why"),
+    (r"type hostEvacuation|host actions extra evacuate", "drains a host, as later releases of Rancher 1 do"),
+    (r"host field extra drain", "which containers of a drained host still move, and which stay"),
+    (r"type balance|(project|service) link extra moves", "the moves that would even out the containers"),
+    (
+        r"type containerMigration|\w+ actions migrate input or output|\w+ field extra movesToHostId",
+        "a container moves to the host that the client names",
+    ),
+    (r"container field extra hostPrivileges", "which containers have power over their host"),
+    (r"subscribe field missing agentId", "there are no agents apart from nodes"),
     (r"auditLog field extra previousObject", "what a change replaced"),
     (r"auditLog field extra hostId", "any host can be asked, and none can speak for another"),
     (r"dnsService field launchConfig\.create", "an alias has no containers"),
@@ -41,10 +81,15 @@ DIFFERENCES = (
     (r"localAuthConfig field name\.maxLength", "an account's name has a bound"),
     (r"(account|password|projectMember) field uuid\.create", "uuids are drawn by the node"),
     (r"containerExec (collectionMethods|link) .*", "there is never a list of commands that run"),
-    (r"containerLogs field extra since", "for those who have read up to some moment"),
+    (r"containerLogs field extra (after|since)", "for those who have read up to some moment"),
+    (r"containerLogs field extra timestamps", "whether lines in JSON have their time"),
+    (r"(environment|service) actions extra logs", "the logs of all containers in one stream"),
+    (r"container field extra (exitCode|exitReason|finishedAt|startedAt)", "how a container has ended, and when"),
     (r"containerLogs field lines\.max", "a bound to what one question costs"),
+    (r"containerLogs field lines\.description", "what happens without it"),
     (r"identity field extra user", "clients read it: every identity here is a person"),
     (r"setting field value\.update", "the methods say that only administrators set it"),
+    (r"account field kind\.(create|update)", "only administrators make and change accounts, as the methods say"),
     (r"account field (externalId|externalIdType)\.update", "whom an account stands for is said when it is made"),
     (r"projectMember actions missing (update|activate|deactivate|remove)", "setmembers of the project changes them"),
     (r"projectMember field description\.(create|update)", "members have no description"),
@@ -52,10 +97,6 @@ DIFFERENCES = (
     (r"project field kind\.default", "the default belongs to accounts"),
     (r"project field uuid\.create", "uuids are drawn by the node"),
     (r"apiKey field (publicValue|secretValue)\.create", "keys are drawn by the node, nobody chooses them"),
-    (
-        r"registrationToken field (command|token|registrationUrl)\.readOnCreateOnly",
-        "shown once, kept as a hash",
-    ),
     (r"certificate field key\.readOnCreateOnly", "a certificate's key is not even shown once"),
     (r"registrationToken field image\.description", "there is none: it says so"),
     (r"registrationToken (field|filter) extra expires", "tokens may end; Rancher's never did"),
@@ -96,7 +137,7 @@ DIFFERENCES = (
 _MACHINES = "machines: hosts that Rancher made at a provider, which Corral does not"
 CAPTURED: dict[str, str | None] = {
     "account": None,
-    "activeSetting": "a setting says itself what is in force, as activeValue",
+    "activeSetting": None,
     "addOutputsInput": None,
     "addRemoveLoadBalancerServiceLinkInput": None,
     "addRemoveServiceLinkInput": None,
@@ -226,7 +267,7 @@ CAPTURED: dict[str, str | None] = {
     "stateTransition": "tables and parts of Rancher's server itself",
     "statsAccess": None,
     "storagePool": None,
-    "subscribe": "a websocket, not a resource of its own",
+    "subscribe": None,
     "task": "tables and parts of Rancher's server itself",
     "taskInstance": "tables and parts of Rancher's server itself",
     "toServiceUpgradeStrategy": None,

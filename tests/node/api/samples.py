@@ -24,15 +24,29 @@ SAMPLES: Mapping[str, Any] = {
     "changeSecretInput.oldSecret": PASSWORD,
     "changeMemberInput.externalId": "1a1",
     "changeMemberInput.role": "owner",
+    "cpuPeriod": 50_000,
+    "cpuQuota": 25_000,
+    "deviceCgroupRules": ["c 188:* rw"],
+    "healthCmd": ["CMD", "true"],
+    "stopSignal": "SIGQUIT",
+    "sysctls": {"net.core.somaxconn": "1024"},
+    "tmpfs": {"/run": "size=1m"},
+    "ulimit.name": "nofile",
+    "cpuSet": "0",
     "dataVolumes": ["/cache"],
+    "dnsLookupInput.query": "EjQBAAABAAAAAAAAA3dlYgAAAQAB",
     "devices": ["/dev/null:/dev/null:rwm"],
     "dns": ["192.0.2.53"],
     "dnsSearch": ["example.com"],
     "expose": ["90"],
     "extraHosts": ["db:192.0.2.7"],
     "imageUuid": "docker:nginx:1.8-alpine",
+    "requestLine": "GET /ping HTTP/1.0",
     "localAuthConfig.accessMode": "unrestricted",
     "logConfig": {"driver": "json-file", "config": {"max-size": "1m"}},
+    "memory": 64 << 20,
+    "memoryReservation": 64 << 20,
+    "memorySwap": 0,
     "networkMode": "bridge",
     "password.secretValue": PASSWORD,
     "ports": ["8081:80/tcp"],
@@ -40,19 +54,27 @@ SAMPLES: Mapping[str, Any] = {
     "registrationToken.accountId": "1a5",
     "registry.serverAddress": "docker.io",
     "restartPolicy.name": "on-failure",
+    "secondaryLaunchConfig.name": "beside",
+    "secret.value": "Y2FuYXJ5IGluIGEgZmlsZQ==",
+    "secretComparisonInput.value": "b3RoZXI=",
+    "secretMount.name": "in-1a5",
+    "secretMount.target": "/run/secrets/sample",
+    "securityOpt": ["no-new-privileges"],
     "setProjectMembersInput.members": [{"externalId": "1a1", "role": "owner"}],
+    "workingDir": "/srv",
 }
 """By `type.field` or, for every type that has one, by the field alone."""
 NEEDED: Mapping[str, tuple[str, ...]] = {
-    "account": ("name",),
     "changeMemberInput": ("role",),
-    "container": ("name", "imageUuid"),
+    "container": ("imageUuid",),
+    "inServiceUpgradeStrategy": ("launchConfig",),
     "launchConfig": ("imageUuid",),
     "localAuthConfig": ("enabled", "username", "password"),
     "password": ("publicValue", "secretValue"),
-    "project": ("name",),
     "restartPolicy": ("name",),
+    "secondaryLaunchConfig": ("imageUuid",),
     "service": ("launchConfig",),
+    "serviceUpgrade": ("inServiceStrategy",),
     "setting": ("name", "value"),
 }
 """Fields that a new one needs although its schema does not say so."""
@@ -91,6 +113,8 @@ class Maker:
 
     def value(self, type_: str, name: str, spec: Schema) -> Any:
         """A value that a field takes."""
+        if (type_, name) == ("registry", "serverAddress") and not self.word.startswith("in-"):
+            return f"{self.word}.example"  # The sample is there already: see tests.node.api.world.
         for key in (f"{type_}.{name}", name):
             if key in SAMPLES:
                 return SAMPLES[key]

@@ -8,22 +8,25 @@ from typing import Any
 import pytest
 
 from node.api.definitions import DEFINITIONS, definition_of_row
-from node.api.definitions.definition import Definition
+from node.api.definitions.definition import Definition, define
 from node.api.resources.parse import MAX_JSON_DEPTH
 from tests.node.api.trials import trial, verdict
-from tests.node.api.walk import owner_of
+from tests.node.api.walk import owner_of, without_projects
 from tests.node.api.world import OWN, World
 
 MADE = [one for one in DEFINITIONS if one.create is not None]
 CHANGED = [one for one in DEFINITIONS if one.update is not None]
 ACTING = [one for one in DEFINITIONS if one.actions and one.rows is not None and one.find is not None]
-UNIQUE = {"container", "dnsService", "environment", "password", "project", "service"}
+UNIQUE = {"dnsService", "environment", "password", "project", "service"}
 """Types of which two cannot be called the same, besides those whose schema says so."""
+
+
+HAS_NONE = define("string")
 
 
 async def rows_of(world: World, definition: Definition) -> list[Any]:
     """What those who are asked here may change, if it can be changed."""
-    rows = (await world.root.get(f"/v1/{definition.plural}?sort=id")).data
+    rows = without_projects(definition, (await world.root.get(f"/v1/{definition.plural}?sort=id")).data)
     return [row for row in rows if owner_of(row) in (OWN, None)] or rows
 
 
@@ -88,10 +91,14 @@ async def test_second_one_of_the_same_name_is_refused_where_names_are_unique(
 ) -> None:
     tried = trial(world, definition)
     url, body = f"/v1/{definition.plural}", tried.good.body(definition.id)
+    if definition.fields.get("name", HAS_NONE).create:
+        body["name"] = "good"
     assert (await tried.caller.client.ask("POST", url, body, tried.caller.headers)).status == 201
     before = world.replica.state
     answer = await tried.caller.client.ask("POST", url, body, tried.caller.headers)
-    if definition.id in UNIQUE or any(spec.unique for spec in definition.fields.values()):
+    if definition.id == "registry":
+        assert (answer.status, answer.body["code"]) == (400, "ServerAddressUsed")
+    elif definition.id in UNIQUE or any(spec.unique for spec in definition.fields.values()):
         assert (answer.status, answer.body["code"], world.replica.state is before) == (422, "NotUnique", True)
     else:
         assert answer.status == 201, answer.body["detail"]
@@ -110,9 +117,9 @@ async def test_action_is_done_where_it_is_offered_and_refused_everywhere_else(
         for action in concrete.actions:
             body = tried.good.body(action.input or "") if action.input in tried.good.schemas else {}
             answer, is_same = await tried.ask("POST", f"{url}/?action={action.name}", body)
-            if answer.body.get("code") == "InvalidReference":
-                continue  # It would be linked to itself.
-            if action.name in shown:
+            if action.later is not None:
+                assert (verdict(answer)[1], is_same) == ("ActionNotAvailable", True)
+            elif action.name in shown:
                 assert answer.status in (200, action.status), (url, action.name, answer.body)
             else:
                 assert (answer.status in (403, 409, 422), is_same) == (True, True), (url, action.name, answer.body)
@@ -122,8 +129,8 @@ async def test_action_is_done_where_it_is_offered_and_refused_everywhere_else(
 async def test_action_with_a_bad_value_is_refused_by_its_name(definition: Definition, world: World) -> None:
     tried = trial(world, definition)
     for row in await rows_of(world, definition):
-        for name, url in (await tried.ask("GET", row["links"]["self"], None))[0].body["actions"].items():
-            takes = next(one.input for one in definition_of_row(None, definition).actions if one.name == name)
-            if takes is not None:
-                await tried.refuse("POST", url, takes, "create", tried.good.body(takes))
+        shown = (await tried.ask("GET", row["links"]["self"], None))[0].body["actions"]
+        for action in definition_of_row(None, definition).actions:
+            if action.name in shown and action.input is not None and action.later is None:
+                await tried.refuse("POST", shown[action.name], action.input, "create", tried.good.body(action.input))
     tried.check()

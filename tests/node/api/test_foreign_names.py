@@ -132,7 +132,7 @@ async def test_no_answer_names_what_is_foreign(name: str, world: World) -> None:
 async def test_administrator_is_told_whose_the_name_is(world: World) -> None:
     """A member learns only that it is taken."""
     world.replica.restore(planted(world))
-    for name, expected in (("admin", f"environment 7 is already called {CANARY}"), ("user", "choose another one")):
+    for name, expected in (("admin", f"environment 1a7 is already called {CANARY}"), ("user", "choose another one")):
         caller = next(caller for caller in world.callers if caller.name == name)
         refused = (await caller.client.post("/v1/projects", {"name": CANARY.lower()})).body
         assert (refused["code"], refused["fieldName"]) == ("NotUnique", "name")

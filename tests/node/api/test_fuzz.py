@@ -22,6 +22,7 @@ EXAMPLES = int(os.environ.get("CORRAL_FUZZ", "150"))
 PLURALS = [definition.plural for definition in DEFINITIONS]
 FIELDS = sorted({name for definition in DEFINITIONS for name in definition.fields})
 LINKS = sorted({link.name for definition in DEFINITIONS for link in definition.links})
+FILES = {file.name.lower() for definition in DEFINITIONS for file in definition.files}
 ACTIONS = sorted({action.name for definition in DEFINITIONS for action in definition.actions})
 IDS = [
     "1a5", "1e1", "1s1", "1i1", "1h1", "1c1", "1sem1", "cluster", "v1", "1", "1s99999999999999", "%00", "é", "..", "",
@@ -99,8 +100,10 @@ class Conversation:
         for _ in range(self._draw(st.integers(1, 6))):
             schema = self._schemas[self._draw(st.sampled_from(listed))]
             answer = await self._ask("GET", schema["links"]["collection"] + self._query(schema))
-            if answer.status == 401:
-                return  # It has shut itself out.
+            if answer.status == 401 or "there is no active project" in str(answer.body.get("detail")):
+                return  # It has shut itself out, or deactivated its environment.
+            if answer.status == 426:
+                continue  # Only a websocket.
             rows = answer.data
             if rows and self._draw(st.booleans()):
                 await self._do_something_to(schema, self._draw(st.sampled_from(rows)))
@@ -143,6 +146,8 @@ class Conversation:
         answer = await self._caller.client.ask(method, url, body, self._caller.headers)
         assert answer.status < 500, (method, url, body, answer.body)
         assert answer.status < 300 or self._world.replica.state is before, (method, url, body)
+        if answer.status == 200 and url.rpartition("/")[2].lower() in FILES:
+            return answer  # A download has no schema.
         assert misfits(self._schemas, answer.body) == [], (method, url, body)
         return answer
 

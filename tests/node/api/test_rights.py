@@ -22,7 +22,7 @@ CALLERS = (
     "admin", "admin inside", "owner", "member", "restricted", "readonly", "user", "account key", "environment key",
     "anonymous",
 )  # fmt: skip
-WITHHELD = {"admin": set[str](), "environment key": {"account", "password", "registrationToken"}}
+WITHHELD = {"admin": set[str](), "environment key": {"password", "registrationToken"}}
 """What Rancher lets these do and Corral does not: an environment's key is no person, and brings in no machines."""
 REFUSED = (401, 403, 404, 405)
 """Statuses for a right that is missing; with any other one the caller was let through."""
@@ -151,7 +151,8 @@ def test_methods_are_those_of_the_captured_schemas(caller: str, captured: str) -
     theirs = {(type_, name) for type_ in listed for name in methods_of(load(captured)[type_])}
     ours = {(type_, name) for type_, name in let_through(caller) if type_ in listed and name in METHODS.values()}
     captured_without_owner = {("project", "update"), ("project", "delete")}
-    assert ours - theirs <= captured_without_owner
+    like_setting = {("activeSetting", "list"), ("activeSetting", "update")}
+    assert ours - theirs <= captured_without_owner | like_setting
     assert {type_ for type_, _ in theirs - ours if BY_ID[type_].later is None} <= WITHHELD[caller]
 
 

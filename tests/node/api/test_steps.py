@@ -28,6 +28,9 @@ from tests.node.api.samples import Maker
 from tests.node.api.walk import Operation, operations_of
 from tests.node.api.world import OWN, QuietOperations, World
 
+PARTS = 8
+"""All types together take longer than one test may."""
+
 
 class FullReplica(FakeReplica):
     """Applies commands as a replica does that keeps its indexes, and takes each back when it is asked to."""
@@ -70,8 +73,8 @@ class Trial:
         self.client = Client(self.replica, is_local=True, operations=QuietOperations())
         self.maker: Maker = world.maker(OWN, "new")
 
-    async def ask(self, name: str, method: str, url: str, body: object = b"") -> Any:
-        """Ask for something, once more if a step was long, and return the answer's object; {} for a page."""
+    async def ask(self, name: str, method: str, url: str, body: object = b"") -> bytes:
+        """Ask for something, once more if a step was long, and return the body of the answer."""
         data = body if isinstance(body, bytes) else msgspec.json.encode(body)
         for _ in range(3):
             with self.clock.measuring(name) as took:
@@ -80,7 +83,7 @@ class Trial:
             if took() <= LONGEST:
                 break
         assert response.status < 500, (name, response.body[:300])
-        return msgspec.json.decode(response.body) if response.body[:1] == b"{" else {}
+        return response.body
 
 
 @pytest.fixture(scope="module")
@@ -106,12 +109,12 @@ async def measured(trial: Trial) -> AsyncIterator[Trial]:
 
 async def read(trial: Trial, definition: Definition, url: str) -> list[Mapping[str, Any]]:
     """List a type in every way; return some of its rows."""
-    schema = await trial.ask("schema", "GET", f"/v1/schemas/{definition.id}")
+    schema = msgspec.json.decode(await trial.ask("schema", "GET", f"/v1/schemas/{definition.id}"))
     includes = "&".join(f"include={name}" for name in schema.get("includeableLinks") or ())
     filters = "&".join(["name_like=%25a%25b%25c%25"] * 32)
     for query in (includes, filters, "limit=-1&sort=name", "limit=10000"):
         await trial.ask(f"GET {definition.plural}?{query[:40]}", "GET", f"{url}?{query}")
-    return list((await trial.ask(f"GET {definition.plural}", "GET", url)).get("data", ()))
+    return list(msgspec.json.decode(await trial.ask(f"GET {definition.plural}", "GET", url)).get("data", ()))
 
 
 async def operate(trial: Trial, definition: Definition, url: str, operation: Operation, row: Mapping[str, Any]) -> None:
@@ -127,14 +130,19 @@ async def operate(trial: Trial, definition: Definition, url: str, operation: Ope
         await trial.ask(f"{name} {path}", operation.method, target, large)
 
 
-async def test_no_step_of_any_operation_takes_long_in_a_full_cluster(measured: Trial) -> None:
-    for definition in DEFINITIONS:
+@pytest.mark.parametrize("part", range(PARTS))
+async def test_no_step_of_any_operation_takes_long_in_a_full_cluster(measured: Trial, part: int) -> None:
+    for definition in DEFINITIONS[part::PARTS]:
         url = f"/v1/projects/{OWN}/{definition.plural}"
         rows = await read(measured, definition, url) if definition.rows is not None else []
         for operation in operations_of(definition):
             if operation.name != "list":
                 offering = (row for row in rows if operation.name[1:] in row.get("actions", ()))
                 await operate(measured, definition, url, operation, next(offering, rows[0] if rows else {"id": "1x9"}))
+    measured.clock.check()
+
+
+async def test_no_step_takes_long_for_a_body_full_of_anything(measured: Trial) -> None:
     for what, body in raw_bodies():
         await measured.ask(f"a body full of {what}", "POST", f"/v1/projects/{OWN}/services", body)
     measured.clock.check()

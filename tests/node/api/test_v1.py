@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from node.api.http_server.errors import ApiError
-from node.commands import CreateStack, SetSetting
+from node.commands import CreateStack, SetSetting, UpdateStack
 from node.model import Host
 from node.plan.leader.quotas import SETTING
 from node.ports import MemberView, Unavailable
@@ -245,8 +245,41 @@ async def test_without_a_leader_reads_go_on_marked_and_writes_are_told_when_to_r
     assert read.headers["X-Corral-Stale-Since"] == "2016-04-12T06:00:00Z"
     write = await client.post("/v1/environments", {"name": "two"})
     assert (write.status, write.body["code"]) == (503, "ServiceUnavailable")
-    assert write.headers["Retry-After"] == "2"
+    assert (write.headers["Retry-After"], write.body["retryAfter"]) == ("2", 2)
     assert "leader" in write.body["detail"]
+
+
+async def test_answer_has_the_log_index_of_the_state_that_it_shows() -> None:
+    replica = FakeReplica(open_access=True)
+    client = Client(replica)
+    made = await client.post("/v1/environments", {"name": "one"})
+    assert int(made.headers["X-Corral-Index"]) == replica.applied_index == 2
+    for target in ("/v1/environments", "/v1/environments/1e1", "/v1", "/v1/schemas", "/v1/environments/1e9"):
+        assert (await client.get(target)).headers["X-Corral-Index"] == "2"
+    refused = await client.post("/v1/environments", {"name": "one"})
+    assert (refused.status, refused.headers["X-Corral-Index"]) == (422, "2")
+    changed = await client.put("/v1/environments/1e1", {"description": "new"})
+    assert int(changed.headers["X-Corral-Index"]) == replica.applied_index
+
+
+async def test_list_keeps_its_index_while_the_state_moves_on() -> None:
+    replica = FakeReplica(open_access=True)
+    client = Client(replica)
+    for number in range(30):
+        await make_stack(client, f"stack{number}")
+    answers = []
+
+    async def read() -> None:
+        answers.append(await client.get("/v1/environments"))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(read)
+        while not answers:
+            replica.apply(UpdateStack(id=30, description=str(replica.applied_index + 1)))
+            await trio.lowlevel.checkpoint()
+    (answer,) = answers
+    assert answer.data[-1]["description"] in (None, answer.headers["X-Corral-Index"])
+    assert int(answer.headers["X-Corral-Index"]) < replica.applied_index
 
 
 class FakeOperations:
@@ -401,6 +434,9 @@ async def test_read_waits_for_the_latest_state_when_the_client_says_so() -> None
     assert waited == []
     assert (await client.ask("GET", "/v1/clusters", headers={"X-Corral-Read": "linearizable"})).status == 200
     assert waited == [5.0]
+    await make_stack(client)
+    late = await client.ask("PUT", "/v1/environments/1e1", {"description": "a"}, {"If-Match": '"old"'})
+    assert (late.status, waited) == (412, [5.0, 5.0]), "what it depends on must be the latest, too"
     refused = await client.ask("GET", "/v1/clusters", headers={"X-Corral-Read": "newest"})
     assert (refused.status, refused.body["code"]) == (422, "InvalidOption")
 
@@ -427,3 +463,37 @@ async def test_leadership_goes_to_the_host_that_is_named_or_to_any() -> None:
     assert (await client.ask("POST", url, {})).status == 202
     assert operations.transferred == [1, None]
     assert (await client.ask("POST", url, {"hostId": "1h77"})).status == 422
+
+
+@pytest.mark.parametrize("name", [{}, {"name": None}, {"name": ""}], ids=str)
+async def test_what_needs_no_name_is_made_without_one(name: dict[str, Any]) -> None:
+    client = Client(FakeReplica(open_access=True))
+    for plural, body in (("containers", {"imageUuid": "docker:redis"}), ("projects", {}), ("accounts", {})):
+        for _ in range(2):
+            made = await client.post(f"/v1/{plural}", {**body, **name})
+            assert (made.status, made.body["name"]) == (201, None), plural
+        assert (await client.put(made.body["links"]["self"], made.body)).status == 200, plural
+
+
+async def test_settings_say_what_is_in_force_and_are_saved_as_they_are_read() -> None:
+    replica = FakeReplica(open_access=True)
+    client = Client(replica)
+    rows = {row["name"]: row for row in (await client.get("/v1/settings")).data}
+    assert {row["type"] for row in rows.values()} == {"activeSetting"}
+    assert rows["help.enabled"]["value"] == "true"
+    shown = rows["api.host"]
+    saved = await client.put(shown["links"]["self"], {**shown, "value": "http://corral.example"})
+    assert (saved.body["value"], saved.body["activeValue"], saved.body["inDb"]) == (
+        *["http://corral.example"] * 2,
+        True,
+    )
+
+
+@pytest.mark.parametrize("platform", ["linux", "darwin", "windows"])
+async def test_link_to_rancher_compose_is_the_one_that_is_set_or_says_how_to_set_one(platform: str) -> None:
+    client = Client(FakeReplica(open_access=True))
+    url = f"/v1/settings/rancher.compose.{platform}.url"
+    missing = await client.get((await client.get(url)).body["value"])
+    assert (missing.status, f"node setting set rancher.compose.{platform}.url" in missing.body["detail"]) == (404, True)
+    await client.put(url, {"value": "https://mirror.example/rancher-compose.tar.gz"})
+    assert (await client.get(url)).body["value"] == "https://mirror.example/rancher-compose.tar.gz"

@@ -36,6 +36,8 @@ UNSEEN = {
     "container.name": "a container keeps its name for life: changing it is refused",
     "environment.startOnCreate": "about the services that come with it, of which there are none yet",
     "launchConfig.description": "services and containers have descriptions of their own",
+    "launchConfig.dataVolumesFromLaunchConfigs": "it names a sidekick, of which there is none",
+    "launchConfig.networkLaunchConfig": "it names a sidekick, of which there is none",
     "project.members": "read through their link",
 }
 """Fields that are taken and not shown, or not taken although the schema says so, each with the reason."""
@@ -53,7 +55,7 @@ class Bad:
 def bad_values(maker: Maker, foreign: Maker, type_: str, name: str) -> Iterator[Bad]:
     """All ways to break the rules of one field, each by itself."""
     spec = maker.schemas[type_]["resourceFields"][name]
-    if not spec.get("nullable") or spec.get("required"):
+    if "default" not in spec and (spec.get("required") or not spec.get("nullable")):
         yield Bad(None, "MissingRequired" if spec.get("nullable") else "NotNullable", name)
     is_later = BY_ID[type_].fields[name].later is not None
     for bad in _of_type(maker, foreign, spec["type"], name, spec):
@@ -119,6 +121,8 @@ def shows(given: Any, shown: Any) -> bool:
     """Whether an answer has what was sent, and perhaps more."""
     if isinstance(given, dict) and isinstance(shown, dict):
         return all(shows(value, shown.get(name)) for name, value in given.items())
+    if isinstance(given, list) and isinstance(shown, list):
+        return len(given) == len(shown) and all(map(shows, given, shown))
     return bool(given == shown)
 
 

@@ -69,7 +69,8 @@ class Walk:
 
     async def cells(self) -> Cells:
         """Ask everything as everybody."""
-        self._rows = (await self._world.root.get(f"{self._url}?limit=-1")).body.get("data", [])
+        rows = (await self._world.root.get(f"{self._url}?limit=-1")).body.get("data", [])
+        self._rows = without_projects(self._definition, rows)
         return {
             operation.name: tuple([await self._cell(operation, caller) for caller in self._world.callers])
             for operation in operations_of(self._definition)
@@ -148,6 +149,11 @@ class Walk:
         self._world.replica.restore(state)
         await self._world.root.post(url, None if takes is None else self._world.maker().body(takes))
         return self._world.replica.state
+
+
+def without_projects(definition: Definition, rows: list[Row]) -> list[Row]:
+    """Leave out the environments among accounts: they are tried as projects."""
+    return [row for row in rows if row["type"] != "project" or definition.id == "project"]
 
 
 def owner_of(row: Row) -> str | None:

@@ -134,9 +134,12 @@ class World:
         back = await make_service(self.root, stack, "db")
         links = {"serviceLinks": [{"serviceId": back["id"]}]}
         assert (await self.root.post(front["links"]["self"] + "/?action=setservicelinks", links)).status == 200
-        await self.root.post(front["links"]["self"] + "/?action=activate")
+        for service in (front, back):
+            await self.root.post(service["links"]["self"] + "/?action=activate")
         for place in (1, 2):
-            row = add_container(self.replica, int(front["id"][2:]), host, place, public=10086 + place)
+            # A port is published once on a host, so the second container is of the service without ports.
+            service = front if place == 1 else back
+            row = add_container(self.replica, int(service["id"][2:]), host, place, public=10086 + place)
             report(self.replica, row, status="running", starts=1, external_id=f"{scope}-{place}")
         assert (await self.root.post(f"/v1/containers/1i{row}/?action=stop")).status == 202
         report(self.replica, row, status="exited", starts=1, external_id=f"{scope}-2")

@@ -7,7 +7,7 @@ import pytest
 
 from node.api.calls.privileges import host_privileges
 from node.commands import PlaceContainer, Placement
-from node.model import LaunchConfig
+from node.model import LaunchConfig, Ulimit, VolumeOptions
 from tests.node.api.resources.test_methods import report
 from tests.node.api.world import Caller, World
 
@@ -18,6 +18,7 @@ PRIVILEGED: tuple[dict[str, Any], ...] = (
     {"capAdd": ["SYS_ADMIN"]},
     {"devices": ["/dev/sda"]},
     {"securityOpt": ["seccomp=unconfined"]},
+    {"volumeOptions": {"root": {"options": {"o": "bind", "device": "/"}}}, "dataVolumes": ["root:/host"]},
     {"dataVolumes": ["/:/host:ro"]},
     {"dataVolumes": ["cache:/cache", "/srv/data:/data"]},
 )
@@ -43,21 +44,47 @@ JUDGED: dict[str, Any] = {
     "security_opt": ("seccomp=unconfined",),
     "data_volumes": ("/etc:/etc",),
     "log_driver": "syslog",
+    "log_options": {"syslog-address": "unix:///run/any.sock"},
     "volume_driver": "local-persist",
+    "volume_options": {"root": VolumeOptions(options={"type": "none", "o": "bind", "device": "/"})},
+    **dict.fromkeys(("ipc_mode", "uts", "userns_mode"), "host"),
+    "cgroup_parent": "system.slice",
+    "runtime": "nvidia",
+    "oom_kill_disable": True,
+    "oom_score_adj": -1,
+    "device_cgroup_rules": ("b 8:* rwm",),
+    "ulimits": (Ulimit(name="rtprio", soft=0, hard=99), Ulimit(name="nofile", soft=9, hard=9)),
 }
 """Fields of a launch config that can give privileges on the host, each with a value that does."""
 UNPRIVILEGED = {
     "image_uuid": "an image says nothing that a launch config could not",
     "registry_credential_id": "the state takes only logins of the environment",
+    "secrets": "read-only files without setuid, from secrets of the environment",
     "requested_host_id": "the state takes only hosts of the environment",
     **dict.fromkeys(("command", "entry_point", "environment", "user", "working_dir"), "about processes inside"),
     **dict.fromkeys(("tty", "stdin_open", "read_only", "cap_drop"), "about processes inside"),
     **dict.fromkeys(("hostname", "domain_name", "dns", "dns_search", "extra_hosts"), "its own names and name servers"),
     **dict.fromkeys(("ports", "publish_all_ports", "expose"), "free ports are there to be published"),
-    **dict.fromkeys(("memory", "memory_swap", "cpu_shares", "cpu_set"), "shares of a host that is there to be used"),
+    **dict.fromkeys(
+        ("memory", "memory_reservation", "milli_cpu_reservation", "memory_swap", "cpu_shares", "cpu_set"),
+        "shares of a host that is there to be used",
+    ),
     "labels": "those that Corral goes by are written over, or place the container only",
-    "log_options": "drivers that anybody may choose have none that names a file or an address",
-    "restart_policy": "about this container",
+    "health_check": "hosts only connect to the container, and tell only whether it answers",
+    "start_on_create": "about this container",
+    **dict.fromkeys(
+        ("data_volumes_from_launch_configs", "network_launch_config"),
+        "leads to containers of the same service, which are judged themselves",
+    ),
+    **dict.fromkeys(("restart_policy", "stop_signal", "stop_timeout", "platform"), "about this container"),
+    **dict.fromkeys(("run_init", "group_add", "health_cmd", "health_retries"), "about processes inside"),
+    **{f"health_{span}_millis": "about processes inside" for span in ("interval", "timeout", "start_period")},
+    **dict.fromkeys(
+        ("tmpfs", "storage_opt", "shm_size", "cpu_quota", "cpu_period", "pids_limit", "memory_swappiness"),
+        "shares of a host that is there to be used",
+    ),
+    "sysctls": "only those of the container's own namespaces are taken",
+    **dict.fromkeys(("dns_opt", "net_alias"), "its own names and name servers"),
 }
 """Fields that never give privileges, with the reason."""
 
@@ -117,6 +144,13 @@ async def test_shell_in_a_powerful_container_needs_the_same(launch: dict[str, An
         url = f"{made['links']['self']}/?action=execute"
         answer = await caller.client.ask("POST", url, {"command": ["sh"]}, caller.headers)
         assert answer.status == expected, answer.body
+
+
+async def test_containers_tell_what_gives_power_over_their_host(world: World) -> None:
+    member = called(world, "member")
+    powerful = await make(member, "containers", {"pidMode": "host", "dataVolumes": ["/srv/a:/a", "/etc:/b"]})
+    assert powerful.body["hostPrivileges"] == ["pidMode host", "dataVolumes /etc:/b"]
+    assert (await make(member, "containers", HARMLESS)).body["hostPrivileges"] == []
 
 
 def test_every_field_of_a_launch_config_is_judged() -> None:

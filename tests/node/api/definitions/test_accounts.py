@@ -91,7 +91,7 @@ async def test_guessing_is_slowed_down_and_says_for_how_long() -> None:
     statuses = [(await client.post("/v1/token", {"code": "root:wrong"})).status for _ in range(6)]
     assert statuses == [401] * 5 + [429]
     answer = await client.post("/v1/token", {"code": "root:secret of root"})
-    assert (answer.status, answer.headers["Retry-After"]) == (429, "1")
+    assert (answer.status, answer.headers["Retry-After"], answer.body["retryAfter"]) == (429, "1", 1)
     replica.now += 1000
     assert (await client.post("/v1/token", {"code": "root:secret of root"})).status == 201
 
@@ -170,11 +170,29 @@ async def test_first_login_makes_a_project_of_ones_own_once() -> None:
     assert [(row["role"], row["externalId"]) for row in members] == [("owner", "1a7")]
 
 
+async def test_environments_are_accounts_too_and_shown_as_projects() -> None:
+    replica, admin = await enabled()
+    user = await member(replica, admin, "mem", "member")
+    own = (await user.get("/v1/identities")).data[0]["externalId"]
+    await admin.make("/v1/projects", {"name": "secret"})
+    seen = {(row["type"], row["id"]) for row in (await user.get("/v1/accounts")).data}
+    assert seen == {("account", own), ("project", "1a5")}
+    for caller, names in ((user, ["Default"]), (admin, ["Default", "secret"])):
+        found = (await caller.get("/v1/accounts?kind=project")).data
+        assert [row["name"] for row in found] == names
+    [row] = (await admin.get("/v1/accounts?name=secret&removed_null=1")).data
+    assert row["links"]["self"].endswith(f"/v1/projects/{row['id']}")
+    changed = await admin.put(f"/v1/accounts/{row['id']}", {"description": "hush"})
+    assert (changed.status, changed.body["type"], changed.body["description"]) == (200, "project", "hush")
+    assert (await user.get(f"/v1/accounts/{row['id']}")).status == 404
+    assert (await admin.get(f"/v1/identities/rancher_id:{row['id']}")).status == 404
+
+
 async def test_session_without_a_project_changes_nothing_inside_of_one() -> None:
     replica, admin = await enabled()
     user = await member(replica, admin, "mem", "member")
     assert (await user.post("/v1/environments", {"name": "shop"})).status in (404, 405)
-    assert (await user.get("/v1/accounts")).status == 404
+    assert (await user.post("/v1/accounts", {"name": "eve", "kind": "admin"})).status == 405
     assert (await user.post("/v1/localauthconfig", {"enabled": False})).status == 404
     assert (await user.post("/v1/projects/1a5/environments", {"name": "shop"})).status == 201
     assert (await user.get("/v1/projects/1a7/environments")).status == 403
@@ -304,3 +322,27 @@ async def test_owner_of_a_project_gets_no_join_token_and_is_told_whom_to_ask() -
     assert not replica.state.tokens
     assert (await admin.post(f"{scope}/registrationtokens", {})).status == 201
     assert (await ann.get(f"{scope}/registrationtokens/1c4")).status == 404
+
+
+async def test_member_who_was_removed_does_not_return_when_clients_save_what_they_read() -> None:
+    replica, admin = await enabled()
+    mem, boss = await person(replica, admin, "mem"), await person(replica, admin, "boss")
+    act, url = "/v1/projects/1a5/?action=setmembers", "/v1/projects/1a5/projectmembers"
+    owner = {"externalId": boss, "externalIdType": "rancher_id", "role": "owner"}
+    await admin.post(act, {"members": [owner, {"externalId": mem, "role": "member"}]})
+    assert (await admin.post(act, {"members": [owner]})).status < 300
+    read = [(await admin.get(each)).data for each in (url, "/v1/projectmembers")]
+    read.append((await admin.get("/v1/projects/1a5?include=projectMembers")).body["projectMembers"])
+    assert [[row["externalId"] for row in rows] for rows in read] == [[boss]] * 3
+    assert (await admin.post(act, {"members": read[0]})).status < 300
+    assert [row["externalId"] for row in (await admin.get(url)).data] == [boss]
+
+
+async def test_administrators_key_lists_all_projects_while_access_control_is_off() -> None:
+    """Also one that belongs to an account, which is a member of none."""
+    replica = FakeReplica(open_access=True)
+    admin = Client(replica)
+    for body in ({}, {"accountId": "1a1"}):
+        made = await admin.make("/v1/apikeys", body)
+        client = Client(replica, key=(made["publicValue"], made["secretValue"]))
+        assert [row["id"] for row in (await client.get("/v1/projects")).data] == ["1a5"]

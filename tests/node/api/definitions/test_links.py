@@ -6,6 +6,8 @@ import pytest
 
 from dns.zone import Aname, make_zone
 from node.api.definitions import links
+from node.commands import RaiseFeatureLevel, SetContainerDesired, SetServiceState
+from node.config import FEATURE_LEVEL
 from node.plan.host.names import render_names
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client, make_service, make_stack
@@ -25,6 +27,12 @@ async def linked() -> tuple[FakeReplica, Client]:
     await make_service(client, other, "cache", startOnCreate=True, launchConfig={"ports": ["80"]})
     report(replica, add_container(replica, 2, host, 1, public=50001), status="running", starts=1)
     return replica, client
+
+
+def raise_level(replica: FakeReplica) -> None:
+    """Let the cluster use the rules of this release."""
+    if replica.state.feature_level < FEATURE_LEVEL:
+        replica.apply(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(replica.state.hosts)))
 
 
 async def maps(client: Client, query: str = "serviceId=1s1") -> list[Any]:
@@ -91,12 +99,35 @@ async def test_alias_is_a_name_that_only_the_linked_service_searches() -> None:
     assert "store.web.shop.rancher.internal" not in names(replica)
 
 
+async def test_service_is_linked_to_itself_and_by_a_name_with_its_stack() -> None:
+    replica, client = await linked()
+    raise_level(replica)
+    address = names(replica)["db.shop.rancher.internal"]
+    sent = [{"serviceId": "1s1", "name": "me"}, {"serviceId": "1s1"}, {"serviceId": "1s2", "name": "shop/Stock"}]
+    answer = await client.post(SET, {"serviceLinks": sent})
+    assert answer.status == 200, answer.body["detail"]
+    assert [(row["name"], row["consumedServiceId"]) for row in await maps(client)] == [
+        ("me", "1s1"), (None, "1s1"), ("shop/Stock", "1s2"),
+    ]  # fmt: skip
+    assert names(replica)["stock.shop.web.shop.rancher.internal"] == address
+    assert names(replica)["me.web.shop.rancher.internal"] == names(replica)["web.shop.rancher.internal"]
+
+
+async def test_alias_that_is_linked_to_itself_too_stands_for_the_others() -> None:
+    replica, client = await linked()
+    raise_level(replica)
+    front = await client.make("/v1/dnsservices", {"name": "front", "environmentId": "1e1", "startOnCreate": True})
+    sent = {"serviceLinks": [{"serviceId": front["id"]}, {"serviceId": "1s2"}]}
+    assert (await client.post(front["links"]["self"] + "/?action=setservicelinks", sent)).status == 200
+    assert names(replica)["front.shop.rancher.internal"] == names(replica)["db.shop.rancher.internal"]
+
+
 async def test_link_to_a_removed_service_is_gone_with_its_name() -> None:
     _, client = await linked()
     await client.post(SET, {"serviceLinks": [{"serviceId": "1s3"}]})
     await client.delete("/v1/services/1s3")
     assert [row["state"] for row in await maps(client)] == ["removing"]
-    answer = await client.post(SET, {"serviceLinks": [{"serviceId": "1s3"}]})
+    answer = await client.post(SET, {"serviceLinks": [{"serviceId": "1s3", "name": "new"}]})
     assert (answer.status, answer.body["code"], answer.body["fieldName"]) == (422, "InvalidReference", "serviceId")
 
 
@@ -104,11 +135,12 @@ async def test_links_that_cannot_be_are_refused_with_the_field() -> None:
     _, client = await linked()
     await client.make("/v1/projects", {"name": "other"})
     for link, code, field in (
-        ({"serviceId": "1s1"}, "InvalidReference", "serviceId"),
         ({"serviceId": "1s99"}, "InvalidReference", "serviceId"),
         ({"name": "db"}, "MissingRequired", "serviceId"),
         ({"serviceId": "1s2", "name": "a b"}, "InvalidCharacters", "name"),
         ({"serviceId": "1s2", "name": ".."}, "InvalidCharacters", "name"),
+        ({"serviceId": "1s2", "name": "/db"}, "InvalidCharacters", "name"),
+        ({"serviceId": "1s2", "name": "shop/db/1"}, "InvalidCharacters", "name"),
         ({"serviceId": "1s2", "name": "a" * 64}, "InvalidCharacters", "name"),
         ({"serviceId": "1s2", "name": ".".join(["abc"] * 40)}, "MaxLengthExceeded", "name"),
         ({"serviceId": "1s2", "name": "rancher-metadata"}, "InvalidOption", "name"),
@@ -145,3 +177,31 @@ async def test_alias_too_long_to_be_looked_up_below_its_service_is_refused() -> 
     links = f"/v1/services/{service['id']}/?action=addservicelink"
     answer = await client.post(links, {"serviceLink": {"serviceId": "1s2", "name": ".".join(["a" * 50] * 3)[:128]}})
     assert (answer.status, answer.body["code"], answer.body["fieldName"]) == (422, "MaxLengthExceeded", "name")
+
+
+async def test_two_equal_links_are_refused_and_nothing_changes() -> None:
+    _, client = await linked()
+    for name in ("db", None, ""):
+        link = {"serviceId": "1s2", "name": name}
+        refused = await client.post(SET, {"serviceLinks": [link, link]})
+        assert (refused.status, refused.body["code"], await maps(client)) == (422, "NotUnique", [])
+    twice = [{"serviceId": "1s2", "name": "a"}, {"serviceId": "1s2", "name": "b"}, {"serviceId": "1s3", "name": "a"}]
+    assert (await client.post(SET, {"serviceLinks": twice})).status == 200
+
+
+async def test_links_that_were_read_can_be_saved_while_a_linked_service_goes() -> None:
+    """Editors of a service send back every link that they have read."""
+    replica, client = await linked()
+    await client.post(SET, {"serviceLinks": [{"serviceId": "1s2"}, {"serviceId": "1s3", "name": "cache"}]})
+    assert (await client.delete("/v1/services/1s2")).body["state"] == "removing"
+
+    async def save() -> tuple[int, list[str]]:
+        read = await maps(client)
+        sent = [{"serviceId": row["consumedServiceId"], "name": row["name"]} for row in read]
+        return (await client.post(SET, {"serviceLinks": sent})).status, [row["consumedServiceId"] for row in read]
+
+    assert await save() == (200, ["1s2", "1s3"])
+    replica.apply(SetContainerDesired(id=1, desired="removed", why="test"))
+    report(replica, 1, status="gone")
+    replica.apply(SetServiceState(id=2, state="removed"))
+    assert await save() == (200, ["1s3"])

@@ -63,7 +63,7 @@ async def test_host_that_is_down_and_what_waits_for_it_are_told() -> None:
     report(replica, 1, status="running", starts=1)
     replica.now += 5000
     replica.apply(MarkHostDown(id=1, why="test"))
-    replica.apply(SetContainerDesired(id=1, desired="removed", why="test"))
+    replica.apply(SetContainerDesired(id=1, desired="stopped", why="test"))
     found = await told(client)
     assert found["host.reconnect", "1h1"] == ("the host does not answer", START + 5000)
     assert found["instance.stop", "1i1"] == ("its host h1 does not answer", START + 5000)
@@ -75,6 +75,12 @@ async def test_container_without_a_host_is_requested_only() -> None:
     replica.apply(PlaceContainer(id=1, placement=None, why="no host fits"))
     (row,) = (await client.get(URL)).data
     assert (row["processName"], row["phase"], row["exitReason"]) == ("instance.create", "REQUESTED", "no host fits")
+    shown = (await client.get("/v1/containers/1i1")).body
+    assert [shown[name] for name in ("state", "transitioning", "transitioningMessage")] == [
+        "error",
+        "error",
+        "no host fits",
+    ]
     assert (await client.get(row["links"]["self"])).body["resourceId"] == "1i1"
 
 

@@ -25,8 +25,8 @@ def with_key() -> tuple[FakeReplica, Client]:
     return replica, client
 
 
-async def make_login(client: Client, **more: Any) -> Any:
-    registry = await client.make("/v1/registries", {"serverAddress": "https://Quay.io/"})
+async def make_login(client: Client, address: str = "https://Quay.io/", **more: Any) -> Any:
+    registry = await client.make("/v1/registries", {"serverAddress": address})
     body = {"registryId": registry["id"], "email": "ann@example", "publicValue": "ann", "secretValue": PASSWORD}
     return await client.make("/v1/registrycredentials", {**body, **more})
 
@@ -85,7 +85,7 @@ async def test_login_sent_back_as_it_was_read_keeps_its_password() -> None:
 async def test_login_without_a_password_says_so() -> None:
     _, client = with_key()
     assert "set secretValue" in (await make_login(client, secretValue=None))["transitioningMessage"]
-    assert (await make_login(client))["transitioningMessage"] is None
+    assert (await make_login(client, "registry.example"))["transitioningMessage"] is None
 
 
 async def test_service_names_the_login_its_images_are_pulled_with() -> None:
@@ -180,3 +180,17 @@ async def test_renewed_certificate_keeps_its_key_and_another_needs_its_own() -> 
     assert isinstance(command, UpdateCertificate)
     assert command.secret is not None
     assert open_secret(PRIVATE, command.secret, certificate_purpose(made["uuid"])) == other.key
+
+
+async def test_second_registry_of_an_address_is_refused_until_the_first_is_removed() -> None:
+    _, client = with_key()
+    made = await client.make("/v1/registries", {"serverAddress": "quay.io"})
+    refused = await client.post("/v1/registries", {"serverAddress": "https://QUAY.io/"})
+    assert (refused.status, refused.body["code"], refused.body["fieldName"]) == (
+        400,
+        "ServerAddressUsed",
+        "serverAddress",
+    )
+    await client.post(made["actions"]["deactivate"])
+    await client.delete(made["links"]["self"])
+    assert (await client.post("/v1/registries", {"serverAddress": "quay.io"})).status == 201

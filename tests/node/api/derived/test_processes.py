@@ -1,8 +1,11 @@
 """The tables of processes against the definitions, the state's own rules, and each other."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from node.api.definitions import BY_ID
+from node.api.definitions.common import common_values
 from node.api.derived.processes import PROCESSES, Process
 from node.state.service_states import STAGES
 
@@ -28,6 +31,15 @@ def test_action_is_offered_only_where_its_process_starts(type_: str) -> None:
         assert action.states <= {*process.start}, action.name
 
 
+@pytest.mark.parametrize(("type_", "process"), ROWS, ids=lambda one: getattr(one, "name", one))
+def test_clients_wait_while_a_process_runs_and_no_longer(type_: str, process: Process) -> None:
+    row = SimpleNamespace(created=1, removed=None, uuid="u")
+    for states, transitioning in ((process.through, "yes"), (set(process.done) - {*process.through, "starting"}, "no")):
+        assert {common_values(row, kind=type_, owner=5, state=each)["transitioning"] for each in states} <= {
+            transitioning
+        }
+
+
 @pytest.mark.parametrize("type_", sorted(PROCESSES))
 def test_process_that_is_not_built_is_never_offered(type_: str) -> None:
     later = {process.name for process in PROCESSES[type_] if process.later is not None}
@@ -51,5 +63,6 @@ def test_people_move_services_only_along_the_table() -> None:
     for state, stage in STAGES.items():
         for move, following in stage.moves.items():
             start, through = starts[move]
-            assert following in through
-            assert state in start or state == following, (move, state)
+            if following != state:
+                assert following in through, (move, state)
+                assert state in start, (move, state)

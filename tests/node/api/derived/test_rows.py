@@ -2,6 +2,8 @@
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from node.api.derived.index import Index
 from node.api.derived.rows import all_volumes, find_volume
 from node.model import DOCKER_LABEL, KERNEL_LABEL
@@ -18,7 +20,8 @@ LAUNCH = {
 
 async def running() -> tuple[FakeReplica, Client]:
     """One host with two containers of one service, both running."""
-    replica = FakeReplica(open_access=True)
+    # Later levels give a service one public port, so that no two of its containers can be on one host.
+    replica = FakeReplica(replace(FakeReplica(open_access=True).state, feature_level=1))
     client = Client(replica)
     host = admit(replica)
     await client.put("/v1/hosts/1h1", {"labels": {"zone": "a"}})

@@ -57,7 +57,7 @@ async def page(client: Client, path: str, headers: Mapping[str, str] = FIREFOX) 
         ("?_format=other", FIREFOX, True),
     ],
 )
-@pytest.mark.parametrize("path", ["/", "/v1", "/v1/services", "/v1/services/1s404"])
+@pytest.mark.parametrize("path", ["/v1", "/v1/services", "/v1/services/1s404"])
 async def test_browser_gets_a_page_and_others_get_json(
     path: str, query: str, headers: dict[str, str], is_html: bool
 ) -> None:
@@ -131,10 +131,10 @@ async def test_resource_shows_fields_links_and_a_form_for_each_action_it_offers(
     assert "docker:nginx:1.8-alpine" in read.text
 
 
-async def test_every_resource_type_and_the_root_have_a_page() -> None:
+async def test_every_resource_type_has_a_page() -> None:
     client = opened()
     await make_service(client, await make_stack(client))
-    for url in ("/", "/v1", "/v1/schemas/service", *(await client.get("/v1")).body["links"].values()):
+    for url in ("/v1", "/v1/schemas/service", *(await client.get("/v1")).body["links"].values()):
         assert (await page(client, str(url))).all("h1"), url
 
 

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 
 from node.api.definitions.services import SERVICE
@@ -47,9 +48,6 @@ async def test_service_that_no_schema_forbids_is_refused(changes: dict[str, Any]
 @pytest.mark.parametrize(
     "label",
     [
-        {"io.rancher.scheduler.global": "true"},
-        {"io.rancher.scheduler.affinity:host_label": "disk=ssd"},
-        {"io.rancher.scheduler.affinity:container_label_ne": "app=web"},
         {"io.rancher.container.requested_ip": "10.42.0.9"},
         {"io.rancher.container.create_agent": "true"},
     ],
@@ -63,12 +61,12 @@ async def test_label_that_orders_what_cannot_be_done_is_refused_by_name(label: d
 @pytest.mark.parametrize(
     "label",
     [
-        {"io.rancher.scheduler.global": "false"},
-        {"io.rancher.scheduler.affinity:host_label_soft": "disk=ssd"},
+        {"io.rancher.scheduler.global": "true"},
+        {"io.rancher.scheduler.affinity:host_label": "disk=ssd"},
         {"io.rancher.scheduler.affinity:container_label_soft_ne": "app=web"},
     ],
 )
-async def test_label_that_only_wishes_is_kept(label: dict[str, str]) -> None:
+async def test_label_for_the_scheduler_is_kept(label: dict[str, str]) -> None:
     answer = await post_service(**launch(labels=label))
     assert answer.body["launchConfig"]["labels"] == label
 
@@ -99,6 +97,18 @@ async def test_what_the_schema_does_not_let_be_set_is_dropped_at_every_depth() -
     assert "state" not in answer.body["launchConfig"]
 
 
+async def test_port_and_first_state_of_a_service_are_shown_as_they_will_be() -> None:
+    replica = FakeReplica(open_access=True)
+    replica.restore(msgspec.structs.replace(replica.state, feature_level=3))
+    client = Client(replica)
+    await make_stack(client)
+    config = launch(ports=["8080"], startOnCreate=False)
+    shown = (await client.make("/v1/services", {"name": "web", "environmentId": "1e1", **config}))["launchConfig"]
+    assert (shown["ports"], shown["startOnCreate"]) == (["49153:8080/tcp"], False)
+    box = await client.make("/v1/containers", {"name": "box", "startOnCreate": False, **config["launchConfig"]})
+    assert (box["startOnCreate"], replica.state.containers[1].desired) == (False, "stopped")
+
+
 async def test_launch_config_comes_back_as_it_was_given() -> None:
     given: dict[str, Any] = {
         "imageUuid": "docker:nginx:1.8-alpine",
@@ -106,7 +116,7 @@ async def test_launch_config_comes_back_as_it_was_given() -> None:
         "entryPoint": ["/bin/sh"],
         "environment": {"A": "b", "EMPTY": ""},
         "labels": {"io.rancher.service.hash": "f00", "plain": ""},
-        "ports": ["10086:80", "53/udp", "127.0.0.1:81:81/tcp"],
+        "ports": ["10086:80", "1053:53/udp", "127.0.0.1:81:81/tcp"],
         "expose": ["90"],
         "dataVolumes": ["/data", "/h:/c:ro"],
         "restartPolicy": {"type": "restartPolicy", "name": "on-failure", "maximumRetryCount": 3},
@@ -129,6 +139,17 @@ async def test_launch_config_comes_back_as_it_was_given() -> None:
     answer = await post_service(launchConfig={"links": None, **given})
     assert answer.status == 201, answer.body
     assert {name: answer.body["launchConfig"][name] for name in given} == given
+
+
+async def test_null_means_the_default_when_it_is_made_and_no_change_later() -> None:
+    made = await post_service(scale=None, startOnCreate=None, **launch(tty=None, networkMode=None, startOnCreate=None))
+    assert (made.status, made.body["scale"]) == (201, 1), made.body
+    assert (made.body["launchConfig"]["tty"], made.body["launchConfig"]["networkMode"]) == (False, "managed")
+    client = Client(FakeReplica(open_access=True))
+    await make_stack(client)
+    service = await client.make("/v1/services", {"name": "web", "environmentId": "1e1", "scale": 3, **launch()})
+    kept = await client.put(service["links"]["self"], {"scale": None, "description": "d"})
+    assert (kept.status, kept.body["scale"], kept.body["description"]) == (200, 3, "d")
 
 
 async def test_null_empties_a_description_and_absence_keeps_it() -> None:

@@ -93,3 +93,22 @@ async def test_included_link_is_what_its_url_gives(definition: Definition, world
                     answer = await tried.caller.client.get(url, **tried.caller.headers)
                     shown = answer.body.get("data", answer.body) if answer.status == 200 else None
                     assert row[link] == shown, (row["id"], link)
+
+
+@pytest.mark.parametrize("definition", LISTED, ids=lambda one: one.id)
+async def test_chosen_fields_are_those_of_the_whole_resource(definition: Definition, world: World) -> None:
+    tried = trial(world, definition)
+    everything = await rows(tried, definition, "limit=-1")
+    for row in everything[:3]:
+        for chosen in (["id"], ["links"], ["actions", "state"], list(row)[4:][::3], list(row)):
+            wanted = [name for name in chosen if name in row]
+            picked = {"id": row["id"], "type": row["type"], **{name: row[name] for name in wanted}}
+            (listed,) = [
+                each
+                for each in await rows(tried, definition, f"limit=-1&fields={','.join(wanted)}")
+                if (each["id"], each["type"]) == (row["id"], row["type"])
+            ]
+            assert listed == picked
+            if row["id"] is not None:
+                url = f"/v1/{definition.plural}/{row['id']}?fields={','.join(wanted)}"
+                assert set((await tried.caller.client.get(url, **tried.caller.headers)).body) == set(picked)

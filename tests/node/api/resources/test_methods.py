@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from node.commands import (
     AddContainer,
     AdmitHost,
@@ -11,6 +13,7 @@ from node.commands import (
     SetServiceState,
 )
 from node.model import ContainerStatus, HostFacts, PortBinding
+from node.state.published import wanted_ports
 from protocol.ids import NodeId
 from tests.fakes.replica import START, FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack
@@ -35,15 +38,17 @@ def admit(replica: FakeReplica, number: int = 1, environment_id: int = 5) -> int
             overlay_key=bytes([number]) * 32,
             seal_key=bytes([number]) * 32,
             facts=HostFacts(docker_version="28.0.1", kernel="6.1.0", cpus=2, memory_bytes=4 << 30),
+            feature_level=replica.state.feature_level,
         )
     ).id
 
 
 def add_container(replica: FakeReplica, service_id: int, host_id: int, number: int = 1, public: int = 10086) -> int:
     subnet = replica.state.hosts[host_id].subnet.rsplit(".", 1)[0]
-    placement = Placement(
-        host_id=host_id, address=f"{subnet}.{10 + number}", ports=(PortBinding(public=public, private=80),)
-    )
+    # A service's public port may have been chosen when it was made.
+    wanted = next(iter(wanted_ports(replica.state.services[service_id].launch)), None)
+    ports = () if wanted is None else (PortBinding(public=wanted.public or public, private=80),)
+    placement = Placement(host_id=host_id, address=f"{subnet}.{10 + number}", ports=ports)
     return replica.apply(
         AddContainer(uuid=f"c-{service_id}-{number}", service_id=service_id, number=number, placement=placement, why="")
     ).id
@@ -78,7 +83,8 @@ async def test_stack_and_service_are_created_as_clients_expect() -> None:
     assert service["links"]["serviceExposeMaps"] == f"{service['links']['self']}/serviceexposemaps"
     linking = ("addservicelink", "removeservicelink", "setservicelinks")
     assert service["actions"] == {
-        name: f"{service['links']['self']}/?action={name}" for name in ("activate", "remove", "update", *linking)
+        name: f"{service['links']['self']}/?action={name}"
+        for name in ("activate", "logs", "remove", "update", "upgrade", *linking)
     }
 
 
@@ -96,7 +102,7 @@ async def test_service_is_activated_scaled_and_removed_through_its_own_urls() ->
     assert scaled.body["launchConfig"]["imageUuid"] == "docker:nginx:1.8-alpine"
     removed = await client.delete(service["links"]["self"])
     assert (removed.status, removed.body["state"]) == (200, "removing")
-    assert removed.body["actions"] == {}
+    assert removed.body["actions"].keys() == {"logs"}, "its containers may still print something"
 
 
 async def test_containers_of_a_service_show_everywhere_they_are_linked() -> None:
@@ -112,7 +118,8 @@ async def test_containers_of_a_service_show_everywhere_they_are_linked() -> None
     assert instance["ports"] == ["10086:80/tcp"]
     assert instance["labels"]["io.rancher.stack_service.name"] == "nginx-app-stack/web"
     assert instance["hostId"] == f"1h{host}"
-    assert sorted(instance["actions"]) == ["execute", "logs", "proxy", "restart", "stop", "update"]
+    expected = ["execute", "logs", "lookup", "migrate", "proxy", "restart", "stop", "update"]
+    assert sorted(instance["actions"]) == expected
     [exposed] = (await client.get(service["links"]["serviceExposeMaps"])).data
     assert exposed["id"] == f"1sem{container}"
     assert (exposed["serviceId"], exposed["instanceId"], exposed["managed"]) == (service["id"], instance["id"], True)
@@ -163,7 +170,7 @@ async def test_host_shows_what_is_known_and_is_deleted_only_when_inactive() -> N
     assert shown["info"]["osInfo"] == {"dockerVersion": "Docker version 28.0.1", "kernelVersion": "6.1.0"}
     assert shown["info"]["memoryInfo"] == {"memTotal": 4096}
     assert shown["physicalHostId"] == "1ph1"
-    assert sorted(shown["actions"]) == ["deactivate", "dockersocket", "update"]
+    assert sorted(shown["actions"]) == ["deactivate", "dockersocket", "evacuate", "update"]
     refused = await client.delete(shown["links"]["self"])
     assert (refused.status, refused.body["code"]) == (405, "Method not allowed")
     assert (await client.post(shown["actions"]["deactivate"])).body["state"] == "inactive"
@@ -227,13 +234,12 @@ async def test_project_is_made_renamed_and_removed_by_an_administrator() -> None
     assert (await client.delete(made["links"]["self"])).body["state"] == "removed"
 
 
-async def test_actions_of_later_versions_are_not_offered_and_refused_with_the_reason() -> None:
+async def test_actions_that_are_not_built_are_refused_with_the_reason() -> None:
     _, client = opened()
     service = await make_service(client, await make_stack(client))
-    assert "upgrade" not in service["actions"]
-    refused = await client.post(f"{service['links']['self']}/?action=upgrade", {"inServiceStrategy": {}})
+    refused = await client.post(f"{service['links']['self']}/?action=cancelrollback")
     assert (refused.status, refused.body["code"]) == (422, "ActionNotAvailable")
-    assert "not built" in refused.body["detail"]
+    assert "runs to its end" in refused.body["detail"]
     unknown = await client.post(f"{service['links']['self']}/?action=dance")
     assert (unknown.status, unknown.body["code"]) == (422, "InvalidAction")
 
@@ -241,19 +247,42 @@ async def test_actions_of_later_versions_are_not_offered_and_refused_with_the_re
 async def test_configuration_that_cannot_be_kept_is_refused_and_not_ignored() -> None:
     _, client = opened()
     stack = await make_stack(client)
-    for name, value in (
-        ("healthCheck", {"port": 80}),
-        ("networkLaunchConfig", "other"),
-        ("kind", "virtualMachine"),
-        ("networkMode", "container"),
-    ):
+    for name, value in (("kind", "virtualMachine"),):
         body = {"name": "w", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:x", name: value}}
         refused = await client.post("/v1/services", body)
         assert (refused.status, refused.body["code"], refused.body["fieldName"]) == (422, "InvalidOption", name)
     body = {"name": "w", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:x"}}
-    refused = await client.post("/v1/services", {**body, "secondaryLaunchConfigs": [{"name": "side"}]})
-    assert (refused.status, refused.body["fieldName"]) == (422, "secondaryLaunchConfigs")
-    assert (await client.post("/v1/services", {**body, "secondaryLaunchConfigs": []})).status == 201
+    refused = await client.post("/v1/services", {**body, "selectorContainer": "a=b"})
+    assert (refused.status, refused.body["fieldName"]) == (422, "selectorContainer")
+    assert (await client.post("/v1/services", {**body, "selectorContainer": None})).status == 201
+
+
+async def test_service_shows_its_sidekicks_and_refuses_what_they_cannot_share() -> None:
+    _, client = opened()
+    stack = await make_stack(client)
+    web = {"imageUuid": "docker:x", "dataVolumesFromLaunchConfigs": ["data"]}
+    body = {"name": "w", "environmentId": stack["id"], "launchConfig": web}
+    refused = await client.post("/v1/services", body)
+    wanted = (422, "InvalidReference", "dataVolumesFromLaunchConfigs")
+    assert (refused.status, refused.body["code"], refused.body["fieldName"]) == wanted
+    data = {"name": "data", "imageUuid": "docker:y", "networkMode": "container", "networkLaunchConfig": "w"}
+    refused = await client.post("/v1/services", {**body, "secondaryLaunchConfigs": [data]})
+    assert refused.body["detail"].startswith("each waits for the other to start: ")
+    del data["networkLaunchConfig"]
+    data["networkMode"] = "managed"
+    made = await client.post("/v1/services", {**body, "secondaryLaunchConfigs": [data]})
+    assert made.body["launchConfig"]["dataVolumesFromLaunchConfigs"] == ["data"]
+    (shown,) = made.body["secondaryLaunchConfigs"]
+    assert (shown["type"], shown["name"], shown["imageUuid"]) == ("secondaryLaunchConfig", "data", "docker:y")
+
+
+async def test_too_many_sidekicks_are_refused_before_they_are_read() -> None:
+    _, client = opened()
+    stack = await make_stack(client)
+    body = {"name": "w", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:x"}}
+    refused = await client.post("/v1/services", {**body, "secondaryLaunchConfigs": ["unread"] * 11})
+    wanted = (422, "MaxLimitExceeded", "secondaryLaunchConfigs")
+    assert (refused.status, refused.body["code"], refused.body["fieldName"]) == wanted
 
 
 async def test_stack_activates_and_deactivates_all_its_services() -> None:
@@ -288,6 +317,8 @@ async def test_health_follows_from_what_runs_where_there_is_no_health_check() ->
     assert await health() == ("initializing", "initializing")
     replica.apply(SetServiceState(id=1, state="active"))
     assert await health() == ("healthy", "healthy")
+    replica.apply(SetServiceState(id=1, state="active", message="web_a_1: exited with code 3"))
+    assert await health() == ("degraded", "degraded")
     replica.apply(SetServiceState(id=1, state="updating-active"))
     assert await health() == ("degraded", "degraded")
 
@@ -296,4 +327,74 @@ async def test_filter_by_name_ignores_case() -> None:
     _, client = opened()
     await make_stack(client, name="Shop")
     assert [row["name"] for row in (await client.get("/v1/environments?name=shop")).data] == ["Shop"]
+    assert [row["name"] for row in (await client.get("/v1/environments?name_prefix=sh")).data] == ["Shop"]
     assert (await client.get("/v1/environments?name_ne=SHOP")).data == []
+
+
+async def test_fields_are_chosen_for_lists_single_resources_and_links() -> None:
+    _, client = opened()
+    service = await make_service(client, await make_stack(client, "shop"))
+    for target in ("/v1/services", "/v1/environments/1e1/services"):
+        assert (await client.get(f"{target}?fields=name,scale")).data == [
+            {"id": service["id"], "type": "service", "name": "web", "scale": 1}
+        ]
+    one = await client.get("/v1/services/1s1?fields=name&fields=created&include=environment")
+    assert set(one.body) == {"id", "type", "name", "created", "environment"}
+    stack = await client.get("/v1/services/1s1/environment?fields=links")
+    assert set(stack.body) == {"id", "type", "links"}
+
+
+@pytest.mark.parametrize(
+    ("target", "said"),
+    [
+        ("/v1/services?fields=name,scael", "did you mean scale?"),
+        ("/v1/services/1s1?fields=Name", "did you mean name?"),
+        ("/v1/services/1s1/environment?fields=" + "x" * 5000, "see http://h1:8080/v1/schemas/environment"),
+    ],
+)
+async def test_unknown_fields_are_refused_with_a_suggestion(target: str, said: str) -> None:
+    _, client = opened()
+    await make_service(client, await make_stack(client, "shop"))
+    refused = await client.get(target)
+    assert (refused.status, refused.body["fieldName"]) == (400, "fields")
+    assert said in refused.body["detail"]
+
+
+async def test_container_tells_its_service_and_its_stack() -> None:
+    replica, client = opened()
+    stack = await make_stack(client, "shop")
+    service = await make_service(client, stack)
+    await client.post(f"{service['links']['self']}/?action=activate")
+    add_container(replica, 1, admit(replica))
+    await client.make("/v1/containers", {"name": "alone", "imageUuid": "docker:nginx"})
+    for kind in ("containers", "instances"):
+        told = [(row["serviceId"], row["environmentId"]) for row in (await client.get(f"/v1/{kind}")).data]
+        assert told == [(service["id"], stack["id"]), (None, None)]
+    assert len((await client.get(f"/v1/containers?serviceId={service['id']}")).data) == 1
+
+
+async def test_change_is_refused_if_somebody_else_was_faster() -> None:
+    replica, client = opened()
+    await make_service(client, await make_stack(client, "shop"))
+    url = "/v1/services/1s1"
+
+    async def revision() -> str:
+        (row,) = (await client.get("/v1/services?fields=revision")).data
+        assert (await client.get(f"{url}?fields=revision")).body == row
+        return str(row["revision"])
+
+    seen = {"If-Match": f'"{await revision()}"'}
+    activated = await client.ask("POST", f"{url}/?action=activate", headers=seen)
+    replica.apply(SetServiceState(id=1, state="active"))
+    changed = await client.ask("PUT", url, {"scale": 2}, seen)
+    assert (activated.status, changed.status) == (202, 200), "states are no changes by people"
+
+    for method, target in (("PUT", url), ("POST", f"{url}/?action=deactivate"), ("DELETE", url)):
+        late = await client.ask(method, target, {"scale": 3} if method == "PUT" else None, seen)
+        assert (late.status, late.body["code"]) == (412, "PreconditionFailed")
+        assert "look at it again" in late.body["detail"]
+    row = (await client.get(url)).body
+    assert (row["scale"], "revision" in row) == (2, False)
+    for good in (f'"x", "{await revision()}"', "*"):
+        assert (await client.ask("PUT", url, {"scale": 4}, {"If-Match": good})).status == 200
+    assert (await client.ask("PUT", "/v1/services/1s9", {"scale": 4}, seen)).status == 404

@@ -22,6 +22,7 @@ SENT: dict[str, Any] = {
     "HostConfig": {
         "Binds": ["/data:/data", "/etc:/etc:ro"], "ContainerIDFile": "", "LxcConf": [], "Memory": 64000000,
         "MemorySwap": -1, "CpuShares": 512, "CpuPeriod": 0, "CpusetCpus": "0,1", "CpusetMems": "", "CpuQuota": 0,
+        "MemoryReservation": 32000000,
         "BlkioWeight": 0, "OomKillDisable": False, "MemorySwappiness": None, "Privileged": True,
         "PortBindings": {
             "80/tcp": [{"HostIp": "", "HostPort": "10086"}],
@@ -50,7 +51,7 @@ FULL = {
     "restartPolicy": {"name": "on-failure", "maximumRetryCount": 3}, "securityOpt": ["label:disable"],
     "extraHosts": ["db:10.0.0.1"], "pidMode": "host",
     "logConfig": {"driver": "json-file", "config": {"max-size": "1m"}},
-    "networkMode": "bridge", "kind": "container",
+    "networkMode": "bridge", "kind": "container", "memoryReservation": 32000000,
 }  # fmt: skip
 
 BARE: dict[str, Any] = {
@@ -81,9 +82,26 @@ async def test_transform_says_null_or_an_empty_array_for_what_is_not_given(body:
     assert await transformed(body) == BARE
 
 
-async def test_transform_keeps_a_log_config_that_is_empty_since_clients_read_it() -> None:
-    found = await transformed({"Name": "/web", "HostConfig": {"LogConfig": {"Type": "", "Config": None}}})
-    assert found["logConfig"] == {"driver": "", "config": None}
+@pytest.mark.parametrize(
+    ("part", "sent", "field", "wanted"),
+    [
+        # rancher-compose 0.8 and later read it without asking whether it is there.
+        ("HostConfig", {"LogConfig": {"Type": "", "Config": None}}, "logConfig", {"driver": "", "config": None}),
+        ("HostConfig", {"LogConfig": {"Type": "", "Config": {}}}, "logConfig", {"driver": "", "config": {}}),
+        ("HostConfig", {"LogConfig": {}}, "logConfig", None),
+        ("HostConfig", {"NetworkMode": "default"}, "networkMode", "bridge"),
+        ("HostConfig", {"NetworkMode": "host"}, "networkMode", "host"),
+        ("Config", {"NetworkDisabled": True}, "networkMode", "none"),
+        ("HostConfig", {"Devices": [{"PathOnHost": "/dev/a", "PathInContainer": "/b"}]}, "devices", ["/dev/a:/b:rwm"]),
+        ("HostConfig", {"SecurityOpt": [], "ExtraHosts": []}, "securityOpt", []),
+        ("HostConfig", {"RestartPolicy": {"Name": "", "MaximumRetryCount": 0}}, "restartPolicy", None),
+        ("Config", {"Env": ["A", "B=", "C=d=e"]}, "environment", {"A": "", "B": "", "C": "d=e"}),
+        # The official image of this name; Rancher took it for the prefix.
+        ("Config", {"Image": "docker:dind"}, "imageUuid", "docker:docker:dind"),
+    ],
+)  # fmt: skip
+async def test_transform_answers_odd_input_as_rancher_does(part: str, sent: Any, field: str, wanted: Any) -> None:
+    assert (await transformed({part: sent}))[field] == wanted
 
 
 async def test_transform_takes_limits_from_config_where_the_host_config_has_none() -> None:
@@ -118,6 +136,8 @@ async def test_transform_answers_nothing_to_nothing() -> None:
 async def test_transform_refuses_the_network_of_a_container_and_broken_bodies() -> None:
     client = opened()
     answer = await client.post("/v1/scripts/transform", {"HostConfig": {"NetworkMode": "container:abc"}})
+    assert (answer.status, answer.body["code"]) == (422, "InvalidOption")
+    answer = await client.post("/v1/scripts/transform", {"HostConfig": {"NetworkMode": "front"}})
     assert (answer.status, answer.body["code"]) == (422, "InvalidOption")
     assert (await client.raw("POST", "/v1/scripts/transform", b'{"Config":')).status == 400
     wrong: list[Any] = [

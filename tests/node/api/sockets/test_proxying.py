@@ -17,6 +17,7 @@ from node.ports import ContainerSpec
 from tests.fakes.replica import ME
 from tests.fakes.states import launch
 from tests.node.api.client import KEYS
+from tests.node.api.definitions.test_accounts import ENABLE
 from tests.node.api.resources.test_methods import report
 from tests.node.api.sockets.test_streaming import PATIENCE, NoLink, Scene
 
@@ -82,6 +83,13 @@ async def test_ticket_is_worth_nothing_once_the_container_is_gone(scene: Scene) 
     scene.replica.apply(RemoveHost(id=1))
     head, _ = await asked(scene, f"/v1/container-proxy/?token={access['token']}", "Connection: close")
     assert head.startswith("HTTP/1.1 404 ")
+
+
+async def test_ticket_is_worth_nothing_once_its_holder_is_a_stranger(scene: Scene) -> None:
+    access = await scene.access("proxy")
+    await scene.client.make("/v1/localauthconfig", ENABLE)
+    head, _ = await asked(scene, f"/v1/container-proxy/?token={access['token']}", "Connection: close")
+    assert head.startswith("HTTP/1.1 401 ")
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from node.ports import ERR, ContainerSpec
 from tests.fakes import states
 from tests.fakes.replica import ME, FakeReplica
 from tests.node.api.client import KEYS, Client, make_service, make_stack
+from tests.node.api.definitions.test_accounts import ENABLE, logged_in, member
 from tests.node.api.http_server.test_websocket import HEADERS, Peer
 from tests.node.api.resources.test_methods import add_container, report
 
@@ -52,9 +53,7 @@ class Scene:
     async def run(self) -> "Scene":
         host = admit_here(self.replica)
         stack = await make_stack(self.client)
-        self.service = (await make_service(self.client, stack, startOnCreate=True, launchConfig={"ports": ["80"]}))[
-            "id"
-        ]
+        self.service = (await make_service(self.client, stack, startOnCreate=True))["id"]
         number = add_container(self.replica, int(self.service[2:]), host)
         self.external_id = await self.engine.create(ContainerSpec(name="r-web", launch=states.launch()))
         await self.engine.start(self.external_id)
@@ -113,7 +112,7 @@ async def test_logs_have_a_frame_a_line_with_where_it_came_from(scene: Scene) ->
     scene.engine.say(scene.external_id, b"two \xff", kind=ERR)
     async with scene.connected(await scene.access("logs")) as peer:
         assert await text_of(peer) == "01 2016-04-12T06:00:00.000000000Z one"
-        assert await text_of(peer) == "02 2016-04-12T06:00:00.000000000Z two \ufffd"
+        assert await text_of(peer) == "02 2016-04-12T06:00:00.000000001Z two \ufffd"
         scene.engine.say(scene.external_id, b"later")
         assert (await text_of(peer)).endswith(" later")
 
@@ -179,7 +178,7 @@ async def test_figures_of_a_service_are_those_of_the_containers_that_it_has_by_t
     async with scene.connected(access) as peer:
         assert [row["id"] for row in msgspec.json.decode(await text_of(peer))] == [f"1i{scene.number}"]
         await scene.client.put(f"/v1/services/{scene.service}", {"scale": 2})
-        later = add_container(scene.replica, int(scene.service[2:]), 1, number=2, public=10087)
+        later = add_container(scene.replica, int(scene.service[2:]), 1, number=2)
         external_id = await scene.engine.create(ContainerSpec(name="r-web-2", launch=states.launch()))
         await scene.engine.start(external_id)
         report(scene.replica, later, status="running", external_id=external_id, started=1, starts=1)
@@ -229,6 +228,78 @@ async def test_actions_are_offered_in_the_states_they_work_in(scene: Scene) -> N
     assert (await scene.client.post(f"{scene.path}/?action=execute", {"command": ["ls"]})).status == 409
 
 
+OWNER = {"role": "owner", "externalId": "1a1", "externalIdType": "rancher_id"}
+LOSSES = {
+    "logout": ("DELETE", "/v1/token", None),
+    "membership": ("POST", "/v1/projects/1a5/?action=setmembers", {"members": [OWNER]}),
+}
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize("door", ["logs", "stack's logs", "execute", "stats", "project's stats"])
+async def test_open_websocket_ends_with_the_rights_of_who_opened_it(scene: Scene, door: str, loss: str) -> None:
+    await scene.client.make("/v1/localauthconfig", ENABLE)
+    root = await logged_in(scene.replica, "root", "secret of root")
+    alice = await member(scene.replica, root, "alice", "member")
+    inside = "/v1/projects/1a5"
+    container, cat = f"{inside}/containers/1i{scene.number}", {"command": ["cat"]}
+    access = await {
+        "logs": lambda: alice.post(f"{container}/?action=logs"),
+        "stack's logs": lambda: alice.post(f"{inside}/environments/1e1/?action=logs"),
+        "execute": lambda: alice.post(f"{container}/?action=execute", cat),
+        "stats": lambda: alice.get(f"{container}/stats"),
+        "project's stats": lambda: alice.get(f"{inside}/stats"),
+    }[door]()
+    scene.engine.say(scene.external_id, b"one")
+    async with scene.connected(access.body) as peer:
+        if door == "execute":
+            await peer.send(TextMessage(base64.b64encode(b"hello").decode()))
+        await text_of(peer)
+        method, path, body = LOSSES[loss]
+        assert (await (alice if loss == "logout" else root).ask(method, path, body)).status in (200, 202)
+        with trio.fail_after(PATIENCE):
+            while not isinstance(event := await peer.receive(), CloseConnection):
+                pass
+        assert event.code == 1008
+
+
+async def test_ticket_runs_nothing_after_the_logout(scene: Scene) -> None:
+    await scene.client.make("/v1/localauthconfig", ENABLE)
+    root = await logged_in(scene.replica, "root", "secret of root")
+    path = f"/v1/projects/1a5/containers/1i{scene.number}/?action=execute"
+    access = (await root.post(path, {"command": ["echo", "done"]})).body
+    assert (await root.ask("DELETE", "/v1/token")).status == 200
+    async with scene.connected(access) as peer:
+        with trio.fail_after(PATIENCE):
+            event = await peer.receive()
+    assert isinstance(event, CloseConnection)
+    assert "ended" in (event.reason or "")
+
+
 async def test_command_without_words_is_refused(scene: Scene) -> None:
     answer = await scene.client.post(f"{scene.path}/?action=execute", {"command": []})
     assert (answer.status, answer.body["fieldName"]) == (422, "command")
+
+
+@pytest.mark.parametrize("of", ["container", "service", "environment"])
+async def test_logs_in_json_have_the_same_frames_for_all(scene: Scene, of: str) -> None:
+    scene.engine.say(scene.external_id, b"one")
+    scene.engine.say(scene.external_id, b"two \xff\x1b[0m", kind=ERR)
+    path = {"container": scene.path, "service": f"/v1/services/{scene.service}", "environment": "/v1/environments/1e1"}
+    answer = await scene.client.post(f"{path[of]}/?action=logs", {"timestamps": False})
+    async with scene.connected(answer.body, "&format=json" if of == "container" else "") as peer:
+        frames: list[Any] = []
+        while len(frames) < 2:
+            frames += msgspec.json.decode(await text_of(peer))
+        common = {"id": f"1i{scene.number}", "name": "nginx-app-stack_web_1"}
+        assert frames == [
+            {**common, "stream": "stdout", "line": "one"},
+            {**common, "stream": "stderr", "line": "two \ufffd\x1b[0m"},
+        ]
+        scene.engine.say(scene.external_id, b"later")
+        [later] = msgspec.json.decode(await text_of(peer))
+        assert later["line"] == "later"
+        await peer.send(CloseConnection(1000))
+        with trio.fail_after(PATIENCE):
+            while scene.streams.count:
+                await trio.sleep(0.01)

@@ -5,7 +5,10 @@ import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
+from types import ModuleType
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import trio
@@ -16,8 +19,9 @@ from node.api.calls.call import Call
 from node.api.http_server.messages import Request, Response
 from node.api.http_server.websocket import Socket, run_socket
 from node.api.resources.listing import Params
-from node.api.sockets import feed
-from node.api.sockets.feed import MAX_BEHIND, Feed, Subscriber
+from node.api.sockets import affected, feed
+from node.api.sockets.affected import event_types
+from node.api.sockets.feed import MAX_BEHIND, Feed, Subscriber, Wishes
 from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.subscribe import event_names, subscribing
 from node.api.v1 import Api
@@ -25,18 +29,35 @@ from node.auth import tickets
 from node.auth.keys import hash_secret
 from node.auth.ring import derive_keys
 from node.commands import (
+    ActivateService,
+    AddContainer,
     AnyCommand,
+    ChangeStackUpgrade,
+    CreateAccount,
     CreateApiKey,
+    CreateContainer,
     CreateEnvironment,
     CreateService,
     CreateStack,
+    DeactivateService,
+    DrainHost,
+    FinishStackRemoval,
+    Member,
+    Placement,
+    PurgeRows,
+    RemoveStack,
+    SetContainerDesired,
+    SetMembers,
+    SetServiceState,
     UpdateApiKey,
     UpdateService,
     UpdateStack,
+    UpgradeService,
 )
+from node.model import MemberRole
 from protocol.seal import Keyring
-from tests.fakes.replica import FakeReplica
-from tests.fakes.states import launch
+from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.states import admit, launch
 from tests.node.api.http_server.test_websocket import Peer
 
 FOLLOW = "/v1/subscribe?eventNames=resource.change"
@@ -48,7 +69,7 @@ class Node:
 
     def __init__(self, nursery: trio.Nursery, routes: dict[str, SocketRoute] | None = None) -> None:
         self.replica = FakeReplica()
-        self.feed = Feed(self.replica.now_ms)
+        self.feed = Feed(self.replica.now_ms, lambda: self.replica.applied_index)
         self.replica.listeners.append(self.feed.note)
         self.nursery = nursery
         self.api = Api(
@@ -89,6 +110,10 @@ class Node:
         stack = self.apply(CreateStack(uuid=f"s{environment_id}", environment_id=environment_id, name="shop"))
         return self.apply(CreateService(uuid=f"w{environment_id}", stack_id=stack, name="web", launch=launch()))
 
+    def remove_shop(self) -> None:
+        for command in (RemoveStack(id=1), SetServiceState(id=1, state="removed"), FinishStackRemoval(id=1)):
+            self.apply(command)
+
     def with_key(self, environment_id: int | None, access: str = "A" * 20) -> str:
         secret = hash_secret("s" * 40, bytes(16))
         self.apply(CreateApiKey(uuid=access, environment_id=environment_id, public=access, secret_hash=secret))
@@ -106,11 +131,20 @@ async def node(routes: dict[str, SocketRoute] | None = None) -> AsyncIterator[No
 
 async def heard(peer: Peer, seconds: float = 0.1) -> list[dict[str, Any]]:
     """Return all events that arrive within a while, without pings."""
+    return [frame for frame in await frames_of(peer, seconds) if frame["name"] != "ping"]
+
+
+async def frames_of(peer: Peer, seconds: float = 0.1) -> list[dict[str, Any]]:
+    """Return all frames that arrive within a while, pings included."""
     frames: list[dict[str, Any]] = []
+    text = ""
     with trio.move_on_after(seconds):
         while isinstance(event := await peer.receive(), TextMessage):
-            frames.append(json.loads(event.data))
-    return [frame for frame in frames if frame["name"] != "ping"]
+            text += event.data
+            if event.message_finished:
+                frames.append(json.loads(text))
+                text = ""
+    return frames
 
 
 def names(frames: list[dict[str, Any]]) -> list[tuple[str, str]]:
@@ -127,6 +161,61 @@ async def test_change_is_told_with_the_whole_resource_as_a_get_shows_it(autojump
         assert service["time"] == one.replica.now
         got = await one.api.handle(Request("GET", "/v1/services/1s1", headers=(("host", "h1:8080"),), is_local=True))
         assert service["data"]["resource"] == json.loads(got.body)
+
+
+async def test_stack_is_told_when_its_health_follows_a_service(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        one.with_shop()
+        peer = await one.open()
+        steps: tuple[tuple[AnyCommand, str], ...] = (
+            (ActivateService(id=1), "initializing"),
+            (SetServiceState(id=1, state="active"), "healthy"),
+            (SetServiceState(id=1, state="updating-active"), "degraded"),
+            (DeactivateService(id=1), "healthy"),
+        )
+        for command, health in steps:
+            one.apply(command)
+            frames = await heard(peer)
+            [stack] = [frame for frame in frames if frame["resourceType"] == "environment"]
+            assert (stack["resourceId"], stack["data"]["resource"]["healthState"]) == ("1e1", health)
+
+
+async def test_stack_is_told_when_a_service_of_it_is_upgraded(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        one.with_shop()
+        peer = await one.open()
+        for command in (ActivateService(id=1), SetServiceState(id=1, state="active")):
+            one.apply(command)
+        await heard(peer)
+        steps: tuple[tuple[AnyCommand, str], ...] = (
+            (UpgradeService(id=1, launch=launch(image_uuid="docker:nginx:2")), "upgrading"),
+            (SetServiceState(id=1, state="upgraded"), "upgraded"),
+            (ChangeStackUpgrade(id=1, move="finishupgrade"), "finishing-upgrade"),
+        )
+        for change, state in steps:
+            one.apply(change)
+            [stack] = [frame for frame in await heard(peer) if frame["resourceType"] == "environment"]
+            assert stack["data"]["resource"]["state"] == state
+
+
+async def test_drained_host_is_told_with_each_change_of_what_moves_away(autojump_clock: MockClock) -> None:
+    def progress(frames: list[dict[str, Any]]) -> list[tuple[str, str]]:
+        hosts = {frame["resourceId"]: frame["data"]["resource"] for frame in frames if frame["resourceType"] == "host"}
+        assert list(hosts) == ["1h1"]
+        return [(each["progress"], each["why"]) for each in hosts["1h1"]["drain"]["containers"]]
+
+    async with node() as one:
+        service = one.with_shop()
+        first, second = one.apply(admit(1)), one.apply(admit(2))
+        one.apply(ActivateService(id=service))
+        add = partial(AddContainer, service_id=service, number=1, why="a test")
+        old = one.apply(add(uuid="old", placement=Placement(host_id=first, address="10.42.0.2")))
+        one.apply(DrainHost(id=first))
+        peer = await one.open()
+        one.apply(add(uuid="new", placement=Placement(host_id=second, address="10.42.1.2"), replaces=old))
+        assert progress(await heard(peer)) == [("moving", "it starts on h2")]
+        one.apply(SetContainerDesired(id=old, desired="removed", why="a test"))
+        assert progress(await heard(peer)) == []
 
 
 async def test_ping_comes_every_five_seconds_and_nothing_else_while_nothing_changes(autojump_clock: MockClock) -> None:
@@ -231,6 +320,17 @@ async def test_plain_get_is_told_to_upgrade(autojump_clock: MockClock) -> None:
     assert answer.status == 426
 
 
+@pytest.mark.parametrize("scope", ["", "/projects/1a5"])
+async def test_schema_leads_to_the_socket(scope: str, autojump_clock: MockClock) -> None:
+    async with node() as one:
+        answer = await one.api.handle(Request("GET", f"/v1{scope}/schemas/subscribe", is_local=True))
+        schema = json.loads(answer.body)
+        assert "GET" in schema["collectionMethods"]
+        path = urlsplit(schema["links"]["collection"]).path
+        assert path == f"/v1{scope}/subscribe"
+        await one.open(f"{path}?eventNames=resource.change&eventNames=service.kubernetes.change")
+
+
 async def test_subscriber_is_let_go_when_its_key_is_taken_away(autojump_clock: MockClock) -> None:
     async with node() as one:
         key = one.with_key(5)
@@ -266,7 +366,7 @@ def _listening(one: Node) -> Subscriber:
         return one.api._scoped(request, one.api._caller(request, {}), None, {})
 
     request = Request("GET", "/v1/subscribe", headers=(("host", "h1:8080"),), is_local=True)
-    subscriber = Subscriber(replace(again(), again=again), ())
+    subscriber = Subscriber(replace(again(), again=again), Wishes())
     one.feed.add(subscriber)
     return subscriber
 
@@ -288,7 +388,7 @@ async def test_those_who_read_nothing_are_let_go_before_their_frames_fill_the_me
         modest = await one.open()
         idle = [_listening(one) for _ in range(40)]
         for number, each in enumerate(idle):
-            each.includes = (f"{number}",)  # So that they share no events.
+            each.wishes = Wishes(includes=(f"{number}",))  # So that they share no events.
         most = 0
         for scale in range(2, 40):
             one.apply(UpdateService(id=service, scale=scale, description="d" * 1000))
@@ -314,11 +414,15 @@ def fail_for(name: str, function: Callable[..., Any]) -> Callable[..., Any]:
     return failing
 
 
-@pytest.mark.parametrize("place", ["render", "id_of"])
+@pytest.mark.parametrize(("module", "place"), [(feed, "render"), (affected, "id_of")])
 async def test_resource_that_cannot_be_shown_keeps_no_other_from_being_told(
-    place: str, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    module: ModuleType,
+    place: str,
+    autojump_clock: MockClock,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
-    monkeypatch.setattr(feed, place, fail_for("shop", getattr(feed, place)))
+    monkeypatch.setattr(module, place, fail_for("shop", getattr(module, place)))
     async with node() as one:
         peer = await one.open()
         one.with_shop()
@@ -351,7 +455,7 @@ async def test_changes_that_cannot_be_compared_have_subscribers_list_again(
     async with node() as one:
         peer = await one.open()
         with monkeypatch.context() as planted:
-            planted.setattr(feed, "TABLES", ("nonsense",))
+            planted.setattr(affected, "TABLES", ("nonsense",))
             one.feed.note(one.replica.state, ())
             closed = await peer.receive()
         assert isinstance(closed, CloseConnection)
@@ -397,3 +501,181 @@ async def test_ticket_opens_its_own_kind_of_socket_and_no_other(autojump_clock: 
         assert await one.refused("/v1/logs/", is_local=True) == 401
         one.replica.now += tickets.LIFETIME_MS
         assert await one.refused(f"/v1/logs/?token={ticket}", is_local=False) == 401
+
+
+INDEXED = f"{FOLLOW}&corral=1"
+
+
+async def test_indexed_change_has_the_log_index_of_the_state_that_it_shows(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        peer, plain = await one.open(INDEXED), await one.open()
+        one.with_shop()
+        _, service = await heard(peer)
+        assert service["index"] == one.replica.applied_index
+        assert all("index" not in frame for frame in await heard(plain))
+
+
+async def test_only_the_types_that_are_named_are_told(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        services = await one.open(f"{FOLLOW}&resourceTypes=Host,SERVICE")
+        stacks = await one.open(f"{FOLLOW}&resourceTypes=host&resourceTypes=environment")
+        one.with_shop()
+        assert names(await heard(services)) == [("service", "1s1")]
+        assert names(await heard(stacks)) == [("environment", "1e1")]
+
+
+def test_type_names_what_its_list_shows() -> None:
+    assert event_types("instance") == event_types("Container") == event_types("containers") == {"container"}
+    assert event_types("service") == {"service", "dnsService"}
+    assert event_types("dnsservice") == {"dnsService"}
+
+
+@pytest.mark.parametrize("name", ["nonsense", "port", "schema", "x" * 500])
+async def test_type_without_events_is_refused_with_its_name(name: str, autojump_clock: MockClock) -> None:
+    async with node() as one:
+        event = await (await one.open(f"{FOLLOW}&resourceTypes=host,{name}")).receive()
+    assert isinstance(event, CloseConnection)
+    assert (event.code, name[:40] in (event.reason or "")) == (1008, True)
+
+
+async def test_purged_resource_is_told_once_to_those_who_ask_for_it(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        one.with_shop()
+        peer, services, plain = [await one.open(each) for each in (INDEXED, f"{INDEXED}&resourceTypes=service", FOLLOW)]
+        one.remove_shop()
+        removed = await heard(peer)
+        assert {frame["name"] for frame in removed} == {"resource.change"}
+        one.apply(PurgeRows(rows=(("services", 1), ("stacks", 1))))
+        index = one.replica.applied_index
+        assert await heard(peer) == [
+            {"name": "resource.gone", "resourceType": "service", "resourceId": "1s1", "index": index},
+            {"name": "resource.gone", "resourceType": "environment", "resourceId": "1e1", "index": index},
+        ]
+        assert [frame["resourceId"] for frame in await heard(services)][-1:] == ["1s1"]
+        assert {frame["name"] for frame in await heard(plain)} == {"resource.change"}
+
+
+async def test_container_that_is_purged_is_told_with_the_type_of_its_changes(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        number = one.apply(CreateContainer(uuid="c", environment_id=5, name="alone", launch=launch()))
+        peer = await one.open(f"{INDEXED}&resourceTypes=instance")
+        one.apply(SetContainerDesired(id=number, desired="removed", why="a test"))
+        (changed,) = await heard(peer)
+        one.apply(PurgeRows(rows=(("containers", number),)))
+        (gone,) = await heard(peer)
+        assert (gone["resourceType"], gone["resourceId"]) == (changed["resourceType"], changed["resourceId"])
+
+
+async def test_what_another_environment_has_lost_is_not_told(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        other = one.apply(CreateEnvironment(uuid="e", name="Other"))
+        one.with_shop(other)
+        peer = await one.open("/v1/projects/1a5/subscribe?eventNames=resource.change&corral=1")
+        one.remove_shop()
+        one.apply(PurgeRows(rows=(("services", 1), ("stacks", 1))))
+        assert await heard(peer) == []
+
+
+async def test_purged_rows_are_found_when_a_state_comes_whole(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        one.with_shop()
+        one.remove_shop()
+        peer = await one.open(INDEXED)
+        one.replica.listeners.clear()
+        one.apply(PurgeRows(rows=(("services", 1), ("stacks", 1))))
+        one.feed.note(one.replica.state, ())
+        assert {(frame["name"], frame["resourceId"]) for frame in await heard(peer)} == {
+            ("resource.gone", "1s1"),
+            ("resource.gone", "1e1"),
+        }
+
+
+async def test_indexed_pings_say_who_leads_at_once_and_every_five_seconds(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        peer = await one.open(INDEXED)
+        began = trio.current_time()
+        (first,) = await frames_of(peer)
+        assert first == {
+            "name": "ping",
+            "time": one.replica.now,
+            "index": one.replica.applied_index,
+            "leader": ME[:8],
+            "staleSince": None,
+            "node": ME[:8],
+        }
+        assert len(await frames_of(peer, 5)) == 1
+        one.replica.leaderless_since = one.replica.now
+        one.feed.note_group()
+        (lost,) = await frames_of(peer)
+        assert (lost["leader"], lost["staleSince"]) == (None, one.replica.now)
+        assert trio.current_time() - began < 6
+
+
+async def test_ping_follows_all_changes_up_to_its_index(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        service = one.with_shop()
+        peer = await one.open(f"{INDEXED}&resourceTypes=service")
+        for scale in range(2, 40):
+            one.apply(UpdateService(id=service, scale=scale))
+            one.feed.note_group()
+            for _ in range(scale % 7):
+                await trio.lowlevel.checkpoint()
+        frames = await frames_of(peer, 6)
+        told = [frames[0]["index"]]
+        for frame in frames[1:]:
+            if frame["name"] == "ping":
+                assert frame["index"] <= told[-1], "each entry changes the service"
+            else:
+                told.append(frame["index"])
+        assert told == sorted(told)
+        assert told[-1] == frames[-1]["index"] == one.replica.applied_index
+        assert len([frame for frame in frames if frame["name"] == "ping"]) > 3
+
+
+async def test_pings_alone_can_be_followed(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        peer = await one.open("/v1/subscribe?eventNames=ping&corral=1")
+        one.with_shop()
+        one.feed.note_group()
+        assert {frame["name"] for frame in await frames_of(peer, 6)} == {"ping"}
+
+
+async def test_indexed_subscriber_lists_again_when_it_sees_with_other_rights(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        account = one.apply(CreateAccount(uuid="a", name="Ada"))
+        one.apply(SetMembers(environment_id=5, members=(member(account, "readonly"),)))
+        secret = hash_secret("s" * 40, bytes(16))
+        one.apply(CreateApiKey(uuid="k", environment_id=None, account_id=account, public="A" * 20, secret_hash=secret))
+        key = "Basic " + base64.b64encode(f"{'A' * 20}:{'s' * 40}".encode()).decode()
+        target = "/v1/projects/1a5/subscribe?eventNames=resource.change"
+        inside = await one.open(f"{target}&corral=1", is_local=False, authorization=key)
+        outside = await one.open(INDEXED, is_local=False, authorization=key)
+        plain = await one.open(target, is_local=False, authorization=key)
+        one.apply(SetMembers(environment_id=5, members=(member(account, "member"),)))
+        assert await inside.is_closed_with() == 1013
+        assert await outside.is_closed_with() == 1013
+        one.with_shop()
+        assert ("service", "1s1") in names(await heard(plain))
+
+
+def member(account: int, role: MemberRole) -> Member:
+    return Member(uuid=f"m-{role}", external_id=f"1a{account}", role=role)
+
+
+async def test_resources_have_only_the_fields_that_are_named_for_their_type(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        peer = await one.open(f"{FOLLOW}&fields.service=name,scale&fields.Services=state&include=environment")
+        one.with_shop()
+        stack, service = [frame["data"]["resource"] for frame in await heard(peer)]
+        assert {"links", "uuid"} <= set(stack)
+        assert set(service) == {"id", "type", "name", "scale", "state", "environment"}
+
+
+@pytest.mark.parametrize(
+    ("query", "said"), [("fields.port=id", "port"), ("fields.service=scael", "did you mean scale")]
+)
+async def test_fields_that_do_not_exist_are_refused(query: str, said: str, autojump_clock: MockClock) -> None:
+    async with node() as one:
+        event = await (await one.open(f"{FOLLOW}&{query}")).receive()
+    assert isinstance(event, CloseConnection)
+    assert (event.code, said in (event.reason or "")) == (1008, True)

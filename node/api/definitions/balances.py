@@ -1,0 +1,79 @@
+"""How containers move to other hosts: the link `moves`, Corral's own, says which should, and `migrate` moves one."""
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Definition, Input, Link, Values, define
+from node.api.derived.index import Index
+from node.api.http_server.errors import ApiError
+from node.commands import MoveContainer
+from node.model import Container
+from node.plan.leader.balancing import Move, find_moves
+from node.plan.leader.builder import Steps
+from node.plan.leader.explaining import allocations_of
+from node.plan.leader.staying import why_none_moves
+
+
+def _moves(index: Index, environment_id: int, service_id: int | None) -> Steps[tuple[Move, ...]]:
+    allocations = yield from allocations_of(index.state, environment_id)
+    services = index.owned("services", environment_id)
+    chosen = [row for row in services if row.removed is None and service_id in (None, row.id)]
+    return tuple((yield from find_moves(index.state, allocations, chosen)))
+
+
+def _values(call: Call, row: tuple[Move, ...]) -> Values:
+    return {"moves": [_move(each) for each in row]}
+
+
+def _move(row: Move) -> Values:
+    return {
+        "containerId": format_id("container", row.container.id),
+        "name": row.container.title,
+        "hostId": format_id("host", row.container.host_id),
+        "toHostId": format_id("host", row.to.id),
+        "toHost": row.to.name,
+        "why": row.why,
+    }
+
+
+BALANCE = Definition(
+    id="balance",
+    plural="balances",
+    fields={"moves": define("array[json]", description="the moves that even out hosts and zones, in their order")},
+    acl={"admin": "", "project": ""},
+    values=_values,
+    is_fleeting=True,
+)
+BALANCE_OF_PROJECT = Link(
+    "moves",
+    "balance",
+    lambda call, row: call.index.found(_moves, row.id, None),
+    prepare=lambda call, row: call.index.work_out(_moves, row.id, None),
+)
+BALANCE_OF_SERVICE = Link(
+    "moves",
+    "balance",
+    lambda call, row: call.index.found(_moves, row.environment_id, row.id),
+    prepare=lambda call, row: call.index.work_out(_moves, row.environment_id, row.id),
+)
+
+
+def _migrate(call: Call, row: Container, data: Input) -> MoveContainer:
+    service = None if row.service_id is None else call.state.services.get(row.service_id)
+    unit = [each for each in call.index.containers_of_service.get(row.service_id or 0, ()) if _is_beside(each, row)]
+    if data.get("hostId") is not None and (why := why_none_moves(service, unit or [row])) is not None:
+        raise ApiError("InvalidOption", f"{row.title} stays on its host: {why}", field="hostId")
+    return MoveContainer(id=row.id, host_id=data.get("hostId"))
+
+
+def _is_beside(one: Container, other: Container) -> bool:
+    return one.removed is None and one.deployment_unit == other.deployment_unit
+
+
+MIGRATE = Action(
+    "migrate",
+    frozenset({"running"}),
+    input="containerMigration",
+    output="instance",
+    command=_migrate,
+    when=lambda call, row: row.service_id is not None,
+)

@@ -1,0 +1,67 @@
+"""What happened to hosts, stacks, services and containers.  The state has the events; no one writes them by the API.
+
+Fields that audit logs have too have the same names, so that clients that show those can show these.
+"""
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id, parse_id
+from node.api.definitions.common import may_see_owned
+from node.api.definitions.definition import Definition, Values, define
+from node.api.derived.histories import API_TYPES, Told, containers_of, describe, events_of
+
+
+def _find(call: Call, text: str) -> Told | None:
+    number = parse_id(text)
+    return next((told for told in events_of(call.state, None) if told is not None and told.id == number), None)
+
+
+def _values(call: Call, told: Told) -> Values:
+    history, event = told.history, told.event
+    type_ = API_TYPES[history.kind]
+    return {
+        "accountId": format_id("project", history.environment_id),
+        "containers": containers_of(told),
+        "created": event.at,
+        "description": describe(told, call.state),
+        "endTime": event.ended,
+        "eventType": f"{'container' if event.slots else history.kind}.{event.what}",
+        "firstTime": event.at if event.first is None else event.first,
+        "outcome": event.outcome or None,
+        "reason": event.why or None,
+        "resourceId": format_id(type_, history.of),
+        "resourceName": history.name,
+        "resourceType": type_,
+        "times": event.times,
+        "transitioning": "yes" if event.waiting else "no",
+        "who": event.who or None,
+    }
+
+
+HISTORY_EVENT = Definition(
+    id="historyEvent",
+    prefix="1he",
+    plural="historyEvents",
+    fields={
+        "accountId": define("reference[account]", "N"),
+        "containers": define("array[string]", description="The containers that it is about; up to 16 have names."),
+        "created": define("date", "N", description="When it happened; the last time, if it did so more than once."),
+        "description": define("string", "N"),
+        "endTime": define("date", "N", description="When it was over; null if it is not, or took no time."),
+        "eventType": define("string", "N", description="Such as service.upgrade or container.exit."),
+        "firstTime": define("date", "N"),
+        "id": define("int", "N", description="An event that happens again gets a new one."),
+        "outcome": define("string", "N", description="The state that it led to."),
+        "reason": define("string", "N", description="Why, or what it waits for."),
+        "resourceId": define("int", "N"),
+        "resourceName": define("string", "N", description="Its name then: it may be gone."),
+        "resourceType": define("string", "N"),
+        "times": define("int", "N"),
+        "transitioning": define("enum", options=("yes", "no")),
+        "who": define("string", "N", description="Who asked for it; null: the cluster itself."),
+    },
+    acl={"admin": "r", "project": "r"},
+    rows=lambda call: events_of(call.state, call.query.get("of")),
+    find=_find,
+    may_see=may_see_owned,
+    values=_values,
+)

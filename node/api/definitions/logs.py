@@ -1,0 +1,206 @@
+"""Logs of containers, services and stacks: the action `logs`, which opens a websocket, and the file `logFile`.
+
+Services and stacks are Corral's own here: their websocket has the lines of all their containers.
+"""
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+from weakref import WeakSet
+
+import trio
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id, parse_id
+from node.api.definitions.common import CONTAINER_STATES, SERVICE_STATES, STACK_STATES
+from node.api.definitions.definition import Action, Definition, File, Input, define
+from node.api.definitions.streams import Access, claims_of, has_process
+from node.api.derived.logs import Frame, LogFrame, LogWish, Subject, encode_frames, parse_moment, to_claim
+from node.api.http_server.errors import JSON, ApiError
+from node.api.http_server.messages import Response
+from node.model import Container, Service, Stack
+
+LOGS, WISH = "logs", "wish"
+"""The claims of a ticket: the first as Rancher's clients know it, the second for our own frames."""
+MAX_LINES = 100_000
+MAX_CONTAINERS = 100
+"""In `after`: more would not fit into a ticket."""
+MAX_FILE_BYTES = 16 * 1024 * 1024
+MAX_KEPT_BYTES = 128 * 1024 * 1024
+"""Of all files that are being read at one time; beyond that, large ones are refused."""
+SMALL_BYTES = 1024 * 1024
+READ_TIMEOUT = 60.0
+_MOMENT = "milliseconds since the epoch, or the `time` of a line: then later lines only"
+
+CONTAINER_LOGS = Definition(
+    id="containerLogs",
+    plural="containerLogses",
+    fields={
+        "after": define(
+            "map[string]",
+            "cN",
+            description="to go on where a connection broke: the `time` of the last line of each container, by its id",
+        ),
+        "follow": define("boolean", "c", default=True),
+        "lines": define("int", "cN", default=100, min=0, max=MAX_LINES, description="of each container; null: all"),
+        "since": define("string", "cN", max_length=40, description=f"Only lines since then: {_MOMENT}."),
+        "timestamps": define("boolean", "c", default=True, description="whether frames in JSON have the time"),
+    },
+    acl={"admin": "c", "project": "c"},
+)
+
+
+def _moment(text: str, field: str) -> int:
+    if (moment := parse_moment(text)) is None:
+        raise ApiError("InvalidDateFormat", f"{field}: expected {_MOMENT}", field=field)
+    return moment
+
+
+def _after(said: Mapping[str, str]) -> tuple[tuple[int, int], ...]:
+    if len(said) > MAX_CONTAINERS:
+        raise ApiError("MaxLimitExceeded", f"after has more than {MAX_CONTAINERS} containers", field="after")
+    ids = {text: parse_id(text) for text in said}
+    if strange := next((text for text, number in ids.items() if number is None), None):
+        raise ApiError("InvalidReference", f"after: {strange[:40]!r} is no container", field="after")
+    return tuple((number, _moment(said[text], "after")) for text, number in ids.items() if number is not None)
+
+
+def _wish(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogWish:
+    since = data.get("since")
+    return LogWish(
+        kind=kind,
+        id=row.id,
+        follow=data["follow"],
+        lines=data.get("lines"),
+        later_than=None if since is None else _moment(since, "since"),
+        after=_after(data.get("after") or {}),
+        times=data["timestamps"],
+    )
+
+
+def _container_logs(call: Call, row: Container, data: Input) -> Access:
+    wish = _wish("container", row, data)
+    since = None if wish.later_than is None else (wish.later_than + 1) // 1_000_000
+    opened = {"Container": row.seen.external_id, "Lines": wish.lines, "Follow": wish.follow, "Since": since}
+    return Access("logs/", {**claims_of(call, row), LOGS: opened, WISH: to_claim(wish)}, longest="after")
+
+
+def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], Access]:
+    def access(call: Call, row: Service | Stack, data: Input) -> Access:
+        return Access("logs/", {LOGS: None, WISH: to_claim(_wish(kind, row, data))}, longest="after")
+
+    return access
+
+
+def _action(states: Sequence[str], access: Callable[[Call, Any, Input], Access], **more: Any) -> Action:
+    offered = frozenset(states) - {"requested", "removed", "purging", "purged"}
+    return Action("logs", offered, input="containerLogs", output="hostAccess", access=access, **more)
+
+
+CONTAINER_LOG_ACTION = _action(CONTAINER_STATES, _container_logs, when=has_process)
+SERVICE_LOG_ACTION = _action(SERVICE_STATES, _merged_logs("service"))
+STACK_LOG_ACTION = _action(STACK_STATES, _merged_logs("environment"))
+
+
+class _Kept:
+    """The last lines of a log, up to a number of bytes."""
+
+    def __init__(self, write: Callable[[Sequence[Frame]], bytes]) -> None:
+        self._write = write
+        self._pieces: deque[tuple[int, bytes]] = deque()
+        self._size = 0
+        self.left_out = 0
+        self.reading = trio.CancelScope(deadline=trio.current_time() + READ_TIMEOUT)
+        """The cancel scope around everything that adds to it."""
+        self.is_refused = False
+        """Whether there was no room for it beside others."""
+        _KEPT.add(self)
+
+    async def add(self, frames: Sequence[Frame]) -> None:
+        piece = self._write(frames)
+        self._pieces.append((len(frames), piece))
+        self._size += len(piece)
+        while self._size > MAX_FILE_BYTES:
+            count, piece = self._pieces.popleft()
+            self.left_out += count
+            self._size -= len(piece)
+        if self._size > SMALL_BYTES and sum(each._size for each in _KEPT) > MAX_KEPT_BYTES:
+            self.is_refused = True
+            self.reading.cancel()
+            # Make room at once, or all others would be refused, too.
+            self._pieces.clear()
+            self._size = 0
+        await trio.lowlevel.checkpoint()
+
+    def join(self, between: bytes) -> bytes:
+        return between.join(piece for _, piece in self._pieces)
+
+
+_KEPT: WeakSet[_Kept] = WeakSet()
+"""The files that are being read."""
+
+
+class _TextWriter:
+    """Writes frames as text, with names if there may be several containers."""
+
+    def __init__(self, wish: LogWish) -> None:
+        self._wish = wish
+        self._unfinished: str | None = None
+        """The container whose last line goes on."""
+
+    def write(self, frames: Sequence[Frame]) -> bytes:
+        return "".join(map(self._write_one, frames)).encode()
+
+    def _write_one(self, frame: Frame) -> str:
+        name = "" if self._wish.kind == "container" or frame.name is None else f"{frame.name} | "
+        if not isinstance(frame, LogFrame):
+            return f"{name}[{frame.event}: {frame.detail}]\n"
+        stamp = f"{frame.time} " if self._wish.times and frame.time else ""
+        begin = "" if self._unfinished == frame.id else f"{name}{stamp}"
+        self._unfinished = frame.id if frame.continues else None
+        return f"{begin}{frame.line}" + ("" if frame.continues else "\n")
+
+
+_FLAGS = {"true": True, "false": False}
+
+
+def _file_wish(call: Call, row: Any) -> LogWish:
+    """Read the query of a download."""
+    kinds: Mapping[type[Any], Subject] = {Container: "container", Service: "service", Stack: "environment"}
+    lines, times = call.query.get("lines", "100"), call.query.get("timestamps", "false")
+    if not (lines.isascii() and lines.isdecimal() and len(lines) < 10 and int(lines) <= MAX_LINES):
+        raise ApiError("InvalidFormat", f"lines: expected a number up to {MAX_LINES}", field="lines")
+    if times not in _FLAGS:
+        raise ApiError("InvalidFormat", "timestamps: expected true or false", field="timestamps")
+    said = {"follow": False, "lines": int(lines), "timestamps": _FLAGS[times], "since": call.query.get("since")}
+    return _wish(kinds[type(row)], row, said)
+
+
+async def _write_file(call: Call, row: Any) -> Response:
+    wish, form = _file_wish(call, row), call.query.get("format", "text")
+    if form not in ("text", "json"):
+        raise ApiError("InvalidOption", "format is one of text, json", field="format")
+    if call.here.logs is None:
+        raise ApiError("ActionNotAvailable", "this node reads no logs")
+    is_json = form == "json"
+    kept = _Kept((lambda frames: encode_frames(frames, times=wish.times)[1:-1]) if is_json else _TextWriter(wish).write)
+    with kept.reading:
+        await call.here.logs.read(wish, kept.add)
+    if kept.is_refused:
+        raise ApiError("Service Unavailable", "too many large logs are being read: try again in a moment")
+    if kept.reading.cancelled_caught:
+        raise ApiError("ServiceUnavailable", f"the log could not be read within {READ_TIMEOUT:g} s")
+    headers = (
+        ("Cache-Control", "no-store"),
+        ("X-Content-Type-Options", "nosniff"),
+        ("X-Corral-Left-Out", str(kept.left_out)),
+    )
+    if is_json:
+        return Response(200, b"[%b]" % kept.join(b","), (("Content-Type", JSON), *headers))
+    name = format_id(wish.kind, row.id)
+    disposition = ("Content-Disposition", f'attachment; filename="{name}.log"')
+    return Response(200, kept.join(b""), (("Content-Type", "text/plain; charset=utf-8"), disposition, *headers))
+
+
+LOG_FILE = File("logFile", "text/plain", "container.log", _write_file)
+"""`GET …/logfile?lines=100&since=…&timestamps=false&format=text`."""

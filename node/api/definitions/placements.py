@@ -1,0 +1,74 @@
+"""The link `placement` of services, Corral's own: where the containers are and why, and where one more would go."""
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Definition, Link, Values, define
+from node.api.derived.index import Index
+from node.plan.leader.builder import Steps
+from node.plan.leader.explaining import MAX_EXPLAINED, Candidate, Explanation, Placed, explain
+
+
+def _explanation(index: Index, service_id: int) -> Steps[Explanation]:
+    return (yield from explain(index.state, index.state.services[service_id]))
+
+
+def _values(call: Call, row: Explanation) -> Values:
+    return {
+        "containers": list(map(_container, row.placed)),
+        "count": row.count,
+        "hosts": list(map(_host, row.candidates)),
+        "nextHostId": None if row.next_host is None else format_id("host", row.next_host.id),
+        "why": row.why,
+    }
+
+
+def _container(row: Placed) -> Values:
+    container = row.container
+    return {
+        "id": format_id("container", container.id),
+        "name": container.name,
+        "hostId": format_id("host", container.host_id),
+        "why": row.why,
+    }
+
+
+def _host(row: Candidate) -> Values:
+    load = row.load
+    return {
+        "id": format_id("host", row.host.id),
+        "name": row.host.name,
+        "zone": row.host.zone or None,
+        "unmetWishes": load.unmet,
+        "ofServiceInZone": load.in_zone,
+        "ofService": load.of_service,
+        "containers": load.containers,
+        "imagesToPull": load.to_pull,
+        "against": list(row.against),
+    }
+
+
+_HOSTS = (
+    "all hosts, the best for one more container first.  The numbers are scores: the first in which two hosts differ "
+    "decides, and less is better.  `against` says why a host cannot have the container"
+)
+
+SERVICE_PLACEMENT = Definition(
+    id="servicePlacement",
+    plural="servicePlacements",
+    fields={
+        "containers": define("array[json]", description=f"the first {MAX_EXPLAINED} with their hosts, and why there"),
+        "count": define("int", description="how many containers have a host"),
+        "hosts": define("array[json]", description=_HOSTS),
+        "nextHostId": define("reference[host]", "N", description="where one more container would go"),
+        "why": define("string", description="why it would go there, or why nowhere"),
+    },
+    acl={"admin": "", "project": ""},
+    values=_values,
+    is_fleeting=True,
+)
+PLACEMENT_LINK = Link(
+    "placement",
+    "servicePlacement",
+    lambda call, row: call.index.found(_explanation, row.id),
+    prepare=lambda call, row: call.index.work_out(_explanation, row.id),
+)

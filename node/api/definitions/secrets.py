@@ -1,0 +1,167 @@
+"""Secrets that containers get as files; their values are never returned."""
+
+import base64
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from node.api.calls.access import Access
+from node.api.calls.call import Call
+from node.api.calls.privileges import check_shell
+from node.api.definitions.common import (
+    account_of,
+    common_fields,
+    common_values,
+    find_in,
+    may_see_owned,
+    rows_of,
+    text_or_keep,
+)
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Link, Values, define
+from node.api.definitions.rights import may_rule_hosts
+from node.api.definitions.stacks import environment_for_new
+from node.api.http_server.errors import ApiError
+from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
+from node.model import Secret
+from node.ports import Unavailable
+from node.sealing import file_purpose
+from node.state.engine_rules import LAST_USER
+from node.state.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS, uses_of
+from node.state.secrets import MAX_VALUE_BYTES
+
+NO_VALUE = "its value is lost, because the last host that could read it is gone: set it again"
+_MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4
+_ACTIVE = frozenset({"active"})
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The answer of the action `compare`."""
+
+    is_equal: bool
+
+
+def _values(call: Call, row: Secret) -> Values:
+    message = NO_VALUE if row.secret is None and row.removed is None else None
+    values = common_values(row, kind="secret", owner=row.environment_id, state=row.state, message=message)
+    return {**values, "value": None, "version": row.version}
+
+
+def _read_value(data: Input) -> bytes:
+    try:
+        value = base64.b64decode(data["value"], validate=True)
+    except ValueError:
+        raise ApiError("InvalidFormat", "expected base64 in one line, as from `base64 -w0`", field="value") from None
+    if len(value) > MAX_VALUE_BYTES:
+        raise ApiError("MaxLengthExceeded", f"a secret has at most {MAX_VALUE_BYTES // 1024} KiB", field="value")
+    return value
+
+
+def _create(call: Call, data: Input) -> Creation:
+    value, uuid, environment_id = _read_value(data), call.draw_uuid(), environment_for_new(call)
+
+    async def seal(access: Access) -> AnyCommand:
+        return CreateSecret(
+            uuid=uuid,
+            environment_id=environment_id,
+            name=data["name"],
+            description=data.get("description"),
+            secret=await access.seal(environment_id, value, file_purpose(uuid)),
+        )
+
+    return Creation(seal)
+
+
+def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
+    """A null, which clients send back as they read it, keeps the value.  One that no host can compare counts as new."""
+    command = UpdateSecret(id=row.id, description=text_or_keep(data, "description"))
+    if data.get("value") is None:
+        return command
+    value = _read_value(data)
+    _check_may_set(call, row)
+
+    async def seal(access: Access) -> AnyCommand:
+        same_as = row.version if await _has_value(call, row, value) else None
+        secret = await access.seal(row.environment_id, value, file_purpose(row.uuid))
+        return replace(command, secret=secret, same_as=same_as)
+
+    return seal
+
+
+def _check_may_set(call: Call, row: Secret) -> None:
+    """The file may be a script, so writing it needs the same rights as a shell in the containers that have it."""
+    if not may_rule_hosts(call.role):
+        for _, launch in uses_of(call.state, row):
+            check_shell(call, launch)
+
+
+async def _has_value(call: Call, row: Secret, value: bytes) -> bool | None:
+    return None if call.here.comparer is None else await call.here.comparer.has_value(row, value)
+
+
+async def _compare(call: Call, row: Secret, data: Input) -> Comparison:
+    _check_may_set(call, row)
+    is_equal = await _has_value(call, row, _read_value(data))
+    if is_equal is None:
+        raise Unavailable(f"no host that can read the secret {row.name} answers: see `node host ls`", 2.0)
+    return Comparison(is_equal)
+
+
+def _remove(call: Call, row: Secret, data: Input | None = None) -> AnyCommand:
+    return RemoveSecret(id=row.id)
+
+
+SECRET = Definition(
+    id="secret",
+    prefix="1sec",
+    plural="secrets",
+    fields={
+        **common_fields(("active", "removed")),
+        "name": define("string", "cRU", min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
+        "value": define("password", "cuNR", max_length=_MAX_BASE64, is_filter=False, description="base64; never shown"),
+        "version": define("int", description="raised by each new value"),
+    },
+    links=(Link("account", "project", account_of),),
+    actions=(
+        Action("update", _ACTIVE, output="secret", command=_update),
+        Action("remove", _ACTIVE, output="secret", command=_remove),
+        Action(
+            "compare", _ACTIVE, input="secretComparisonInput", output="secretComparison", answer=_compare, status=200
+        ),
+    ),
+    acl={"admin": "crud", "project": "crud"},
+    rows=rows_of("secrets"),
+    find=find_in("secrets"),
+    may_see=may_see_owned,
+    values=_values,
+    create=_create,
+    update=_update,
+    delete=_remove,
+)
+SECRET_COMPARISON_INPUT = Definition(
+    id="secretComparisonInput",
+    plural="secretComparisonInputs",
+    fields={"value": define("password", "cR", max_length=_MAX_BASE64, description="base64")},
+    acl={"admin": "c", "project": "c"},
+)
+SECRET_COMPARISON = Definition(
+    id="secretComparison",
+    plural="secretComparisons",
+    fields={"equal": define("boolean")},
+    acl={"admin": "", "project": ""},
+    values=lambda call, row: {"equal": row.is_equal},
+    is_fleeting=True,
+)
+SECRET_MOUNT = Definition(
+    id="secretMount",
+    plural="secretMounts",
+    fields={
+        "gid": define("int", "c", default=0, min=0, max=LAST_USER),
+        "mode": define("int", "c", default=0o444, min=0, max=MAX_MODE, description="a number: 256 is octal 400"),
+        "name": define("string", "cR", min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
+        "target": define("string", "cR", max_length=MAX_TARGET, description="the file's path in the container"),
+        "uid": define("int", "c", default=0, min=0, max=LAST_USER),
+    },
+    acl={"admin": "c", "project": "c"},
+)
+SECRETS = (SECRET, SECRET_COMPARISON, SECRET_COMPARISON_INPUT, SECRET_MOUNT)

@@ -1,0 +1,142 @@
+"""Upgrades of services: the actions, and the `upgrade` field that shows what a rollback restores."""
+
+from collections.abc import Callable
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of
+from node.api.derived.processes import NO_WAY_BACK
+from node.api.http_server.errors import ApiError
+from node.commands import (
+    AnyCommand,
+    CancelUpgrade,
+    ContinueUpgrade,
+    FinishUpgrade,
+    RestartService,
+    RollBackUpgrade,
+    UpgradeService,
+    UpgradeToService,
+)
+from node.model import LaunchVersion, Service
+from node.state.service_kinds import KINDS
+from node.state.service_states import Move, states_before
+
+
+def upgrade_values(row: Service) -> Values | None:
+    """Return the `serviceUpgrade` of a service that has an upgrade to finish or to roll back."""
+    upgrade, succession = row.upgrade, row.succession
+    if succession is not None:
+        to_service = {
+            "batchSize": succession.batch_size,
+            "finalScale": succession.final_scale,
+            "intervalMillis": succession.interval_ms,
+            "toServiceId": format_id("service", succession.service_id),
+            "updateLinks": None,
+        }
+        return {"inServiceStrategy": None, "toServiceStrategy": to_service}
+    if upgrade is None:
+        return None
+    strategy = {
+        "batchSize": upgrade.batch_size,
+        "intervalMillis": upgrade.interval_ms,
+        "launchConfig": launch_config_values(row.launch),
+        "newAfterIndex": upgrade.after,
+        "newUntilIndex": upgrade.until,
+        "previousLaunchConfig": launch_config_values(upgrade.previous),
+        "previousSecondaryLaunchConfigs": sidekick_values(upgrade.previous_sidekicks),
+        "rollbackAfterMillis": upgrade.roll_back_after_ms,
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "startFirst": upgrade.start_first,
+    }
+    return {"inServiceStrategy": strategy, "toServiceStrategy": None}
+
+
+def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeToService:
+    to_service = data.get("toServiceStrategy")
+    if to_service is not None:
+        if to_service.get("toServiceId") is None:
+            raise ApiError("MissingRequired", "an upgrade to another service needs its id", field="toServiceId")
+        return UpgradeToService(
+            id=row.id,
+            to_id=to_service["toServiceId"],
+            final_scale=to_service.get("finalScale") or 1,
+            update_links=bool(to_service.get("updateLinks")),
+            batch_size=to_service.get("batchSize") or 1,
+            interval_ms=to_service.get("intervalMillis") or 2000,
+        )
+    strategy = data.get("inServiceStrategy")
+    if strategy is None:
+        raise ApiError("MissingRequired", "an upgrade needs an inServiceStrategy", field="inServiceStrategy")
+    launch, sidekicks = strategy.get("launchConfig"), strategy.get("secondaryLaunchConfigs") or ()
+    if launch is None and not sidekicks:
+        raise ApiError("MissingRequired", "an upgrade needs a launchConfig with an imageUuid", field="launchConfig")
+    return UpgradeService(
+        id=row.id,
+        launch=row.launch if launch is None else launch_of(launch),
+        sidekicks=sidekicks_of(sidekicks),
+        batch_size=strategy.get("batchSize") or 1,
+        interval_ms=strategy.get("intervalMillis") or 2000,
+        start_first=bool(strategy.get("startFirst")),
+        roll_back_after_ms=strategy.get("rollbackAfterMillis"),
+    )
+
+
+def _restart(call: Call, row: Service, data: Input) -> RestartService:
+    strategy = data.get("rollingRestartStrategy") or {}
+    return RestartService(
+        id=row.id, batch_size=strategy.get("batchSize") or 1, interval_ms=strategy.get("intervalMillis") or 2000
+    )
+
+
+def _change(name: Move, input: str, command: Callable[[Call, Service, Input], AnyCommand]) -> Action:
+    """Define an action for services with containers of their own."""
+    return Action(
+        name,
+        states_before(name),
+        input=input,
+        output="service",
+        command=command,
+        when=lambda call, row: KINDS[row.kind].has_containers,
+    )
+
+
+def _move(name: Move, command: Callable[..., AnyCommand]) -> Action:
+    return Action(name, states_before(name), output="service", command=lambda call, row, data: command(id=row.id))
+
+
+UPGRADE_ACTIONS = (
+    _change("restart", "serviceRestart", _restart),
+    _change("upgrade", "serviceUpgrade", _upgrade),
+    _move("finishupgrade", FinishUpgrade),
+    _move("cancelupgrade", CancelUpgrade),
+    _move("continueupgrade", ContinueUpgrade),
+    _move("rollback", RollBackUpgrade),
+    Action("cancelrollback", output="service", later=NO_WAY_BACK),
+)
+
+
+def _version_values(call: Call, row: LaunchVersion) -> Values:
+    return {
+        "launchConfig": launch_config_values(row.launch),
+        "number": row.number,
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "until": row.until,
+    }
+
+
+LAUNCH_VERSION = Definition(
+    id="launchVersion",
+    plural="launchVersions",
+    fields={
+        "launchConfig": define("launchConfig"),
+        "number": define("int"),
+        "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]"),
+        "until": define("date", "N", description="when another one replaced it; null: the service has it now"),
+    },
+    acl={"admin": "", "project": ""},
+    identify=lambda row: None,
+    values=_version_values,
+    is_fleeting=True,
+)
+"""What a service has run: to go back to one, upgrade to its configs."""

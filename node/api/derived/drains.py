@@ -1,0 +1,72 @@
+"""How far the drain of a host is: which containers still move or wait for a place, and which stay, and why."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Literal
+
+from node.api.calls.ids import format_id
+from node.model import Container, Drain, State
+from node.plan.leader.recovery import CALM
+from node.plan.leader.staying import why_none_moves
+from node.state.health import has_ended
+
+Progress = Literal["moving", "waiting", "staying", "stopped"]
+"""`waiting`: it cannot move now.  `stopped`: the deadline has passed."""
+OfService = Mapping[int, Sequence[Container]]
+
+
+def drain_values(state: State, drain: Drain, containers: Iterable[Container], of_service: OfService) -> dict[str, Any]:
+    """Return the drain with one entry for each container, with its sidekicks, that the host runs or would run again.
+
+    `containers` are those of the host; `of_service` has those of each service, to find what takes their place.
+    """
+    units: dict[str, list[Container]] = {}
+    for row in containers:
+        if row.removed is None:
+            units.setdefault(row.deployment_unit or row.uuid, []).append(row)
+    found, replacing = [], _replacing(units.values(), of_service)
+    for unit in units.values():
+        first = next((row for row in unit if not row.sidekick), unit[0])
+        if any(map(_counts, unit)):
+            progress, why = _ends(unit) if drain.is_over else _moves(state, first, unit, replacing)
+            found.append(
+                {"id": format_id("container", first.id), "name": first.title, "progress": progress, "why": why}
+            )
+    is_busy = any(each["progress"] in ("moving", "waiting") for each in found)
+    return {"containers": found, "deadline": drain.until, "state": "draining" if is_busy else "drained"}
+
+
+def _replacing(units: Iterable[Sequence[Container]], of_service: OfService) -> Mapping[int, Container]:
+    """Return the containers that take the place of others, by the id of the old one."""
+    services = {unit[0].service_id for unit in units} - {None}
+    rows = (row for service_id in services for row in of_service.get(service_id or 0, ()))
+    return {row.replaces: row for row in rows if row.replaces and row.removed is None and row.host_id is not None}
+
+
+def _counts(row: Container) -> bool:
+    """Whether a container runs, or is to run; one that has ended for good is no reason to wait."""
+    if row.desired == "running" and row.seen.status == "exited":
+        return not has_ended(row)
+    return row.desired == "running" or row.seen.status == "running"
+
+
+def _ends(unit: Iterable[Container]) -> tuple[Progress, str | None]:
+    if any(row.seen.status == "running" for row in unit):
+        return "moving", "it stops"
+    return "stopped", "it starts again once the host is activated"
+
+
+def _moves(
+    state: State, row: Container, unit: list[Container], replacing: Mapping[int, Container]
+) -> tuple[Progress, str | None]:
+    if row.desired != "running":
+        return "moving", "it stops"
+    service = None if row.service_id is None else state.services.get(row.service_id)
+    if (why := why_none_moves(service, unit)) is not None:
+        return "staying", why
+    new = replacing.get(row.id)
+    if new is not None and new.host_id is not None:
+        told = f": {new.seen.message}" if new.seen.message else ""
+        return "moving", f"it starts on {state.hosts[new.host_id].name}{told}"
+    if service is not None and service.state not in CALM:
+        return "waiting", f"service {service.name} is {service.state}"
+    return ("moving", None) if row.message is None else ("waiting", row.message)

@@ -1,0 +1,154 @@
+"""The events of histories in words, and which of them a client has asked for."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+
+import msgspec
+
+from node.api.calls.ids import format_id, parse_id
+from node.model import History, HistoryEvent, HistoryKind, State, history_id
+from node.plan.engine_health import WORDS
+
+AT_ONCE = 500
+"""Histories that are read in one step."""
+API_TYPES: Mapping[HistoryKind, str] = {
+    "host": "host",
+    "stack": "environment",
+    "service": "service",
+    "container": "container",
+}
+
+
+class Told(msgspec.Struct, frozen=True, gc=False):
+    """An event and the history that it belongs to."""
+
+    history: History
+    event: HistoryEvent
+
+    @property
+    def id(self) -> int:
+        return self.event.id
+
+    @property
+    def environment_id(self) -> int:
+        return self.history.environment_id
+
+
+_SENTENCES: Mapping[str, str] = {
+    "activate": "started {}",
+    "cancelupgrade": "canceled the upgrade of {}",
+    "continueupgrade": "continued the upgrade of {}",
+    "create": "created {}",
+    "deactivate": "stopped {}",
+    "error": "{} failed",
+    "exit": "{} exited",
+    "finishupgrade": "finished the upgrade of {}",
+    "pause": "{} was paused",
+    "place": "placed {}",
+    "reconcile": "{} was not complete",
+    "remove": "removed {}",
+    "restart": "restarted {}",
+    "rollback": "rolled back {}",
+    "start": "started {}",
+    "stop": "stopped {}",
+    "unhealthy": "{} was unhealthy",
+    "update": "changed {}",
+    "upgrade": "upgraded {}",
+    "vanish": "{} was gone from Docker",
+}
+_OF_HOSTS: Mapping[str, str] = {
+    "activate": "activated {}",
+    "create": "{} joined",
+    "deactivate": "deactivated {}",
+    "disconnect": "{} was down",
+    "drain": "drained {}",
+    "engine": "{} had trouble with Docker",
+    "stop": "{} stopped its containers",
+    "upgrade": "{} runs other software",
+}
+
+
+def containers_of(told: Told) -> list[str]:
+    """Return the names of the containers that an event is about, as far as it names them."""
+    history, event = told.history, told.event
+    stack, _, service = history.name.partition("/")
+    return ["_".join(filter(None, (stack, service, event.part, str(slot)))) for slot in event.slots]
+
+
+def describe(told: Told, state: State) -> str:
+    """Return an event as a sentence, without its times and its end."""
+    history, event = told.history, told.event
+    of = ", ".join(containers_of(told)) or history.name
+    sentences = _OF_HOSTS if history.kind == "host" else {}
+    text = sentences.get(event.what, _SENTENCES.get(event.what, f"{event.what} of {{}}")).replace("{}", of)
+    if event.hosts:
+        text += f" on {', '.join(_host_name(state, each) for each in event.hosts)}"
+    detail = next((said for trouble, (said, _) in WORDS.items() if trouble == event.detail), event.detail)
+    if event.what == "exit":
+        text, detail = f"{text} with {detail}", ""
+    why = "" if event.why and text.endswith(event.why) else event.why
+    return ": ".join(filter(None, (text, detail, why)))
+
+
+def _host_name(state: State, host_id: int) -> str:
+    known = state.histories.get(history_id("host", host_id))
+    return format_id("host", host_id) or "" if known is None else known.name
+
+
+def events_of(state: State, of: str | None) -> Iterator[Told | None]:
+    """Yield events, newest first: all, or those of an object by its id or name; None is a pause.
+
+    A stack's include those of its services.  A removed object is found by its name as long as its history is kept.
+    """
+    chosen = None if of is None else _choose(state, of)
+    found: list[Told] = []
+    for place, history in enumerate(state.histories.values(), 1):
+        events = history.events if chosen is None else chosen.events_in(history)
+        found += [Told(history, event) for event in events]
+        if place % AT_ONCE == 0:
+            yield None
+    found.sort(key=lambda told: -told.id)
+    yield from found
+
+
+class _Chosen(msgspec.Struct, frozen=True):
+    """Which object is meant."""
+
+    id: int | None = None
+    """Of its history."""
+    stack_id: int | None = None
+    slot: int | None = None
+    """One container of a service, or of its sidekick `part`."""
+    part: str = ""
+    name: str = ""
+
+    def events_in(self, history: History) -> Iterable[HistoryEvent]:
+        slot, part = self.slot, self.part
+        if self.name:
+            stack, _, service = history.name.partition("/")
+            if self.name in (history.name, stack, service, f"{service}.{stack}"):
+                return history.events
+            found = _IN_SERVICE.fullmatch(self.name.removeprefix(f"{stack}_{service}_"))
+            if not service or found is None:
+                return ()
+            slot, part = int(found[2]), found[1] or ""
+        elif history.id != self.id and (self.stack_id is None or history.stack_id != self.stack_id):
+            return ()
+        if slot is None:
+            return history.events
+        return [event for event in history.events if slot in event.slots and event.part == part]
+
+
+_IN_SERVICE = re.compile(r"(?:(.+)_)?([0-9]{1,6})")
+"""What follows the service's name in a container's: its number, after the sidekick if it is one."""
+
+
+def _choose(state: State, text: str) -> _Chosen:
+    number = parse_id(text)
+    kind = next((kind for kind, type_ in API_TYPES.items() if text == format_id(type_, number)), None)
+    if number is None or kind is None:
+        return _Chosen(name=text)
+    row = state.containers.get(number) if kind == "container" else None
+    if row is not None and row.service_id is not None:
+        return _Chosen(history_id("service", row.service_id), slot=row.number, part=row.sidekick)
+    return _Chosen(history_id(kind, number), stack_id=number if kind == "stack" else None)

@@ -1,0 +1,51 @@
+"""What the answering node can reach: other hosts, and enough voters for a leader."""
+
+from node.api.calls.call import Call
+from node.api.calls.times import format_time
+from node.model import Container, Host
+from protocol.ids import NodeId
+
+
+def is_reachable(call: Call, host: Host) -> bool:
+    """Whether a host answers, if only its kernel: containers outlive their daemon."""
+    return host.node not in call.here.lost()
+
+
+def runs(call: Call, row: Container) -> bool:
+    """Whether a container runs as far as this node can tell: what a dead host has said last is no longer true."""
+    host = None if row.host_id is None else call.state.hosts.get(row.host_id)
+    return row.removed is None and row.seen.status == "running" and host is not None and is_reachable(call, host)
+
+
+def isolated_since(call: Call) -> int | None:
+    """Return when this node has lost the leader, if it hears too few voters for a new one; else None."""
+    view = call.consensus
+    return view.stale_since if 0 < len(view.voters) <= 2 * len(_silent_voters(call)) else None
+
+
+def tell_isolation(call: Call) -> str | None:
+    """Return what being isolated means for this host, None if it is not."""
+    since = isolated_since(call)
+    if since is None:
+        return None
+    silent = _silent_voters(call)
+    names = ", ".join(sorted(host.name for host in call.state.hosts.values() if host.node in silent))
+    return (
+        f"isolated since {format_time(since)}: no answer from {names or 'the voters'}; containers here go on, "
+        "changes must wait, and the others may start the same containers elsewhere"
+    )
+
+
+def _silent_voters(call: Call) -> set[NodeId]:
+    heard = {node for node, member in call.members.items() if member.status in ("alive", "suspect")}
+    return {*call.consensus.voters} - heard - {call.consensus.node}
+
+
+def tell_absence(call: Call, host: Host) -> str | None:
+    """Return what is known of a host that does not answer, None if it does."""
+    if host.removed is not None or (host.up and is_reachable(call, host)):
+        return None
+    since = "" if host.up or host.since is None else f" since {format_time(host.since)}"
+    if is_reachable(call, host):
+        return f"its daemon does not answer{since}; its containers go on"
+    return f"no answer{since}"

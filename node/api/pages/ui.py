@@ -1,0 +1,76 @@
+"""Serves the web pages: index.html for each of their addresses, and the files that it loads.
+
+scripts/build makes them of `node/web/src`.  They are public; what they show comes from the API, with the user's rights.
+"""
+
+import gzip
+import re
+from functools import lru_cache
+from pathlib import Path
+
+from node.api.calls.browser import wants_html
+from node.api.http_server.messages import Handler, Request, Response
+from node.api.resources.parse import parse_params
+
+FOLDER = Path(__file__).parents[2] / "web" / "dist"
+MAX_FILES = 256
+"""Of the release, kept in memory once they were asked for."""
+
+POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "require-trusted-types-for 'script'; trusted-types 'none'"
+)
+"""What the pages may load and do: only what this node serves, so that no text from elsewhere can run."""
+
+_NOT_BUILT = b"""<!doctype html><html lang="en"><meta charset="utf-8"><title>Corral</title>
+<p>This node runs from a checkout in which the web pages are not built. Run <code>scripts/build</code>, then load this
+page again. The API is at <a href="/v1">/v1</a>."""
+_HASHED = re.compile(r"[A-Za-z0-9_.-]+-[A-Z0-9]{8}\.(js|css)\Z")
+_TYPES = {"js": "text/javascript; charset=utf-8", "css": "text/css; charset=utf-8"}
+_PAGE_HEADERS = (
+    ("Content-Type", "text/html; charset=utf-8"),
+    ("Content-Security-Policy", POLICY),
+    ("X-Content-Type-Options", "nosniff"),
+    ("Referrer-Policy", "same-origin"),
+    ("Cache-Control", "no-cache"),
+    ("Vary", "Accept, User-Agent"),
+)
+
+
+def pages_or(other: Handler) -> Handler:
+    """Return a handler that gives browsers the web pages, and all others what `other` answers."""
+
+    async def handle(request: Request) -> Response:
+        if request.method not in ("GET", "HEAD") or not wants_html(request, parse_params(request.query)):
+            return await other(request)
+        page = FOLDER / "index.html"
+        return Response(200, page.read_bytes() if page.exists() else _NOT_BUILT, _PAGE_HEADERS)
+
+    return handle
+
+
+def answer_file(request: Request, name: str) -> Response | None:
+    """Return a script or a style sheet of the pages; None if there is none of that name."""
+    match = _HASHED.match(name)
+    content = None if match is None else _read(FOLDER / f"{name}.gz")
+    if match is None or content is None:
+        return None
+    headers = [
+        ("Content-Type", _TYPES[match[1]]),
+        # The name changes with the content.
+        ("Cache-Control", "public, max-age=31536000, immutable"),
+        ("X-Content-Type-Options", "nosniff"),
+        ("Vary", "Accept-Encoding"),
+    ]
+    if "gzip" in (request.header("accept-encoding") or ""):
+        return Response(200, content, (*headers, ("Content-Encoding", "gzip")))
+    return Response(200, gzip.decompress(content), tuple(headers))
+
+
+@lru_cache(maxsize=MAX_FILES)
+def _read(path: Path) -> bytes | None:
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None

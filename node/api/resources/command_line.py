@@ -1,0 +1,70 @@
+"""`/v1/commandline`: how to install Corral's command line elsewhere, as the release that runs here.
+
+The package is for callers who may use the API.  pip cannot log in, so its URL has a ticket that is valid for five
+minutes and opens nothing else.
+"""
+
+import trio
+
+from node.api.audit.entries import Asked
+from node.api.calls.call import Call
+from node.api.http_server.errors import ApiError
+from node.api.http_server.messages import Response
+from node.api.join_script import wheel
+from node.api.resources.output import Json
+from node.api.resources.parse import ResourcePath
+from node.auth import tickets
+from node.auth.ring import ClusterKeys
+from node.config import VERSION
+
+_CLAIM = "package"
+
+
+async def read_command_line(call: Call, path: ResourcePath, method: str) -> Json | Response:
+    """Return where the package is and the command that installs it, or the package itself."""
+    if method != "GET":
+        raise ApiError("Method not allowed")
+    if path.link is not None or path.id not in (None, wheel.NAME):
+        raise ApiError("Not Found", f"this node has {wheel.NAME}")
+    return _describe(call) if path.id is None else await send_package()
+
+
+def _describe(call: Call) -> Json:
+    self_url = call.urls.collection("commandline")
+    url = f"{self_url}/{wheel.NAME}"
+    if not call.caller.is_unproven:
+        if call.keys is None:
+            raise ApiError("Service Unavailable", "this node gives no tickets")
+        url = f"{url}?token={tickets.issue(call.keys, {_CLAIM: True}, call.now)}"
+    return {
+        "id": None,
+        "type": "commandLine",
+        "links": {"self": self_url, "package": f"{self_url}/{wheel.NAME}"},
+        "actions": {},
+        "version": VERSION,
+        "fileName": wheel.NAME,
+        "url": url,
+        "command": f"pipx install '{url}'",
+    }
+
+
+def has_ticket(asked: Asked, keys: ClusterKeys | None, now: int) -> bool:
+    """Whether a request reads the package with a ticket for it."""
+    token = dict(asked.params).get("token")
+    if keys is None or token is None or (asked.method, asked.path.id, asked.path.link) != ("GET", wheel.NAME, None):
+        return False
+    return _CLAIM in (tickets.read(keys, token, now) or {})
+
+
+async def send_package() -> Response:
+    """Return the package, or 404 if there is none here."""
+    try:
+        package = await trio.to_thread.run_sync(wheel.make_wheel)
+    except wheel.NoPackageError as error:
+        raise ApiError("Not Found", str(error)) from None
+    headers = (
+        ("Content-Type", "application/zip"),
+        ("Content-Disposition", f'attachment; filename="{wheel.NAME}"'),
+        ("Cache-Control", "no-store"),
+    )
+    return Response(200, package, headers)

@@ -1,0 +1,69 @@
+"""Compresses large answers, unless their size could tell a stranger a secret that they have (the attack BREACH).
+
+Text that occurs twice makes a compressed answer shorter.  Who can choose text in an answer, and see how long it gets,
+can guess a secret in the same answer letter by letter.  Such text comes from the query, which answers repeat in their
+links and filters and which a page of another site can choose; from bodies; and from people of other environments, whose
+resources an administrator may list together with secrets.  So only reads of one environment are compressed, and only
+those without free text in the query.
+"""
+
+import re
+import zlib
+from functools import partial
+
+import trio
+
+from node.api.calls.call import Call
+from node.api.http_server.errors import JSON
+from node.api.http_server.messages import Request, Response
+from node.api.resources.listing import Params
+
+SMALL_BYTES = 4 * 1024
+"""Answers up to this size fit into a few packets as they are."""
+QUICK_BYTES = 64 * 1024
+"""Answers up to this size are compressed in the event loop, larger ones in a thread."""
+LEVEL = 1
+"""Higher levels save a tenth of the size, and take up to four times as long."""
+MAX_WAITING = 4
+"""Answers that wait for the thread, with all their memory; further ones are sent as they are."""
+GZIP_FORMAT = 31
+"""The `wbits` of zlib for gzip's header with the largest window."""
+
+_NUMBER = re.compile(r"m?-?[0-9]{1,6}\Z")
+_REFUSED = re.compile(r"q=0(\.0*)?\Z")
+
+
+class Compressor:
+    """Compresses the answers of one node, one large answer at a time."""
+
+    def __init__(self) -> None:
+        self._thread = trio.CapacityLimiter(1)
+
+    async def compress(self, request: Request, call: Call | None, params: Params, response: Response) -> Response:
+        """Return the answer compressed, if that is allowed and worth it."""
+        is_read = request.method in ("GET", "HEAD") and call is not None and call.scope is not None
+        is_large = len(response.body) > SMALL_BYTES and ("Content-Type", JSON) in response.headers
+        if not is_read or not is_large or not all(_is_harmless(*each) for each in params):
+            return response
+        headers = (*response.headers, ("Vary", "Accept-Encoding"))
+        is_full = self._thread.statistics().tasks_waiting >= MAX_WAITING
+        if is_full or not accepts_gzip(request.header("accept-encoding") or ""):
+            return Response(response.status, response.body, headers)
+        work = partial(zlib.compress, response.body, LEVEL, GZIP_FORMAT)
+        is_quick = len(response.body) <= QUICK_BYTES
+        body = work() if is_quick else await trio.to_thread.run_sync(work, limiter=self._thread)
+        return Response(response.status, body, (*headers, ("Content-Encoding", "gzip")))
+
+
+def _is_harmless(name: str, value: str) -> bool:
+    """Whether a parameter has no free text; the names in `fields` were compared with those of the type."""
+    return name == "fields" or (name in ("limit", "marker") and _NUMBER.match(value) is not None)
+
+
+def accepts_gzip(header: str) -> bool:
+    """Whether a client that sends this Accept-Encoding takes gzip."""
+    for each in header.lower().split(","):
+        name, *weights = (part.strip() for part in each.split(";"))
+        if name == "gzip":
+            return not any(_REFUSED.match(weight) for weight in weights)
+    return False

@@ -1,0 +1,151 @@
+"""Finds the resources that changes of the state affect: those that look different, and those that are gone.
+
+One row can show as several resources, and one resource can show parts of several rows.  Pure.
+"""
+
+import logging
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Any
+
+import trio
+
+from node.api.calls.call import Call
+from node.api.definitions import BY_PATH, DEFINITIONS, definition_of_row, listed_types
+from node.api.definitions.common import RowsOf
+from node.api.definitions.definition import Definition
+from node.api.definitions.services import health_of
+from node.api.derived.index import Index
+from node.api.resources.output import id_of, is_visible
+from node.model import TABLES, Change, Container, Service, State, Table
+from node.state.service_states import upgrade_state
+
+log = logging.getLogger(__name__)
+
+CHANGES_AT_A_TIME = 100
+
+Key = tuple[str, str]
+"""Type and id of a resource."""
+
+
+@dataclass(frozen=True, slots=True)
+class Changed:
+    """A resource that looks different."""
+
+    definition: Definition
+    row: Any
+
+
+async def differences(old: State, new: State) -> list[Change]:
+    """Compare two states row by row, if there is no list of changes."""
+    found: list[Change] = []
+    for table in TABLES:
+        known: dict[int, Any] = getattr(old, table)
+        for number, row in getattr(new, table).items():
+            if known.get(number) != row:
+                found.append(Change(table, number))
+            if number % 200 == 0:
+                await trio.lowlevel.checkpoint()
+        found += [Change(table, number) for number in known.keys() - getattr(new, table).keys()]
+        await trio.lowlevel.checkpoint()
+    return found
+
+
+def affected(call: Call, changes: Iterable[Change], before: State | None = None) -> Iterable[Changed]:
+    """Return the resources that changes since `before` affect, each once, without purged rows."""
+    seen: set[tuple[str, int]] = set()
+    for change in _with_derived(call, changes, before):
+        try:
+            found = tuple(_resources_of(call, change, seen))
+        except Exception:
+            log.exception("row %d of %s cannot be shown to subscribers", change.id, change.table)
+            continue
+        yield from found
+
+
+def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Iterable[Changed]:
+    """Return the resources that show a row, without those in `seen`."""
+    row = getattr(call.state, change.table).get(change.id)
+    for asked in () if row is None else _SHOWING.get(change.table, ()):
+        definition = definition_of_row(row, asked)
+        if (definition.id, change.id) in seen or definition.find is None:
+            continue
+        seen.add((definition.id, change.id))
+        identity = id_of(definition, row)
+        if identity is not None and definition.find(call, identity) is not None:
+            yield Changed(definition, row)
+
+
+def find_gone(call: Call, changes: Iterable[Change], before: State) -> Iterator[Key | None]:
+    """Return the resources that the caller could see in the state `before`, and cannot see any more; with pauses."""
+    earlier = replace(call, state=before, index=Index(before))
+    for number, change in enumerate(changes, 1):
+        if number % CHANGES_AT_A_TIME == 0:
+            yield None
+        row = getattr(before, change.table).get(change.id)
+        for asked in () if row is None else _SHOWING.get(change.table, ()):
+            definition = definition_of_row(row, asked)
+            identity = id_of(definition, row)
+            if identity is None or not is_visible(call, definition) or _may_find(call, definition, identity):
+                continue
+            if _may_find(earlier, definition, identity):
+                yield definition.id, identity
+
+
+def _may_find(call: Call, definition: Definition, identity: str) -> bool:
+    row = None if definition.find is None else definition.find(call, identity)
+    return row is not None and definition.may_see(call, row)
+
+
+def event_types(name: str) -> frozenset[str]:
+    """Return the types that events have for the resources in a type's list; none if there are no such events."""
+    definition = BY_PATH.get(name.lower())
+    if definition is None or not isinstance(definition.rows, RowsOf):
+        return frozenset()
+    return frozenset(each.id for each in listed_types(definition))
+
+
+def _with_derived(call: Call, changes: Iterable[Change], before: State | None) -> Iterable[Change]:
+    """Add the rows that show something of the changed ones: services show the addresses of their containers, stacks
+    the health and the upgrades of their services, and drained hosts what is still there."""
+    for change in changes:
+        yield change
+        if change.table == "containers":
+            row = call.state.containers.get(change.id)
+            if row is not None and row.service_id is not None:
+                yield Change("services", row.service_id)
+            yield from _drained_hosts(call.state, row)
+        if change.table == "services":
+            service = call.state.services.get(change.id)
+            known = None if before is None else before.services.get(change.id)
+            if service is not None and _weight(service) != _weight(known):
+                yield Change("stacks", service.stack_id)
+
+
+def _drained_hosts(state: State, row: Container | None) -> Iterator[Change]:
+    """Return the host of a container, and that of the one that it replaces, if they are being drained."""
+    old = None if row is None or row.replaces is None else state.containers.get(row.replaces)
+    for each in (row, old):
+        host = None if each is None or each.host_id is None else state.hosts.get(each.host_id)
+        if host is not None and host.drain is not None:
+            yield Change("hosts", host.id)
+
+
+def _weight(service: Service | None) -> tuple[str | None, str | None]:
+    """Return what a service adds to the health and to the state of its stack."""
+    if service is None or service.removed is not None:
+        return None, None
+    return health_of(service), upgrade_state((service.state,))
+
+
+def _showing() -> dict[Table, tuple[Definition, ...]]:
+    """Return the types that show the rows of each table."""
+    found: dict[Table, tuple[Definition, ...]] = {}
+    for definition in DEFINITIONS:
+        if isinstance(definition.rows, RowsOf):
+            table = definition.rows.table
+            found[table] = (*found.get(table, ()), definition)
+    return found
+
+
+_SHOWING = _showing()

@@ -1,0 +1,75 @@
+"""Administrators read the command for new hosts as often as they like, as the UI's page "Add host" does."""
+
+import pytest
+
+from node.host.join_secrets import JoinSecrets
+from node.peers.link import LinkDownError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.sealed import give_key
+from tests.node.api.client import Client
+from tests.node.api.resources.test_methods import admit
+
+URL = "/v1/projects/1a5/registrationtokens"
+SHOWN = ("command", "token", "registrationUrl")
+
+
+class Nobody:
+    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        raise LinkDownError("there are no other hosts")
+
+
+def opened(replica: FakeReplica) -> Client:
+    return Client(replica, is_local=True, join_secrets=JoinSecrets(ME, bytes(32), lambda: replica.state, Nobody()))
+
+
+async def test_active_token_shows_its_command_again_and_others_do_not() -> None:
+    replica = FakeReplica()
+    admit(replica)
+    give_key(replica)
+    client = opened(replica)
+    made = await client.make(URL, {})
+    [row] = (await client.get(f"{URL}?state=active")).data
+    assert [row[name] for name in SHOWN] == [made[name] for name in SHOWN]
+    assert made["token"] in row["command"]
+    assert (await client.get(made["links"]["self"])).body["command"] == made["command"]
+    assert made["token"] not in str([*replica.state.tokens.values(), *client.audited])
+    await client.post(row["actions"]["deactivate"])
+    assert (await client.get(URL)).data[0]["command"] is None
+
+
+async def test_token_is_shown_by_no_host_that_cannot_open_it() -> None:
+    replica = FakeReplica()
+    admit(replica)
+    give_key(replica)
+    await opened(replica).make(URL, {})
+    [row] = (await opened(replica).get(URL)).data
+    assert [row[name] for name in SHOWN] == [None] * 3
+
+
+@pytest.mark.parametrize("has_host", [False, True])
+async def test_token_is_made_while_its_environment_has_no_key(has_host: bool) -> None:
+    replica = FakeReplica()
+    if has_host:
+        admit(replica)
+    assert (await opened(replica).make(URL, {}))["command"]
+    assert replica.state.tokens[1].secret is None
+
+
+@pytest.mark.parametrize(
+    ("told", "url"),
+    [
+        ("http://corral.example.org:8080/", "http://corral.example.org:8080"),
+        ("corral.example.org", "http://corral.example.org"),
+        ("http://x$(reboot)", "http://10.0.0.1:8080"),
+        ("", "http://10.0.0.1:8080"),
+    ],
+)
+async def test_command_has_the_address_that_the_cluster_was_told(told: str, url: str) -> None:
+    replica = FakeReplica()
+    admit(replica)
+    client = opened(replica)
+    await client.put("/v1/settings/api.host", {"value": told})
+    made = await client.make(URL, {})
+    assert made["command"] == f"curl -fsSL {url}/v1/scripts/{made['token']} | sudo sh"

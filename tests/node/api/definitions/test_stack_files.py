@@ -1,0 +1,101 @@
+"""Stacks that the API makes and upgrades from compose files."""
+
+from typing import Any
+
+import pytest
+
+from node.api.definitions.stack_files import MAX_SERVICES
+from node.model import Service
+from tests.fakes.replica import FakeReplica
+from tests.node.api.client import Client
+from tests.node.cli.served import SettlingReplica
+
+STACKS = "/v1/projects/1a5/environments"
+SHOP = (
+    "web: {image: 'web:$TAG', links: ['db:data', 'cache:data'], mac_address: a}\ndb: {image: db}\ncache: {image: a}\n"
+)
+
+
+def services(replica: FakeReplica) -> dict[str, Service]:
+    return {row.name: row for row in replica.state.services.values()}
+
+
+async def shop(**more: Any) -> tuple[SettlingReplica, Client, Any]:
+    replica = SettlingReplica()
+    replica.round_ms = 1000
+    client = Client(replica, is_local=True)
+    body = {"name": "shop", "dockerCompose": SHOP, "rancherCompose": "web: {scale: 2}", "environment": {"TAG": "1"}}
+    return replica, client, await client.make(STACKS, body | more)
+
+
+@pytest.mark.parametrize(("start", "state"), [(True, "active"), (False, "inactive")])
+async def test_stack_is_made_with_its_services_and_links(start: bool, state: str) -> None:
+    replica, _, stack = await shop(startOnCreate=start)
+    web = services(replica)["web"]
+    assert (web.state, web.scale, web.launch.image, [link.name for link in web.links]) == (
+        state,
+        2,
+        "web:1",
+        ["data"] * 2,
+    )
+    assert stack["dockerCompose"] == SHOP
+    assert stack["warnings"] == ["docker-compose.yml:1:60: mac_address is ignored: each container gets its own"]
+
+
+@pytest.mark.parametrize(
+    ("text", "detail"),
+    [
+        ("a: {imag: a}", "docker-compose.yml:1:5: unknown key"),
+        ("a:", "service a needs an image"),
+        ("a: {image: a}\nb: {image: a, external_links: [no/db]}", "service b: there is no service no/db"),
+        ("a: {image: '${PATH:?}'}", "variable PATH needs a value"),
+        ("a: {image: a, env_file: /etc/passwd}", "the API has no file"),
+        ("a: {image: a, security_opt: [seccomp=/etc/passwd]}", "the API has no file"),
+        ("a: {extends: {file: /etc/passwd, service: a}}", "the API has no file"),
+        ("include: [/etc/passwd]", "the API has no file"),
+        ("services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {content: a}}", "make the secret first"),
+        ("".join(f"s{number}: {{image: a}}\n" for number in range(MAX_SERVICES + 1)), "expected 1 to 200 services"),
+        ("".join(f"s{number}: {{image: a, ports: [1-256]}}\n" for number in range(10)), "more than 20000 values"),
+        ("".join(f"s{number}: {{image: a, ports: [80]}}\n" for number in range(21)), "more than 20 services"),
+        ("a:\nb:\n" + "".join(f"s{each}: {{image: a, depends_on: [a, b]}}\n" for each in range(150)), "too many"),
+    ],
+    ids=lambda text: text[:30],
+)
+async def test_files_that_cannot_be_used_make_nothing(text: str, detail: str) -> None:
+    replica = FakeReplica()
+    answer = await Client(replica, is_local=True).post(STACKS, {"name": "shop", "dockerCompose": text})
+    assert (answer.status, replica.state.stacks, replica.state.services) == (422, {}, {})
+    assert detail in answer.body["detail"]
+
+
+@pytest.mark.parametrize(("action", "tag"), [("rollback", "1"), ("finishupgrade", "2")])
+async def test_upgrade_changes_the_services_that_differ_until_it_ends(action: str, tag: str) -> None:
+    replica, client, stack = await shop(startOnCreate=True, externalId="v1")
+    files = {"dockerCompose": SHOP + "new: {image: a}", "environment": {"TAG": "2"}, "externalId": "v2"}
+    found = (await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)).body
+    assert (found["state"], found["previousExternalId"], found["previousEnvironment"]) == (
+        "upgraded",
+        "v1",
+        {"TAG": "1"},
+    )
+    assert [row.state for row in services(replica).values()] == ["upgraded", "active", "active", "active"]
+    found = (await client.post(f"{STACKS}/{stack['id']}?action={action}")).body
+    assert (found["state"], found["externalId"], found["environment"]) == ("active", f"v{tag}", {"TAG": tag})
+    assert services(replica)["web"].launch.image == f"web:{tag}"
+
+
+async def test_upgrade_that_changes_no_service_is_finished_like_any_other() -> None:
+    _, client, stack = await shop()
+    for action, state in (("upgrade", "upgraded"), ("finishupgrade", "active")):
+        assert (await client.post(f"{STACKS}/{stack['id']}?action={action}", {})).body["state"] == state
+
+
+@pytest.mark.parametrize(
+    "last", ["z: {image: a, external_links: [no/db]}", "z: {image: a, volumes_from: [db], net: 'container:db'}"]
+)
+async def test_upgrade_that_fails_for_one_service_changes_none(last: str) -> None:
+    replica, client, stack = await shop(startOnCreate=True)
+    before = services(replica), dict(replica.state.stacks)
+    files = {"dockerCompose": SHOP + last, "environment": {"TAG": "2"}}
+    assert (await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)).status == 422
+    assert (services(replica), replica.state.stacks) == before

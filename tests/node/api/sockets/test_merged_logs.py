@@ -1,0 +1,226 @@
+"""The logs of several containers in one stream: their order, what comes and goes, hosts that are away, slow readers."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from node.api.derived.logs import Frame, LogEvent, LogFrame, LogWish, parse_moment
+from node.api.sockets import merged_logs
+from node.api.sockets.merged_logs import MAX_FOLLOWED, MergedLogs
+from node.commands import RemoveService, SetServiceState
+from node.ports import ERR
+from tests.node.api.sockets.log_scene import LogScene
+
+PATIENCE = 100.0
+
+
+@pytest.fixture
+async def scene() -> LogScene:
+    return await LogScene().run()
+
+
+@dataclass
+class Reader:
+    """Reads one frame after the other."""
+
+    come: trio.MemoryReceiveChannel[Sequence[Frame]]
+    waiting: list[Frame] = field(default_factory=list)
+
+    async def next(self) -> Frame:
+        with trio.fail_after(PATIENCE):
+            while not self.waiting:
+                self.waiting = [*await self.come.receive()]
+        return self.waiting.pop(0)
+
+    async def lines(self, count: int) -> list[str]:
+        frames = [await self.next() for _ in range(count)]
+        assert all(isinstance(frame, LogFrame) for frame in frames), frames
+        return [frame.line for frame in frames if isinstance(frame, LogFrame)]
+
+    async def event(self) -> tuple[str, str | None, str]:
+        frame = await self.next()
+        assert isinstance(frame, LogEvent), frame
+        return frame.event, frame.id, frame.detail
+
+
+@asynccontextmanager
+async def reading(scene: LogScene, **wish: object) -> AsyncIterator[Reader]:
+    put, come = trio.open_memory_channel[Sequence[Frame]](0)
+    said = {"kind": "service", "id": scene.service, "follow": True, **wish}
+
+    async def read() -> None:
+        async with put:
+            await MergedLogs(scene, scene.replica).read(LogWish(**said), put.send)  # type: ignore[arg-type]
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(read)
+        yield Reader(come)
+        nursery.cancel_scope.cancel()
+
+
+async def read_all(scene: LogScene, **wish: object) -> list[Frame]:
+    found: list[Frame] = []
+
+    async def keep(frames: Sequence[Frame]) -> None:
+        found.extend(frames)
+
+    said = {"kind": "service", "id": scene.service, **wish}
+    with trio.fail_after(PATIENCE):
+        await MergedLogs(scene, scene.replica).read(LogWish(**said), keep)  # type: ignore[arg-type]
+    return found
+
+
+def texts(frames: Sequence[Frame]) -> list[str]:
+    return [frame.line if isinstance(frame, LogFrame) else f"{frame.event}: {frame.detail}" for frame in frames]
+
+
+async def test_lines_of_two_hosts_come_in_the_order_of_their_time(autojump_clock: MockClock, scene: LogScene) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    for text in ("a", "b", "c", "d", "e", "f"):
+        scene.say(one if text in "abe" else two, text, ERR if text == "c" else 1)
+    frames = await read_all(scene)
+    assert texts(frames) == ["a", "b", "c", "d", "e", "f"]
+    third = frames[2]
+    assert third == LogFrame(f"1i{two}", "nginx-app-stack_web_2", "stderr", "c", "2016-04-12T06:00:03.000000000Z")
+    assert texts(await read_all(scene, lines=1)) == ["e", "f"]
+    assert texts(await read_all(scene, kind="environment", id=1)) == texts(frames)
+    assert texts(await read_all(scene, kind="container", id=one)) == ["a", "b", "e"]
+
+
+async def test_containers_that_come_end_and_start_again_are_told_and_no_line_comes_twice(
+    autojump_clock: MockClock, scene: LogScene
+) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    scene.say(one, "a")
+    scene.say(two, "b")
+    async with reading(scene) as reader:
+        assert await reader.lines(2) == ["a", "b"]
+        scene.say(two, "c")
+        assert await reader.lines(1) == ["c"]
+        three = await scene.add(1)
+        scene.say(three, "d")
+        assert await reader.event() == ("began", f"1i{three}", "")
+        assert await reader.lines(1) == ["d"]
+        scene.exit(two, 3)
+        assert await reader.event() == ("ended", f"1i{two}", "exit code 3")
+        await scene.start(two)
+        assert await reader.event() == ("began", f"1i{two}", "started again")
+        scene.say(two, "e")
+        assert await reader.lines(1) == ["e"]
+        await scene.remove(one)
+        assert await reader.event() == ("ended", f"1i{one}", "removed")
+        scene.say(three, "f")
+        assert await reader.lines(1) == ["f"]
+
+
+async def test_what_was_written_in_a_short_start_is_not_lost(autojump_clock: MockClock, scene: LogScene) -> None:
+    """The state may hear only of its end."""
+    one = await scene.add(1)
+    async with reading(scene) as reader:
+        scene.say(one, "a")
+        assert await reader.lines(1) == ["a"]
+        engine, name = scene.engines[1], scene.names[one]
+        engine.exit(name, 1)
+        await trio.sleep(0.01)
+        await engine.start(name)
+        scene.say(one, "b")
+        await scene.start(one)
+        scene.exit(one, 2)
+        assert {await reader.event(), *await reader.lines(1)} == {("ended", f"1i{one}", "exit code 2"), "b"}
+
+
+async def test_reader_goes_on_after_the_last_line_that_it_has(autojump_clock: MockClock, scene: LogScene) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    for number in range(4):
+        scene.say(one, f"one {number}")
+        scene.say(two, f"two {number}")
+    frames = [frame for frame in await read_all(scene) if isinstance(frame, LogFrame)]
+    had = {one: frames[2].time, two: frames[5].time}
+    after = tuple((number, parse_moment(time) or 0) for number, time in had.items())
+    rest = ["one 2", "one 3", "two 3"]
+    assert texts(await read_all(scene, after=after, lines=1)) == rest
+    async with reading(scene, after=after, lines=1) as reader:
+        assert await reader.lines(3) == rest
+    later = parse_moment(frames[-3].time)
+    assert texts(await read_all(scene, later_than=later)) == ["one 3", "two 3"]
+    # From a millisecond on means with it.
+    assert texts(await read_all(scene, later_than=parse_moment(str(scene.replica.now)))) == ["two 3"]
+
+
+async def test_lines_of_other_hosts_do_not_wait_for_one_that_is_away(
+    autojump_clock: MockClock, scene: LogScene
+) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    scene.say(two, "b")
+    scene.say(one, "a")
+    scene.cut[2] = "host h2: no answer"
+    assert texts(await read_all(scene)) == ["a", "unavailable: host h2: no answer"]
+    async with reading(scene) as reader:
+        assert await reader.lines(1) == ["a"]
+        assert await reader.event() == ("unavailable", f"1i{two}", "host h2: no answer")
+        await trio.sleep(3 * merged_logs.RETRY_AFTER)
+        scene.cut.clear()
+        assert await reader.lines(1) == ["b"]
+
+
+async def test_host_that_says_nothing_is_given_up(autojump_clock: MockClock, scene: LogScene) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    scene.say(one, "a")
+    scene.say(two, "b")
+    scene.silent.add(2)
+    began = trio.current_time()
+    assert texts(await read_all(scene)) == ["a", "unavailable: its host does not answer"]
+    assert merged_logs.PATIENCE <= trio.current_time() - began < 2 * merged_logs.PATIENCE
+    async with reading(scene) as reader:
+        assert await reader.lines(2) == ["a", "b"]
+
+
+async def test_only_some_of_very_many_containers_are_read(
+    autojump_clock: MockClock, scene: LogScene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(merged_logs, "MAX_FOLLOWED", 2)
+    one, two, three = [await scene.add(1) for _ in range(3)]
+    for number in (one, two, three):
+        scene.say(number, str(number))
+    scene.exit(one, 0)
+    told = "limited: these are the logs of 2 of 3 containers"
+    assert texts(await read_all(scene)) == [told, str(two), str(three)]
+    async with reading(scene) as reader:
+        assert (await reader.event())[0] == "limited"
+        await reader.lines(2)
+        await scene.remove(two)
+        assert (await reader.event())[1] == f"1i{two}"
+        assert await reader.event() == ("began", f"1i{one}", "")
+        assert await reader.lines(1) == ["1"]
+    assert MAX_FOLLOWED > 2
+
+
+@pytest.mark.parametrize("lines", [None, 0])
+async def test_slow_reader_slows_down_the_hosts(autojump_clock: MockClock, scene: LogScene, lines: int | None) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    async with reading(scene, lines=lines) as reader:
+        await trio.sleep(5)
+        for number in (one, two):
+            for place in range(5000):
+                scene.say(number, f"{place:>100}")
+        await trio.sleep(60)
+        read = scene.read
+        assert len(await reader.lines(10_000)) == 10_000
+        assert scene.read > 5 * read
+
+
+async def test_reading_ends_with_what_is_read(autojump_clock: MockClock, scene: LogScene) -> None:
+    one = await scene.add(1)
+    async with reading(scene) as reader:
+        scene.say(one, "a")
+        assert await reader.lines(1) == ["a"]
+        scene.replica.apply(RemoveService(id=scene.service))
+        await scene.remove(one)
+        assert await reader.event() == ("ended", f"1i{one}", "removed")
+        scene.replica.apply(SetServiceState(id=scene.service, state="removed"))
+        with pytest.raises(trio.EndOfChannel):
+            await reader.next()
