@@ -11,10 +11,12 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from functools import cache, partial
 from typing import Any
 
 from node.cli.errors import CliError
+from node.cli.output import render_moment
 from node.cli.reach import Target
 from node.cli.trust import explain, read_authority, trusting
 
@@ -46,6 +48,7 @@ KNOCK_TIMEOUT = 5.0
 RETRY_SECONDS = 8.0
 """How long to retry if a node answers with Retry-After."""
 MAX_JOIN_INFO = 256 * 1024
+STALE_SINCE = "X-Corral-Stale-Since"
 _MAY_HAPPEN = "may still happen"
 """A node says this if a change was sent to the leader but not confirmed: never retry such a change."""
 _NOT_OURS = "check the URL: the API of a Corral node has port 8080 by default"
@@ -92,6 +95,8 @@ class Client:
         if target.socket is not None:
             _knock(target.socket)
         self._note = note
+        self.tells_stale = True
+        """Whether to say once that the answers are those of a node without a leader."""
         self._sleep = sleep
         self._clock = clock
         auth: httpx.Auth | None = None
@@ -167,6 +172,7 @@ class Client:
         give_up_at = self._clock() + (RETRY_SECONDS if is_patient else 0)
         while True:
             answer = self._send(method, path, content, params, timeout)
+            self._tell_stale(answer)
             pause = _retry_after(answer)
             if pause is None or self._clock() + pause > give_up_at:
                 return answer
@@ -185,6 +191,13 @@ class Client:
         except httpx.HTTPError as error:
             raise unreachable(error, self.target) from None
 
+    def _tell_stale(self, answer: httpx.Response) -> None:
+        since = answer.headers.get(STALE_SINCE)
+        if since is None or answer.status_code >= 400 or not self.tells_stale:
+            return
+        self.tells_stale = False
+        self._note(f"{_render_stale(since, datetime.now(UTC))}: this is the state of then")
+
     def _pages(self, path: str, params: Mapping[str, str]) -> Iterator[Json]:
         page = self.ask("GET", path, params=params)
         while True:
@@ -193,6 +206,15 @@ class Client:
             if not next_:
                 return
             page = self.ask("GET", next_)
+
+
+def _render_stale(since: str, now: datetime) -> str:
+    try:
+        at = datetime.fromisoformat(since)
+        shown = render_moment(at.timestamp(), now.timestamp())
+    except (ValueError, TypeError):
+        return "there is no leader"
+    return f"no leader since {shown}"
 
 
 def _parse(answer: httpx.Response, target: Target) -> Json:
@@ -229,7 +251,13 @@ def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFail
     if status == 503:
         try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"
         return ApiFailure(status, code, detail, "the cluster accepts no changes now; nothing was changed", try_)
-    return ApiFailure(status, code, detail, f"refused: {code}{field}")
+    return ApiFailure(status, code, detail, f"refused: {code}{field}", _advice(status, code, str(detail)))
+
+
+def _advice(status: int, code: str, detail: str) -> str | None:
+    if status == 405 and detail.endswith("for you"):
+        return "your role or key does not allow this: ask an owner of the environment, or an administrator"
+    return "choose another name, or change what has this one" if code == "NotUnique" else None
 
 
 def unreachable(error: httpx.HTTPError | httpx.InvalidURL, target: Target) -> CliError:

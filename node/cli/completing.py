@@ -1,8 +1,8 @@
-"""Completes names in the shell from the running cluster; ignores all errors."""
+"""Completes names in the shell, from the running cluster and the saved contexts; ignores all errors."""
 
 import os
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -11,25 +11,62 @@ from node.cli.options import settings_of
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+    from node.cli.session import Session
 
-def complete_names(noun: str) -> "Callable[[click.Context, click.Parameter, str], list[CompletionItem]]":
-    """Return a completion function for arguments that name such a resource."""
+Complete = Callable[[click.Context, click.Parameter, str], "list[CompletionItem]"]
 
+
+def complete_names(*nouns: str) -> Complete:
+    """Return a completion function for arguments that name such resources."""
+    return _complete(lambda session: (name for noun in nouns for name in _names(session, noun)))
+
+
+def complete_stacks(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+    """Complete the first half of STACK/NAME for something new."""
+    return _complete(lambda session: (f"{name}/" for name in _names(session, "stack")))(ctx, param, incomplete)
+
+
+def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+    """Complete `web/nginx=2`, with the present scale."""
+
+    def scales(session: "Session") -> Iterator[str]:
+        for each in session.candidates("service"):
+            if each.row.get("scale") is not None:
+                yield f"{each.names[0]}={each.row['scale']}"
+
+    return _complete(scales)(ctx, param, incomplete)
+
+
+def _names(session: "Session", noun: str) -> Sequence[str]:
+    match noun:
+        case "context":
+            return [each.name for each in session.saved.contexts]
+        case "environment":
+            return [str(row.get("name") or row["id"]) for row in session.environments]
+        case "setting":
+            return [str(row["name"]) for row in session.client.list("/v1/settings")]
+        case "account":
+            return [str(row["publicValue"]) for row in session.client.list("/v1/passwords") if row["state"] == "active"]
+        case "registry":
+            return [str(row["serverAddress"]) for row in session.list(noun)]
+        case _:
+            return [each.names[0] for each in session.candidates(noun)]
+
+
+def _complete(find: "Callable[[Session], Any]") -> Complete:
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
         from click.shell_completion import CompletionItem
 
-        from node.cli.names import candidates_of, service_candidates
         from node.cli.session import Session
 
         session = Session(settings_of(ctx), os.environ)
         try:
-            rows = session.list(noun)
-            found = service_candidates(rows, session.list("stack")) if noun == "service" else candidates_of(rows)
+            names = list(find(session))
         except Exception:
             # Never print an error in the middle of a line that the user is typing.
             return []
         finally:
             session.close()
-        return [CompletionItem(each.names[0]) for each in found if each.names[0].startswith(incomplete)]
+        return [CompletionItem(name) for name in names if name.startswith(incomplete)]
 
     return complete

@@ -4,10 +4,13 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 
 """
 
 import os
+import shutil
 import sys
 from typing import IO, Any
 
 import click
+
+from node.cli.output import fold
 
 DONE = 0
 FAILED = 1
@@ -28,27 +31,44 @@ def typed(text: str) -> str:
     return text if name == "node" else text.replace("`node ", f"`{name} ")
 
 
+def say(text: str, file: IO[Any] | None = None) -> None:
+    """Print a message to standard error; on a terminal its lines end between words."""
+    place = file or sys.stderr
+    lines = fold(text, shutil.get_terminal_size().columns) if place.isatty() else [text]
+    for line in lines:
+        click.echo(line, file=place)
+
+
+def where_to_look(why: str) -> str:
+    """Return what to try after a stream was cut off: the API names the host if the fault is there."""
+    return f"see `node {'host' if why.startswith('host ') else 'container'} ls`"
+
+
 class CliError(click.ClickException):
-    """A failed command; printed as what, why and try, each on its own line."""
+    """A failed command; printed as what, why and try, each on its own line, with the end of a container's log."""
 
     exit_code = FAILED
 
-    def __init__(self, what: str, why: str | None = None, try_: str | None = None) -> None:
+    def __init__(
+        self, what: str, why: str | None = None, try_: str | None = None, *, log: tuple[str, ...] = ()
+    ) -> None:
         super().__init__(what)
         self.why = why
         self.try_ = try_
+        self.log = log
 
     def lines(self) -> tuple[str, ...]:
         """Return the message line by line."""
         found = [f"error: {self.message}"]
         found += [f"  why: {self.why}"] if self.why else []
+        found += ["  log:", *(f"    {line}" for line in self.log)] if self.log else []
         found += [f"  try: {typed(self.try_)}"] if self.try_ else []
         return tuple(found)
 
     def show(self, file: IO[Any] | None = None) -> None:
         """Print to standard error."""
         for line in self.lines():
-            click.echo(line, file=file or sys.stderr)
+            say(line, file)
 
 
 class NotConverged(CliError):

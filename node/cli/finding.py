@@ -1,10 +1,11 @@
 """Finds containers by the names of containers and services; the containers of a service may change meanwhile."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from node.cli.names import Candidate, NoSuch, candidates_of, pick
+from node.cli.errors import CliError
+from node.cli.names import MAX_LISTED, Ambiguous, Candidate, NoSuch, candidates_of, is_sidekick, pick
 from node.cli.session import Session
 
 Json = dict[str, Any]
@@ -20,22 +21,53 @@ class Named:
 
 
 def find_named(session: Session, texts: Iterable[str]) -> Named:
-    """Return the named containers and services; a container takes precedence over a service with the same name."""
+    """Return the named containers and services."""
     rows = candidates_of(session.list("container"))
     containers: dict[str, Candidate] = {}
     services: dict[str, Candidate] = {}
     for text in texts:
-        try:
-            picked = pick(rows, text, "container", session.where)
-        except NoSuch as missing:
-            try:
-                service = session.find("service", text)
-            except NoSuch as also_missing:
-                raise (also_missing if "/" in text else missing) from None
+        container, service = _find(session, rows, text)
+        if container is not None:
+            containers[container.id] = container
+        elif service is not None:
             services[service.id] = service
-        else:
-            containers[picked.id] = picked
     return Named(tuple(containers.values()), tuple(services.values()))
+
+
+def _find(session: Session, rows: Sequence[Candidate], text: str) -> tuple[Candidate, None] | tuple[None, Candidate]:
+    """Return the container or the service: whole names go before beginnings, and containers before services."""
+    missing: CliError | None = None
+    container = None
+    try:
+        container = pick(rows, text, "container", session.where)
+    except (NoSuch, Ambiguous) as error:
+        missing = error
+    if container is not None and container.is_full(text):
+        return container, None
+    services = session.candidates("service")
+    if len(exact := [each for each in services if text in (each.id, *each.names)]) == 1:
+        return None, exact[0]
+    if container is not None:
+        return container, None
+    try:
+        return None, pick(services, text, "service", session.where)
+    except (NoSuch, Ambiguous) as also_missing:
+        raise (also_missing if "/" in text or missing is None else missing) from None
+
+
+def find_running(session: Session, text: str) -> Candidate:
+    """Return the named container, or a running one of the named service."""
+    named = find_named(session, [text])
+    if named.containers:
+        return named.containers[0]
+    service = named.services[0]
+    found = containers_of(session, service)
+    for each in sorted(found, key=lambda each: is_sidekick(each.row)):
+        if each.row.get("state") == "running":
+            return each
+    states = ", ".join(f"{each.names[0]} is {each.row.get('state')}" for each in found[:MAX_LISTED])
+    try_ = f"see `node service inspect {service.names[0]}`"
+    raise CliError(f"no container of {service.names[0]} is running", states or "it has none", try_)
 
 
 def containers_of(session: Session, service: Candidate) -> list[Candidate]:

@@ -22,6 +22,7 @@ from node.startup_signals import hold_signals
 
 if TYPE_CHECKING:
     from node.joining.addresses import Chosen
+    from node.joining.leftovers import Leftovers
     from node.ports import EngineVersion
     from node.store.identity import DataFolder, Identity
     from protocol.join import Finding, KernelFeatures
@@ -227,12 +228,36 @@ def own_addresses() -> tuple[str, ...]:
     return tuple(address for interface in local_interfaces() for address in interface.addresses)
 
 
-def find_in_use(network: str) -> tuple[str, ...]:
-    """Return the routes of this host that overlap with a network, except the tunnel of an earlier node."""
+async def look_for_leftovers(place: Place) -> "Leftovers | None":
+    """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
+    from node.joining.leftovers import LeftoversError, find_leftovers
+
+    if not place.has_overlay:
+        return None
+    try:
+        return await find_leftovers(place.folders.dns_socket)
+    except LeftoversError as error:
+        try_ = "run this as root, in its own network namespace"
+        raise CliError("this host cannot be searched for an earlier node", str(error), try_) from None
+
+
+async def clear_leftovers(leftovers: "Leftovers") -> None:
+    """Remove what a former membership left, and say so."""
+    from node.joining.leftovers import LeftoversError
+
+    try:
+        cleared = await leftovers.remove()
+    except LeftoversError as error:
+        raise CliError("a former membership of this host is in the way", str(error), "that, then start again") from None
+    say_findings((cleared,) if cleared else ())
+
+
+def find_in_use(network: str, leftovers: "Leftovers | None" = None) -> tuple[str, ...]:
+    """Return the routes of this host that overlap with a network, except those of an earlier node."""
     from node.joining.addresses import find_overlaps, local_routes
     from node.plan.host.overlay_model import TUNNELS
 
-    return find_overlaps(local_routes(), network, ours=tuple(TUNNELS.values()))
+    return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
 
 
 async def look_at_kernel(place: Place, network: str, port: int) -> "KernelFeatures":

@@ -1,14 +1,21 @@
 """Turns options into the API's launchConfig; errors name the option.
 
-Pure, except for the parsing of options.
+Reads files of variables and this program's own variables, as Docker does.
 """
 
+import os
+import posixpath
 import re
 import shlex
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from types import MappingProxyType
 from typing import Any, TypeVar
 
 import click
+
+from node.cli.errors import CliError
+from node.images import find_fault
 
 F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
@@ -16,12 +23,23 @@ Json = dict[str, Any]
 NAME_CHARS = 63
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?\Z")
 _CONTAINER = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?\Z")
-_PORT = re.compile(r"((?:[0-9.]{7,15}:)?[0-9]{1,5}:)?[0-9]{1,5}(/(tcp|udp))?\Z")
+_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,3})?) ?([kmgt]?)i?b?\Z")
+_PORT = re.compile(r"((?:[0-9.]{7,15}|\[[0-9a-fA-F:]{2,39}\]):[0-9]{0,5}:|[0-9]{1,5}:)?[0-9]{1,5}(/(tcp|udp))?\Z")
+
+_RESTART = re.compile(r"(no|always|unless-stopped|on-failure(:[0-9]{1,9})?)\Z")
+_SECRET_OPTION = click.option(
+    "--secret",
+    "secrets",
+    multiple=True,
+    metavar="NAME",
+    help="A secret as the file /run/secrets/NAME, or as NAME,target=/etc/key,uid=33,gid=33,mode=400.",
+)
 
 
-def launch_options() -> Callable[[F], F]:
-    """The options that describe a container."""
+def launch_options(*, starts: bool = True) -> Callable[[F], F]:
+    """The options that describe a container, and its command; `starts` False where nothing new is made."""
     options = [
+        click.argument("words", nargs=-1, metavar="[-- COMMAND...]", type=click.UNPROCESSED),
         click.option(
             "--port", "-p", "ports", multiple=True, metavar="PUBLIC:PRIVATE", help="Publish, as 10086:80/tcp."
         ),
@@ -31,30 +49,63 @@ def launch_options() -> Callable[[F], F]:
             "variables",
             multiple=True,
             metavar="NAME=VALUE",
-            help="Environment variable of the container.",
+            help="Environment variable of the container; NAME alone takes the value that it has here.",
+        ),
+        click.option(
+            "--env-file",
+            "files",
+            multiple=True,
+            type=click.Path(exists=True, dir_okay=False, path_type=Path),
+            metavar="FILE",
+            help="Variables from a file with a NAME=VALUE in each line.",
         ),
         click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="A label."),
         click.option(
             "--volume", "-v", "volumes", multiple=True, metavar="SOURCE:PATH", help="A volume, as /srv:/srv:ro."
+        ),
+        _SECRET_OPTION,
+        click.option(
+            "--health-port",
+            type=click.IntRange(1, 65535),
+            metavar="PORT",
+            help="Check its health: whether this port accepts connections.",
+        ),
+        click.option("--health-path", metavar="PATH", help="Ask for this path by HTTP; 2xx and 3xx are healthy."),
+        click.option(
+            "--health-interval",
+            type=click.FloatRange(0.5),
+            metavar="SECONDS",
+            help="Time between two checks, 2 unless given.",
+        ),
+        click.option(
+            "--reserve-memory",
+            metavar="SIZE",
+            callback=lambda ctx, param, value: None if value is None else read_size(value),
+            help="Memory that its host keeps for it, as 512m or 2g.",
+        ),
+        click.option(
+            "--reserve-cpu", type=click.FloatRange(0.001), metavar="CPUS", help="The same for processors, as 0.5."
         ),
         click.option("--command", help="Command and arguments, quoted as for a shell."),
         click.option("--no-start", is_flag=True, help="Create it, but do not start it."),
     ]
 
     def decorate(func: F) -> F:
-        for option in reversed(options):
+        for option in reversed(options if starts else options[:-1]):
             func = option(func)
         return func
 
     return decorate
 
 
-def read_pairs(texts: Iterable[str], flag: str) -> dict[str, str]:
-    """Read NAME=VALUE texts."""
+def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = MappingProxyType({})) -> dict[str, str]:
+    """Read NAME=VALUE texts; a NAME alone has the value that is `known`."""
     found: dict[str, str] = {}
     for text in texts:
         name, equals, value = text.partition("=")
-        if not name or not equals:
+        if not equals and name in known:
+            value = known[name]
+        elif not name or not equals:
             hint = "; to choose an environment of the cluster, use --environment" if flag == "--env" else ""
             raise click.UsageError(f"{flag} takes NAME=VALUE, not {text!r}{hint}")
         found[name] = value
@@ -74,10 +125,31 @@ def check_name(name: str, noun: str) -> str:
 
 def check_port(text: str) -> str:
     """Return a valid port, such as `10086:80`, `80` or `10086:80/udp`."""
-    numbers = [int(each) for each in re.findall(r"(?<![0-9.])[0-9]{1,5}(?![0-9.])", text)]
+    numbers = [int(each) for each in re.findall(r"(?<![0-9.])[0-9]{1,5}(?![0-9.])", text.rpartition("]")[2])]
     if not _PORT.match(text) or not all(0 < number < 65536 for number in numbers):
         raise click.UsageError(f"--port takes PUBLIC:PRIVATE such as 10086:80 or 10086:80/udp, not {text!r}")
     return text
+
+
+def read_secret(text: str) -> Json:
+    """Return the API's secretMount for Docker's way of writing it."""
+    first, *others = text.split(",")
+    said = read_pairs((first if "=" in first else f"source={first}", *others), "--secret")
+    try:
+        name = said.pop("source")
+        target = posixpath.join("/run/secrets", said.pop("target", name))
+        numbers = {key: int(value, {"uid": 10, "gid": 10, "mode": 8}[key]) for key, value in said.items()}
+    except (KeyError, ValueError):
+        raise click.UsageError("--secret takes NAME, or NAME,target=/etc/key,uid=33,gid=33,mode=400") from None
+    return {"name": name, "target": target, **numbers}
+
+
+def read_restart(text: str) -> Json:
+    """Return the API's restartPolicy for Docker's way of writing it."""
+    if not _RESTART.match(text):
+        raise click.UsageError(f"--restart takes no, always, unless-stopped, on-failure or on-failure:3, not {text!r}")
+    name, _, count = text.partition(":")
+    return {"name": name, **({"maximumRetryCount": int(count)} if count else {})}
 
 
 def read_command(text: str) -> list[str]:
@@ -88,6 +160,45 @@ def read_command(text: str) -> list[str]:
         raise click.UsageError(f"--command cannot be read: {error}") from None
 
 
+def check_image(image: str) -> None:
+    """Refuse what no engine takes for the name of an image."""
+    if not image or any(character.isspace() for character in image):
+        raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.8-alpine")
+    if (fault := find_fault(image.removeprefix("docker:"))) is not None:
+        raise click.UsageError(f"{image!r} is not an image: {fault}")
+
+
+def read_file(path: Path) -> list[str]:
+    """Return the lines of a file of variables, without comments; they are never quoted, as in Docker."""
+    try:
+        lines = path.read_text().splitlines()
+    except (OSError, ValueError) as error:
+        raise CliError(f"cannot read {path}", str(error), "write NAME=VALUE in each line, in UTF-8") from None
+    return [line.lstrip() for line in lines if line.strip() and not line.lstrip().startswith("#")]
+
+
+def read_size(text: str) -> int:
+    """Read a size as Docker does: `512m`, `2g`, or a number of bytes."""
+    match = _SIZE.match(text.lower())
+    if match is None:
+        raise click.BadParameter(f"write a size such as 512m or 2g, not {text[:40]!r}")
+    return int(float(match[1]) * 1024 ** " kmgt".index(match[2] or " "))
+
+
+def read_health_check(port: int | None, path: str | None, interval: float | None) -> Json:
+    """Return the healthCheck of a launchConfig, nothing if there is none."""
+    if port is None:
+        if path is not None or interval is not None:
+            raise click.UsageError("a health check needs a port: add --health-port, such as --health-port 80")
+        return {}
+    if path is not None and (not path.startswith("/") or any(character.isspace() for character in path)):
+        raise click.UsageError(f"--health-path takes a path such as /ping, not {path!r}")
+    check: Json = {"port": port}
+    check |= {"requestLine": f"GET {path} HTTP/1.0"} if path is not None else {}
+    check |= {"interval": round(interval * 1000)} if interval is not None else {}
+    return {"healthCheck": check}
+
+
 def launch_config(
     image: str,
     ports: Iterable[str],
@@ -95,14 +206,29 @@ def launch_config(
     labels: Iterable[str],
     volumes: Iterable[str],
     command: str | None,
+    files: Iterable[Path] = (),
+    words: Sequence[str] = (),
+    health_port: int | None = None,
+    health_path: str | None = None,
+    health_interval: float | None = None,
+    reserve_memory: int | None = None,
+    reserve_cpu: float | None = None,
+    secrets: Sequence[str] = (),
 ) -> Json:
     """Return the launchConfig for these options."""
-    if not image or any(character.isspace() for character in image):
-        raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.8-alpine")
+    check_image(image)
     made: Json = {"imageUuid": image if image.startswith("docker:") else f"docker:{image}"}
     made |= {"ports": [check_port(each) for each in ports]} if ports else {}
-    made |= {"environment": read_pairs(variables, "--env")} if variables else {}
+    pairs = read_pairs((line for file in files for line in read_file(file)), "--env-file", os.environ)
+    pairs |= read_pairs(variables, "--env", os.environ)
+    made |= {"environment": pairs} if pairs else {}
     made |= {"labels": read_pairs(labels, "--label")} if labels else {}
     made |= {"dataVolumes": list(volumes)} if volumes else {}
-    made |= {"command": read_command(command)} if command is not None else {}
+    made |= {"secrets": [read_secret(each) for each in secrets]} if secrets else {}
+    made |= read_health_check(health_port, health_path, health_interval)
+    made |= {"memoryReservation": reserve_memory} if reserve_memory is not None else {}
+    made |= {"milliCpuReservation": round(reserve_cpu * 1000)} if reserve_cpu is not None else {}
+    if words and command is not None:
+        raise click.UsageError("write the command after the image or with --command, not both")
+    made |= {"command": list(words) or read_command(command or "")} if words or command is not None else {}
     return made

@@ -42,14 +42,29 @@ class Command(click.Command):
 
 
 class Group(click.Group):
-    """A group of commands with examples."""
+    """A group of commands with examples, and with `hints`: what to type instead of words that other tools have."""
 
     command_class = Command
 
-    def __init__(self, *args: Any, examples: Sequence[str] = (), **kwargs: Any) -> None:
+    def __init__(
+        self,
+        *args: Any,
+        examples: Sequence[str] = (),
+        hints: Mapping[str, str] = MappingProxyType({}),
+        **kwargs: Any,
+    ) -> None:
         kwargs.setdefault("context_settings", CONTEXT_SETTINGS)
         super().__init__(*args, **kwargs)
-        self.examples = tuple(examples)
+        self.examples, self.hints = tuple(examples), hints
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Find the command, or say what to type instead."""
+        name = args[0]
+        if name in self.hints and not ctx.resilient_parsing:
+            raise click.UsageError(f"No such command {name!r}. Use {typed(f'`node {self.hints[name]}`')}.", ctx)
+        return super().resolve_command(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """List commands in the order in which they were written."""
@@ -78,12 +93,15 @@ class LazyGroup(Group):
         *args: Any,
         entries: Mapping[str, Entry],
         verbs: Mapping[str, str] = MappingProxyType({}),
-        hints: Mapping[str, str] = MappingProxyType({}),
+        alone: Mapping[str, str] = MappingProxyType({}),
         **kwargs: Any,
     ) -> None:
-        """`verbs` stand for other commands, `hints` say what to type instead; the help lists neither."""
+        """`verbs` stand for other commands, `alone` is what some of them say without arguments.
+
+        The help lists none of them.
+        """
         super().__init__(*args, **kwargs)
-        self.entries, self.verbs, self.hints = entries, verbs, hints
+        self.entries, self.verbs, self.alone = entries, verbs, alone
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """List commands in the order of the table."""
@@ -102,13 +120,14 @@ class LazyGroup(Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Find the command, or say which one was probably meant."""
         name = args[0]
+        if args == [name] and name in self.alone and not ctx.resilient_parsing:
+            raise click.UsageError(self.alone[name], ctx)
         if name in self.verbs:
             return super().resolve_command(ctx, [*self.verbs[name].split(), *args[1:]])
-        if name not in self.entries and not name.startswith("-") and not ctx.resilient_parsing:
+        known = name in self.entries or name in self.hints
+        if not known and not name.startswith("-") and not ctx.resilient_parsing:
             near = difflib.get_close_matches(name, self.entries, n=3)
             hint = f" Did you mean {' or '.join(near)}?" if near else ""
-            if name in self.hints:
-                hint = f" Use {typed(f'`node {self.hints[name]}`')}."
             raise click.UsageError(f"No such command {name!r}.{hint}", ctx)
         return super().resolve_command(ctx, args)
 

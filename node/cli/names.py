@@ -13,6 +13,9 @@ from node.cli.errors import CliError
 Json = dict[str, Any]
 
 GONE = frozenset({"removed", "purged", "purging"})
+LEAVING = GONE | {"removing"}
+AWAY = frozenset({"reconnecting", "disconnected"})
+"""The `agentState` of a host that does not answer."""
 MAX_LISTED = 8
 
 
@@ -22,11 +25,17 @@ class Candidate:
 
     row: Json
     names: tuple[str, ...]
+    short: str | None = None
+    """The one of its names that leaves something out: that of a service without its stack."""
 
     @property
     def id(self) -> str:
         """Return its id."""
         return str(self.row["id"])
+
+    def is_full(self, text: str) -> bool:
+        """Whether a text is the id or a whole name, so that it can mean nothing else later on."""
+        return text == self.id or (text in self.names and text != self.short)
 
 
 def candidates_of(rows: Iterable[Json]) -> list[Candidate]:
@@ -40,8 +49,8 @@ def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list
     found = []
     for row in services:
         if row.get("state") not in GONE:
-            stack = names.get(row.get("environmentId"), "?")
-            found.append(Candidate(row, (f"{stack}/{row['name']}", f"{row['name']}.{stack}", str(row["name"]))))
+            stack, name = names.get(row.get("environmentId"), "?"), str(row["name"])
+            found.append(Candidate(row, (f"{stack}/{name}", f"{name}.{stack}", name), short=name))
     return found
 
 
@@ -49,23 +58,34 @@ class NoSuch(CliError):
     """Nothing has that name."""
 
 
+class Ambiguous(CliError):
+    """Several rows have that name, or names that begin like that."""
+
+
 def pick(candidates: Sequence[Candidate], text: str, noun: str, where: str = "") -> Candidate:
-    """Return the matching one: by exact id or name, else by a unique beginning."""
+    """Return the matching one: by exact id or name, else by a unique beginning.
+
+    One that is being removed gives way to another with its name.
+    """
+    named = [each for each in candidates if text in each.names]
     steps = (
         [each for each in candidates if each.id == text],
-        [each for each in candidates if text in each.names],
+        [each for each in named if each.row.get("state") not in LEAVING] or named,
         [each for each in candidates if each.id.startswith(text) or any(n.startswith(text) for n in each.names)],
     )
     for found in steps if text else ():
         if len(found) == 1:
             return found[0]
         if found:
-            listed = ", ".join(f"{each.names[0]} ({each.id})" for each in found[:MAX_LISTED])
-            more = f" and {len(found) - MAX_LISTED} more" if len(found) > MAX_LISTED else ""
-            nouns = f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
-            raise CliError(
-                f"{text!r} fits {len(found)} {nouns}", f"{listed}{more}", "write more of the name, or use the id"
+            listed = ", ".join(
+                each.names[0] if each.id.endswith(each.names[0]) else f"{each.names[0]} ({each.id})"
+                for each in found[:MAX_LISTED]
             )
+            more = f" and {len(found) - MAX_LISTED} more" if len(found) > MAX_LISTED else ""
+            nouns = f"{noun[:-1]}ies" if noun.endswith("ry") else f"{noun}s"
+            are_twins = len({each.names[0] for each in found}) == 1
+            hint = "they have the same name: use the id" if are_twins else "write more of the name, or use the id"
+            raise Ambiguous(f"{text!r} fits {len(found)} {nouns}", f"{listed}{more}", hint)
     raise _not_found(candidates, text, noun, where)
 
 
@@ -79,3 +99,9 @@ def _not_found(candidates: Sequence[Candidate], text: str, noun: str, where: str
     known = ", ".join(each.names[0] for each in candidates[:MAX_LISTED])
     why = f"there are: {known}{', …' if len(candidates) > MAX_LISTED else ''}" if known else f"there is no {noun} yet"
     return NoSuch(f"no {noun} {text[:100]!r}{where}", why, hint)
+
+
+def is_sidekick(container: Json) -> bool:
+    """Whether a container runs beside one that the scale counts."""
+    label = (container.get("labels") or {}).get("io.rancher.service.launch.config")
+    return label not in (None, "io.rancher.service.primary.launch.config")

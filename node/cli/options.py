@@ -5,9 +5,12 @@ They may come before or after the name of the command; the later one counts.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 import click
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 F = TypeVar("F", bound=Callable[..., Any])
 Progress = Literal["auto", "plain", "none"]
@@ -27,14 +30,18 @@ class Settings:
     context: str | None = None
     environment: str | None = None
     socket: str | None = None
-    no_color: bool = False
+    color: bool | None = None
+    """None: only on a terminal."""
     json: bool = False
+    yaml: bool = False
     quiet: bool = False
     template: str | None = None
     filters: tuple[str, ...] = ()
     no_trunc: bool = False
+    wide: bool = False
     wait: bool = True
     wait_timeout: float = WAIT_TIMEOUT
+    steady: float | None = None
     progress: Progress = "auto"
 
 
@@ -54,6 +61,47 @@ def _note(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
     return value
 
 
+def _flag(*names: str, help: str, **means: Any) -> Callable[[F], F]:
+    """Return a flag that stands for other settings."""
+
+    def note(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
+        if value:
+            ctx.meta.setdefault(_KEY, {}).update(means)
+        return value
+
+    return click.option(*names, is_flag=True, expose_value=False, callback=note, help=help)
+
+
+def _note_output(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+    if value is not None:
+        ctx.meta.setdefault(_KEY, {})[value] = True
+    return value
+
+
+def _note_template(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+    """Check a template before anything is sent; `json`, `yaml` and `table` are names of formats, as in Docker."""
+    from node.cli.fields import check_template
+
+    noted = ctx.meta.setdefault(_KEY, {})
+    if value == "json":
+        noted["template"] = "{{json .}}"
+    elif value == "yaml":
+        noted["yaml"] = True
+    elif value is not None and value != "table":
+        noted["template"] = check_template(value)
+    return value
+
+
+def _format(what: str) -> Callable[[F], F]:
+    help_ = f"Print {what}, such as '{{{{.name}}}} {{{{.state}}}}'; or json, yaml, table."
+    return click.option("--format", metavar="TEMPLATE", callback=_note_template, help=help_, expose_value=False)
+
+
+def _output(*kinds: str, help: str) -> Callable[[F], F]:
+    kind = click.Choice(kinds)
+    return click.option("--output", "-o", type=kind, callback=_note_output, expose_value=False, help=help)
+
+
 def _option(*names: str, **more: Any) -> Callable[[F], F]:
     return click.option(*names, expose_value=False, callback=_note, default=None, **more)
 
@@ -67,6 +115,15 @@ def _all(options: list[Callable[[F], F]]) -> Callable[[F], F]:
     return decorate
 
 
+def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], "list[CompletionItem]"]:
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+        from node.cli.completing import complete_names
+
+        return complete_names(noun)(ctx, param, incomplete)
+
+    return complete
+
+
 def reach_options(*, env: bool = True) -> Callable[[F], F]:
     """How to reach the API and in which environment; `env` False where --env means something else."""
     names = ("--environment", "--env") if env else ("--environment",)
@@ -76,10 +133,17 @@ def reach_options(*, env: bool = True) -> Callable[[F], F]:
             _option("--access-key", metavar="KEY", help="Access key of the API key."),
             _option("--secret-key", metavar="SECRET", help="Secret key of the API key."),
             _option("--ca", "authority", metavar="FILE|sha256:DIGEST", help="Authority to trust for https."),
-            _option("--context", metavar="NAME", help="A context saved by `ctx add`."),
-            _option(*names, "environment", metavar="NAME", help="Environment to work in, by name or id."),
+            _option("--context", metavar="NAME", help="A saved context.", shell_complete=_complete("context")),
+            _option(
+                *names,
+                "environment",
+                metavar="NAME",
+                help="Environment to work in, by name or id.",
+                shell_complete=_complete("environment"),
+            ),
             _option("--socket", metavar="PATH", help="Unix socket of this host's node."),
-            _option("--no-color", is_flag=True, help="No colours; the same as NO_COLOR."),
+            _flag("--no-color", color=False, help="No colours; the same as NO_COLOR."),
+            _flag("--force-color", color=True, help="Colours even if the output is no terminal; as FORCE_COLOR."),
         ]
     )
 
@@ -89,9 +153,8 @@ def one_options() -> Callable[[F], F]:
     return _all(
         [
             _option("--json", is_flag=True, help="Print JSON, and nothing else."),
-            _option(
-                "--format", "template", metavar="TEMPLATE", help="Print a template, such as '{{.name}} {{.state}}'."
-            ),
+            _format("a template"),
+            _output("json", "yaml", help="Print JSON or YAML."),
         ]
     )
 
@@ -102,15 +165,16 @@ def list_options() -> Callable[[F], F]:
         [
             _option("--json", is_flag=True, help="Print a JSON array, and nothing else."),
             _option("--quiet", "-q", is_flag=True, help="Print ids only."),
-            _option("--format", "template", metavar="TEMPLATE", help="Print a template for each row, as '{{.name}}'."),
+            _format("a template for each row"),
+            _output("wide", "json", "yaml", help="Print a table with all columns, JSON or YAML."),
             _option(
                 "--filter",
                 "filters",
                 multiple=True,
                 metavar="KEY=VALUE",
-                help="Only rows with this value, as labels.zone=a.",
+                help="Only rows with this value in a column or field, as host=h1, or label=zone=a.",
             ),
-            _option("--no-trunc", is_flag=True, help="Do not shorten columns."),
+            _option("--no-trunc", is_flag=True, help="Do not fit the table to the terminal."),
         ]
     )
 
@@ -120,9 +184,25 @@ def wait_options() -> Callable[[F], F]:
     return _all(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it is accepted."),
-            _option("--wait-timeout", type=float, metavar="SECONDS", help="How long to wait; default: 120."),
-            _option("--progress", type=click.Choice(["auto", "plain", "none"]), help="How to show progress."),
+            _flag("--detach", "-d", wait=False, help="The same as --no-wait."),
+            progress_options("How long to wait", steady=2),
             _option("--quiet", "-q", is_flag=True, help="Print ids only."),
+        ]
+    )
+
+
+def progress_options(timeout: str, *, steady: float) -> Callable[[F], F]:
+    """How a change is waited for; the arguments are for the help."""
+    return _all(
+        [
+            _option("--wait-timeout", type=float, metavar="SECONDS", help=f"{timeout}; default: {WAIT_TIMEOUT:g}."),
+            _option(
+                "--steady",
+                type=click.FloatRange(min=0),
+                metavar="SECONDS",
+                help=f"How long started containers must keep running; default: {steady:g}.",
+            ),
+            _option("--progress", type=click.Choice(["auto", "plain", "none"]), help="How to show progress."),
             _option("--json", is_flag=True, help="Print the result as JSON, and nothing else."),
         ]
     )

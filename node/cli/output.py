@@ -1,24 +1,24 @@
-"""Prints results: tables for people; JSON, ids and templates for scripts.
+"""Tables, sizes and spans for people.
 
-Pure, except for `Printer`, which writes to standard output.  Control characters never reach the terminal.
+Pure.  Control characters never reach the terminal.
 """
 
-import json
 import re
+import textwrap
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 import click
 
-from node.cli.errors import CliError
-
 Json = dict[str, Any]
 
-CELL = 40
-"""Characters of a cell before it is shortened."""
-_FIELD = re.compile(r"\{\{\s*(json\s+)?\.([A-Za-z0-9_./-]*)\s*\}\}")
+MIN_CELL = 8
+"""Characters to which a column may be shortened."""
+_GLUE = "\x1f"
+"""Stands for spaces where no line may end; the text has no control characters."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _COLOURS = {"good": "\x1b[32m", "moving": "\x1b[33m", "bad": "\x1b[31m", "alarm": "\x1b[1;31m"}
 _RESET = "\x1b[0m"
@@ -28,12 +28,18 @@ _BAD = frozenset({"error", "erroring", "dead", "FAIL", "fail", "reconnecting", "
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """One column of a table; `is_state` colours it on a terminal, `is_whole` prevents shortening."""
+    """One column of a table."""
 
     title: str
     value: Callable[[Json], object]
     is_state: bool = False
+    """Coloured on a terminal."""
     is_whole: bool = False
+    """Never shortened: if a terminal has no room for it, its text goes below the row.  Left out if no row has any."""
+    is_wide: bool = False
+    """Left out on a terminal that is too narrow for all columns."""
+    is_extra: bool = False
+    """Shown only with `-o wide`; filters and templates always know it."""
 
 
 def clean(text: str) -> str:
@@ -52,30 +58,87 @@ def tone_of(state: str) -> str | None:
         return "good"
     if state in _BAD:
         return "bad"
-    return "moving" if state.endswith("ing") or state in ("requested", "suspect", "warn") else None
+    return "moving" if state.endswith("ing") or state in ("paused", "requested", "suspect", "warn") else None
 
 
-def render_table(columns: Sequence[Column], rows: Iterable[Json], *, colour: bool = False, trunc: bool = True) -> str:
-    """Return upper-case headers over rows, in columns two spaces apart."""
-    table = [[_cell(column.value(row), trunc and not column.is_whole) for column in columns] for row in rows]
-    widths = [
-        max(len(column.title), *(len(line[place]) for line in table)) if table else len(column.title)
-        for place, column in enumerate(columns)
-    ]
-    lines = ["  ".join(column.title.ljust(width) for column, width in zip(columns, widths, strict=True)).rstrip()]
-    for line in table:
+def render_table(
+    columns: Sequence[Column], rows: Iterable[Json], *, colour: bool = False, width: int | None = None
+) -> str:
+    """Return upper-case headers over rows, in columns two spaces apart, that fit a terminal's width."""
+    rows = list(rows)
+    columns = [each for each in columns if not each.is_whole or any(each.value(row) for row in rows)]
+    table = [[_cell(column.value(row)) for column in columns] for row in rows]
+    below: list[list[str]] = [[] for _ in table]
+    if width is not None:
+        _leave_out(columns, table, width)
+        below = _move_below(columns, table, width)
+        _shorten(columns, table, width)
+    widths = _widths(columns, table)
+    lines = ["  ".join(column.title.ljust(size) for column, size in zip(columns, widths, strict=True)).rstrip()]
+    for line, more in zip(table, below, strict=True):
         cells = []
-        for column, text, width in zip(columns, line, widths, strict=True):
+        for column, text, size in zip(columns, line, widths, strict=True):
             tone = tone_of(text) if colour and column.is_state else None
-            padding = " " * (width - len(text))
-            cells.append((paint(text, tone) if tone else text) + padding)
-        lines.append("  ".join(cells).rstrip())
+            cells.append((paint(text, tone) if tone else text) + " " * (size - len(text)))
+        lines += ["  ".join(cells).rstrip(), *more]
     return "\n".join(lines)
 
 
-def _cell(value: object, trunc: bool) -> str:
-    text = "-" if value is None or value == "" else clean(str(value))
-    return f"{text[: CELL - 1]}…" if trunc and len(text) > CELL else text
+def _cell(value: object) -> str:
+    return "-" if value is None or value == "" else clean(str(value))
+
+
+def _widths(columns: Sequence[Column], table: Sequence[Sequence[str]]) -> list[int]:
+    return [max(len(column.title), *(len(line[at]) for line in table), 0) for at, column in enumerate(columns)]
+
+
+def _is_too_wide(columns: Sequence[Column], table: Sequence[Sequence[str]], width: int) -> bool:
+    return sum(_widths(columns, table)) + 2 * (len(columns) - 1) > width
+
+
+def _leave_out(columns: list[Column], table: list[list[str]], width: int) -> None:
+    """Remove columns that are `is_wide`, from the last one, until the others fit."""
+    for at in reversed([at for at, column in enumerate(columns) if column.is_wide]):
+        if not _is_too_wide(columns, table, width):
+            return
+        del columns[at]
+        for line in table:
+            del line[at]
+
+
+def _move_below(columns: list[Column], table: list[list[str]], width: int) -> list[list[str]]:
+    """If there is no room for whole texts, return them as lines for below their rows."""
+    below: list[list[str]] = [[] for _ in table]
+    if not _is_too_wide(columns, table, width):
+        return below
+    whole = [at for at, column in enumerate(columns) if column.is_whole]
+    for line, more in zip(table, below, strict=True):
+        for at in whole:
+            if line[at] != "-":
+                more += fold(f"  {columns[at].title.lower()}: {line[at]}", width)
+        line[:] = [text for at, text in enumerate(line) if at not in whole]
+    columns[:] = [column for column in columns if not column.is_whole]
+    return below
+
+
+def _shorten(columns: Sequence[Column], table: list[list[str]], width: int) -> None:
+    """Shorten the widest columns until all fit."""
+    while _is_too_wide(columns, table, width):
+        widths = _widths(columns, table)
+        size = max(widths) - 1
+        at = widths.index(size + 1)
+        if size < max(MIN_CELL, len(columns[at].title)):
+            return
+        for line in table:
+            line[at] = line[at] if len(line[at]) <= size else f"{line[at][: size - 1]}…"
+
+
+def fold(text: str, width: int) -> list[str]:
+    """Return a message as lines that fit a width; commands in backticks stay whole, to be copied."""
+    glued = re.sub(r"`[^`]*`", lambda match: match[0].replace(" ", _GLUE), text)
+    indent = " " * (len(text) - len(text.lstrip()) + 2)
+    lines = textwrap.wrap(glued, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+    return [line.replace(_GLUE, " ") for line in lines]
 
 
 def render_age(created_ms: object, now: float) -> str:
@@ -91,6 +154,18 @@ def render_span(seconds: float) -> str:
         if seconds >= size:
             return f"{int(seconds // size)}{unit}"
     return f"{int(seconds)}s"
+
+
+def message_of(row: Json) -> str:
+    """Return what a resource has to say beyond its state, empty if nothing."""
+    message = row.get("transitioningMessage")
+    return "" if message in (None, "In Progress") else str(message)
+
+
+def render_moment(at: float, now: float, *, is_short: bool = False) -> str:
+    """Return a time here, such as `03:12:04 (5h ago)`, with its date if that is not clear."""
+    shown = datetime.fromtimestamp(at).strftime("%H:%M:%S" if now - at < 12 * 3600 else "%Y-%m-%d %H:%M:%S")
+    return shown if is_short else f"{shown} ({render_span(max(0.0, now - at))} ago)"
 
 
 def parse_span(text: str) -> float:
@@ -114,98 +189,7 @@ def pluck(row: Mapping[str, Any], path: str) -> Any:
     raise KeyError(path)
 
 
-def render_template(template: str, row: Json) -> str:
-    r"""Fill `{{.name}}` and `{{json .labels}}` from a row; `\t` and `\n` mean what they do in C."""
-
-    def fill(match: re.Match[str]) -> str:
-        try:
-            value = pluck(row, match[2])
-        except KeyError:
-            known = ", ".join(sorted(row))
-            raise CliError(f"there is no field {match[2]!r}", f"there are: {known}", "use --json to see all") from None
-        if match[1] or isinstance(value, dict | list):
-            return json.dumps(value)
-        return "" if value is None else str(value).lower() if isinstance(value, bool) else clean(str(value))
-
-    return _FIELD.sub(fill, template.replace("\\t", "\t").replace("\\n", "\n"))
-
-
-def parse_filters(texts: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """Read `key=value` conditions."""
-    found = []
-    for text in texts:
-        key, equals, value = text.partition("=")
-        if not key or not equals:
-            raise click.UsageError(f"--filter takes KEY=VALUE, such as state=active, not {text!r}")
-        if key == "label":
-            label, _, value = value.partition("=")
-            key = f"labels.{label}"
-        found.append((key, value))
-    return tuple(found)
-
-
-def matches(row: Json, filters: Iterable[tuple[str, str]]) -> bool:
-    """Whether a row has these values; a missing field never matches."""
-    return all(_matches(row, key, value) for key, value in filters)
-
-
-def _matches(row: Json, key: str, value: str) -> bool:
-    try:
-        found = pluck(row, key)
-    except KeyError:
-        return False
-    if isinstance(found, list):
-        return value in map(str, found)
-    return (str(found).lower() if isinstance(found, bool) else "" if found is None else str(found)) == value
-
-
 UNKNOWN = "--"
-
-
-@dataclass(frozen=True, slots=True)
-class Printer:
-    """Prints results in the requested format."""
-
-    json: bool = False
-    quiet: bool = False
-    template: str | None = None
-    filters: tuple[tuple[str, str], ...] = ()
-    trunc: bool = True
-    colour: bool = False
-
-    def rows(self, columns: Sequence[Column], rows: Sequence[Json]) -> None:
-        """Print a list."""
-        if rows and (unknown := [key for key, _ in self.filters if not _is_known(key, rows)]):
-            known = ", ".join(sorted(rows[0]))
-            raise CliError(f"there is no field {unknown[0]!r} to filter by", f"there are: {known}", "see --json")
-        chosen = [row for row in rows if matches(row, self.filters)]
-        if self.json:
-            click.echo(json.dumps(chosen, indent=2))
-        elif self.quiet:
-            self._lines(str(row["id"]) for row in chosen)
-        elif self.template is not None:
-            template = self.template
-            self._lines(render_template(template, row) for row in chosen)
-        else:
-            click.echo(render_table(columns, chosen, colour=self.colour, trunc=self.trunc), color=True)
-
-    def one(self, row: Json, text: str | None = None) -> None:
-        """Print one resource, as JSON unless there is a text for people."""
-        if self.template is not None:
-            click.echo(render_template(self.template, row))
-        elif self.json or text is None:
-            click.echo(json.dumps(row, indent=2))
-        else:
-            click.echo(row["id"] if self.quiet else text, color=True)
-
-    def _lines(self, lines: Iterable[str]) -> None:
-        for line in lines:
-            click.echo(line)
-
-
-def _is_known(key: str, rows: Iterable[Json]) -> bool:
-    head = key.partition(".")[0]
-    return any(head in row or key in row for row in rows)
 
 
 def render_size(count: int | None) -> str:

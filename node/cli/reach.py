@@ -86,7 +86,23 @@ def pick_target(settings: Settings, variables: Mapping[str, str], saved: Saved) 
     target = _pick(settings, variables, saved)
     if settings.authority is not None and not target.base.startswith("https:"):
         raise CliError("--ca is for https", f"{target.place} is asked without TLS", "give --url https://…")
+    if target.socket is not None and (settings.access_key or settings.secret_key):
+        why = f"{target.socket} takes no key: root on this host administers the cluster"
+        raise CliError("a key is for a URL", why, "add --url http://HOST:8080")
+    if bool(target.access_key) != bool(target.secret_key):
+        there, missing = ("access", "secret") if target.access_key else ("secret", "access")
+        prefix = _key_variables(variables)
+        why = f"there is {'an' if there == 'access' else 'a'} {there} key and no {missing} key"
+        raise CliError("only half of a key is set", why, f"set {prefix}_{missing.upper()}_KEY, or use --{missing}-key")
     return target
+
+
+def _key_variables(variables: Mapping[str, str]) -> str:
+    """Return the beginning of the variables with the key; never combine a half of ours with a half of Rancher's."""
+    for prefix in ("CORRAL", "RANCHER"):
+        if variables.get(f"{prefix}_ACCESS_KEY") or variables.get(f"{prefix}_SECRET_KEY"):
+            return prefix
+    return "CORRAL"
 
 
 def _pick(settings: Settings, variables: Mapping[str, str], saved: Saved) -> Target:
@@ -96,8 +112,9 @@ def _pick(settings: Settings, variables: Mapping[str, str], saved: Saved) -> Tar
 
     context = _context(settings, variable("CORRAL_CONTEXT"), saved)
     named = settings.environment or variable("CORRAL_ENV")
-    access = settings.access_key or variable("CORRAL_ACCESS_KEY", "RANCHER_ACCESS_KEY")
-    secret = settings.secret_key or variable("CORRAL_SECRET_KEY", "RANCHER_SECRET_KEY")
+    prefix = _key_variables(variables)
+    access = settings.access_key or variable(f"{prefix}_ACCESS_KEY")
+    secret = settings.secret_key or variable(f"{prefix}_SECRET_KEY")
     authority = settings.authority or variable("CORRAL_CA")
     url, why = settings.url, "--url"
     if url is None and settings.socket is not None:

@@ -29,16 +29,20 @@ ENTRIES = {
     "doctor": _entry("doctor", "Check this node and its connections to the other hosts."),
     "token": _entry("tokens", "Create, list and rotate join tokens."),
     "env": _entry("envs", "List, create, choose and remove environments, and manage their members."),
-    "host": _entry("hosts", "List, label, deactivate and remove hosts."),
+    "host": _entry("hosts", "List, label, drain, deactivate and remove hosts."),
     "stack": _entry("stacks", "List, create, export and remove stacks."),
-    "service": _entry("services", "List, create, scale, start, stop and remove services."),
+    "compose": _entry("compose", "Run the services of compose files as a stack."),
+    "service": _entry("services", "List, create, scale, upgrade, start, stop and remove services."),
     "container": _entry("containers", "List, create, start, stop and remove containers."),
+    "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),
     "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),
     "logs": _entry("logs", "Show the logs of containers and services."),
     "exec": _entry("execs", "Run a command in a container."),
+    "dns": _entry("dns", "Look up a name as a container does, and see who answers."),
     "stats": _entry("stats", "Show what containers and services use: CPU, memory, network, disks."),
     "docker": _entry("docker", "Run docker against the Docker engine of any host."),
     "events": _entry("events", "Print the changes in an environment as they happen."),
+    "history": _entry("history", "Show what happened to a service, stack, container or host, and why."),
     "audit": _entry("audit", "Print who changed what, from where, and the result."),
     "apikey": _entry("apikeys", "Create, list and remove API keys."),
     "access-control": _entry("access_control", "Show access control, and turn it on or off."),
@@ -47,6 +51,7 @@ ENTRIES = {
     "logout": _entry("logout", "End the session of the chosen context."),
     "registry": _entry("registries", "Manage logins at private registries."),
     "certificate": _entry("certificates", "Add, list and remove certificates."),
+    "secret": _entry("secrets", "Create, list, update and remove secrets: files for containers."),
     "setting": _entry("settings", "List, show and set the cluster's settings."),
     "api": _entry("api", "Send a request to the API, like curl with your key."),
     "ctx": _entry("ctx", "Save and choose contexts: clusters and the keys for them."),
@@ -66,12 +71,42 @@ DOCKER_VERBS = {
     "scale": "service scale",
 }
 """What people type who know Docker, and the command that does it."""
+BY_DOCKER = (
+    "attach", "build", "builder", "commit", "cp", "diff", "export", "image", "images", "import", "load",
+    "network", "pause", "plugin", "port", "push", "rename", "rmi", "save", "search", "system", "tag", "top", "unpause",
+    "volume", "wait",
+)  # fmt: skip
+"""Commands of Docker that the Docker of each host does by itself."""
 HINTS = {
     "run": "container create NAME IMAGE",
+    "create": "container create NAME IMAGE",
     "kill": "container stop NAME",
-    "images": "docker HOST images",
-    "up": "service create STACK/NAME IMAGE",
+    "drain": "host drain HOST",
+    "cordon": "host deactivate HOST",
+    "up": "compose up",
+    "deploy": "compose up -d",
+    "down": "stack rm STACK",
+    "update": "service upgrade STACK/NAME IMAGE",
+    "upgrade": "service upgrade STACK/NAME IMAGE",
+    "rollback": "service rollback STACK/NAME",
+    "ls": "service ls",
+    "info": "status",
+    "node": "host ls",
+    "nodes": "host ls",
+    "members": "status",
+    "swarm": "cluster status",
+    "context": "ctx ls",
+    "user": "account ls",
+    "shell": "exec -it NAME sh",
+    "ssh": "exec -it NAME sh",
+    **{name: f"docker HOST {name}" for name in BY_DOCKER},
 }
+"""What to type instead of words that other tools have."""
+ALONE = {
+    "stop": "name the containers to stop; the node of this host is stopped with `systemctl stop corral`",
+    "restart": "name the containers to restart; the node of this host is restarted with `systemctl restart corral`",
+}
+"""What a verb of Docker says without any argument."""
 
 
 @click.group(
@@ -80,6 +115,7 @@ HINTS = {
     entries=ENTRIES,
     verbs=DOCKER_VERBS,
     hints=HINTS,
+    alone=ALONE,
     examples=(
         "node start",
         "node join http://h1:8080 --token corral1_…",
@@ -87,7 +123,7 @@ HINTS = {
     ),
     epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 interrupted.",
 )
-@click.version_option(VERSION, message="Corral %(version)s")
+@click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
 @reach_options()
 def cli() -> None:
     """Run containers on many Docker hosts, without a server.

@@ -5,18 +5,21 @@ Everything is loaded when it is first needed, so that help and usage errors send
 
 import functools
 import os
+import shutil
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 import click
 
 from node.cli import contexts
-from node.cli.errors import CliError
-from node.cli.names import GONE, Candidate, candidates_of, pick, service_candidates
+from node.cli.errors import CliError, say
+from node.cli.fields import parse_filters
+from node.cli.names import GONE, Ambiguous, Candidate, NoSuch, candidates_of, pick, service_candidates
 from node.cli.options import Settings, settings
-from node.cli.output import Printer, parse_filters
+from node.cli.output import clean
+from node.cli.printer import Printer
 from node.cli.reach import Target, pick_target
 
 if TYPE_CHECKING:
@@ -37,8 +40,11 @@ PLURALS = {
     "registry": "registries",
     "login": "registrycredentials",
     "certificate": "certificates",
+    "secret": "secrets",
 }
 """Our names, and the names in the API."""
+NAMED = ("service", "stack", "container", "host")
+"""What commands take most, and what is mistaken for one another."""
 CLUSTER = "/v1/clusters/cluster"
 
 
@@ -54,9 +60,23 @@ def open_alarms(cluster: Json) -> tuple[str, ...]:
     return ("ACCESS CONTROL IS OFF: anyone who can reach the API can administer this cluster",) if is_open else ()
 
 
-def is_coloured(file: Any, *, no_color: bool, variables: Mapping[str, str]) -> bool:
-    """Whether output may have colours."""
-    return not no_color and not variables.get("NO_COLOR") and variables.get("TERM") != "dumb" and bool(file.isatty())
+def same_command(noun: str) -> str:
+    """Return the running command for another kind of resource; if there is none, the one that shows its fields."""
+    ctx = click.get_current_context()
+    group = ctx.find_root().command
+    other = group.get_command(ctx, noun) if isinstance(group, click.Group) else None
+    name = str(ctx.command.name)
+    is_there = isinstance(other, click.Group) and other.get_command(ctx, name) is not None
+    return f"node {noun} {name if is_there else 'inspect'}"
+
+
+def is_coloured(file: Any, chosen: Settings, variables: Mapping[str, str]) -> bool:
+    """Whether output may have colours: options count more than variables, and NO_COLOR more than FORCE_COLOR."""
+    if chosen.color is not None:
+        return chosen.color
+    if variables.get("NO_COLOR"):
+        return False
+    return bool(variables.get("FORCE_COLOR")) or (variables.get("TERM") != "dumb" and bool(file.isatty()))
 
 
 class Session:
@@ -97,14 +117,27 @@ class Session:
     def printer(self) -> Printer:
         """The printer for results."""
         chosen = self.settings
-        colour = is_coloured(sys.stdout, no_color=chosen.no_color, variables=self.variables)
-        filters = parse_filters(chosen.filters)
-        return Printer(chosen.json, chosen.quiet, chosen.template, filters, not chosen.no_trunc, colour)
+        is_whole = chosen.no_trunc or chosen.wide or not sys.stdout.isatty()
+        return Printer(
+            json=chosen.json,
+            yaml=chosen.yaml,
+            quiet=chosen.quiet,
+            template=chosen.template,
+            filters=parse_filters(chosen.filters),
+            wide=chosen.wide,
+            width=None if is_whole else shutil.get_terminal_size().columns,
+            colour=is_coloured(sys.stdout, chosen, self.variables),
+        )
+
+    @property
+    def environments(self) -> Sequence[Json]:
+        """Return all environments that the caller may see."""
+        return [row for row in self.client.list("/v1/projects", all="true") if row.get("state") not in GONE]
 
     @cached_property
     def environment(self) -> Json:
         """The environment to work in: the chosen one, else that of this host, else the only one."""
-        rows = [row for row in self.client.list("/v1/projects", all="true") if row.get("state") not in GONE]
+        rows = self.environments
         if self.target.environment is not None:
             return pick(candidates_of(rows), self.target.environment, "environment").row
         if self.target.socket is not None and (own := self._own_environment()) is not None:
@@ -142,9 +175,33 @@ class Session:
 
     def find(self, noun: str, text: str) -> Candidate:
         """Return the row with this name or id."""
-        rows = self.list(noun)
-        found = service_candidates(rows, self.list("stack")) if noun == "service" else candidates_of(rows)
-        return pick(found, text, noun, self.where)
+        return self.find_all(noun, [text])[0]
+
+    def find_all(self, noun: str, texts: Sequence[str], **params: str) -> Sequence[Candidate]:
+        """Return the rows with these names or ids, each once."""
+        known = self.candidates(noun, **params)
+        found = {}
+        for text in texts:
+            try:
+                each = pick(known, text, noun, self.where)
+            except (NoSuch, Ambiguous) as missing:
+                self._explain_other_noun(missing, noun, text)
+                raise
+            found[each.id] = each
+        return list(found.values())
+
+    def candidates(self, noun: str, **params: str) -> Sequence[Candidate]:
+        """Return the rows of the environment with the names that a command takes."""
+        rows = self.list(noun, **params)
+        return service_candidates(rows, self.list("stack")) if noun == "service" else candidates_of(rows)
+
+    def _explain_other_noun(self, missing: CliError, noun: str, text: str) -> None:
+        """Say so if the name is that of another kind of resource, and which command takes it."""
+        for other in NAMED:
+            if other != noun and any(text in (each.id, *each.names) for each in self.candidates(other)):
+                missing.why = f"{clean(text)} is a {other}"
+                missing.try_ = f"`{same_command(other)} {clean(text)}`"
+                return
 
     def act(self, noun: str, identity: str, action: str, body: Mapping[str, Any] | None = None) -> Json:
         """Call an action of a resource."""
@@ -157,14 +214,14 @@ class Session:
 
     def note(self, text: str) -> None:
         """Print a note to standard error."""
-        click.echo(text, err=True)
+        say(text)
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask for confirmation; without a terminal --yes is required."""
         if yes:
             return
         if not sys.stdin.isatty():
-            raise CliError("this needs a confirmation and there is no terminal", question, "use --yes")
+            raise CliError(f"not confirmed: {question}", "there is no terminal to ask on", "use --yes")
         if not click.confirm(question, err=True):
             raise CliError("nothing was done")
 

@@ -3,6 +3,7 @@
 Each resource shows whether it is still changing (`transitioning`), and why.
 """
 
+import shutil
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -11,16 +12,21 @@ from typing import Any, Protocol
 
 import click
 
+from node.cli.crashes import Watch, cannot_run, is_ended, last_lines, tell_end
 from node.cli.errors import CliError, Interrupted, NotConverged
-from node.cli.names import GONE
-from node.cli.output import clean
+from node.cli.names import GONE, LEAVING, is_sidekick
+from node.cli.output import clean, fold
 from node.cli.session import Session
 
 Json = dict[str, Any]
 
+GLOBAL_LABEL = "io.rancher.scheduler.global"
 POLL_SECONDS = 0.15
 SLOW_POLL_SECONDS = 1.0
 SLOW_AFTER = 10.0
+STEADY = 2.0
+"""Seconds that started containers must keep running."""
+_RUNS = ("active", "upgraded", "canceled-upgrade")
 COUNT_EVERY = 1.0
 """Seconds between two counts of a service's containers: they are expensive for the node."""
 
@@ -33,6 +39,12 @@ class Goal:
     name: str
     id: str
     is_removal: bool = False
+    is_new: bool = False
+    """Whether nothing of it had started before."""
+    may_end: bool = False
+    """Whether its containers need not run afterwards."""
+    undoes_itself: bool = False
+    """Whether a failure takes the change back: then crashes are no reason to stop waiting."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +53,13 @@ class Seen:
 
     is_done: bool
     text: str
+    reason: str = ""
+    """Why it is not done."""
     error: str | None = None
+    containers: tuple[Json, ...] = ()
+    """Those that should run."""
+    undo: str = ""
+    """What to add to advice: the command that takes the change back, if there is one."""
 
 
 class Display(Protocol):
@@ -74,15 +92,20 @@ class PlainDisplay:
 class TerminalDisplay:
     """Updates its lines in place."""
 
-    def __init__(self) -> None:
-        self._height = 0
+    def __init__(self, width: int = 80) -> None:
+        self._width = width
+        self._shown: list[str] = []
 
     def show(self, lines: Sequence[str]) -> None:
-        """Go back to the first line and write all lines again."""
-        back = f"\x1b[{self._height}A" if self._height else ""
-        sys.stderr.write(back + "".join(f"\r\x1b[2K{line}\n" for line in lines))
+        """Go back to the first line and write all lines again; long ones are folded, so that their number is known."""
+        folded = [part for line in lines for part in fold(line, self._width)]
+        if folded == self._shown:
+            return
+        back = f"\x1b[{len(self._shown)}A" if self._shown else ""
+        rest = "\x1b[J" if len(folded) < len(self._shown) else ""
+        sys.stderr.write(back + "".join(f"\r\x1b[2K{line}\n" for line in folded) + rest)
         sys.stderr.flush()
-        self._height = len(lines)
+        self._shown = folded
 
     def end(self) -> None:
         """Leave the last lines on the screen."""
@@ -104,8 +127,26 @@ def display_for(session: Session) -> Display:
     if chosen.progress == "none" or chosen.quiet or (chosen.json and chosen.progress == "auto"):
         return NoDisplay()
     if chosen.progress == "auto" and sys.stderr.isatty() and session.variables.get("TERM") != "dumb":
-        return TerminalDisplay()
+        return TerminalDisplay(shutil.get_terminal_size().columns)
     return PlainDisplay()
+
+
+_BEGUN = {
+    "removed": "removing",
+    "started": "starting",
+    "stopped": "stopping",
+    "restarted": "restarting",
+    "upgraded": "upgrading",
+    "has replaced": "is replacing",
+    "finished the upgrade of": "finishing the upgrade of",
+    "canceled the upgrade of": "canceling the upgrade of",
+    "rolled back": "rolling back",
+}
+
+
+def outcome(session: Session, done: str) -> str:
+    """Return what to say of an accepted change: with --no-wait it has only begun."""
+    return done if session.settings.wait else _BEGUN.get(done, done)
 
 
 def wait_for(
@@ -115,31 +156,45 @@ def wait_for(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
-    """Return when every goal is reached; NotConverged after the timeout, CliError if one has failed."""
+    """Return when every goal is reached, and what was started keeps running.
+
+    Raises NotConverged after the timeout, and CliError if a goal has failed or a container ends again and again.
+    """
     if not session.settings.wait or not goals:
         return
     started = counted = clock()
     display = display_for(session)
+    watches = [Watch({}, is_new=True) if goal.is_new else Watch() for goal in goals]
+    steady = STEADY if session.settings.steady is None else session.settings.steady
     try:
         seen = [look(session, goal) for goal in goals]
         while True:
             display.show(
-                [f"{goal.noun} {clean(goal.name)}: {each.text}" for goal, each in zip(goals, seen, strict=True)]
+                [
+                    f"{goal.noun} {clean(goal.name)}: {each.text}{each.reason}"
+                    for goal, each in zip(goals, seen, strict=True)
+                ]
             )
             _raise_failures(goals, seen)
-            if all(each.is_done for each in seen):
+            now = clock()
+            passed = now - started
+            for watch, each in zip(watches, seen, strict=True):
+                watch.note(each.containers, now)
+            is_over = passed >= session.settings.wait_timeout
+            is_done = all(each.is_done for each in seen)
+            _raise_crashes(session, goals, seen, watches, now, is_over=is_done and is_over)
+            if is_done and (is_over or all(watch.is_steady(now, steady) for watch in watches)):
                 return
-            passed = clock() - started
-            if passed >= session.settings.wait_timeout:
-                raise _not_converged(goals, seen, session.settings.wait_timeout)
-            sleep(POLL_SECONDS if passed < SLOW_AFTER else SLOW_POLL_SECONDS)
+            if is_over:
+                raise _not_converged(session, goals, seen, watches, is_shown=not isinstance(display, NoDisplay))
+            sleep(COUNT_EVERY / 2 if is_done else POLL_SECONDS if passed < SLOW_AFTER else SLOW_POLL_SECONDS)
             is_due = clock() - counted >= COUNT_EVERY
             counted = clock() if is_due else counted
             seen = [look(session, goal, None if is_due else each) for goal, each in zip(goals, seen, strict=True)]
     except KeyboardInterrupt:
         names = ", ".join(goal.name for goal in goals)
-        watch = f"watch with `node {goals[0].noun} ls`"
-        raise Interrupted(f"stopped waiting; the change of {names} was accepted and continues", try_=watch) from None
+        try_ = f"watch with `node {goals[0].noun} ls`"
+        raise Interrupted(f"stopped waiting; the change of {names} was accepted and continues", try_=try_) from None
     finally:
         display.end()
 
@@ -151,16 +206,74 @@ def look(session: Session, goal: Goal, before: Seen | None = None) -> Seen:
         return before
     if row is not None and goal.noun == "service":
         row = _row_of(session, goal, include="instances")
+    return progress_of(goal, row)
+
+
+def progress_of(goal: Goal, row: Json | None) -> Seen:
+    """Return the progress that a resource shows; a service must include its instances."""
     if row is None or row.get("state") in GONE:
-        return Seen(goal.is_removal, "removed", None if goal.is_removal else "it was removed")
+        return Seen(goal.is_removal, "removed", error=None if goal.is_removal else "it was removed")
     state = str(row.get("state"))
     count = _count(row) if goal.noun == "service" else ""
     message = str(row.get("transitioningMessage") or "")
     reason = f" ({clean(message)})" if message and message != "In Progress" else ""
-    text = f"{state}{count}{reason}"
+    text, undo = f"{state}{count}", _undo(goal, row)
     if row.get("transitioning") == "error" and not goal.is_removal:
-        return Seen(False, text, message or state)
-    return Seen(not goal.is_removal and row.get("transitioning") == "no", text)
+        return Seen(False, text, reason, message or state, undo=undo)
+    containers = () if goal.is_removal or goal.may_end else _containers_in(goal, row)
+    is_done = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
+    return Seen(is_done, text, reason, containers=_staying(containers, row), undo=undo)
+
+
+def _staying(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:
+    """Leave out the containers that an upgrade or its rollback replaces: their crashes may be the reason for it."""
+    strategy = (row.get("upgrade") or {}).get("inServiceStrategy") or {}
+    after, until = strategy.get("newAfterIndex"), strategy.get("newUntilIndex")
+    if after is None:
+        return tuple(containers)
+    if until is None:
+        return tuple(each for each in containers if each["createIndex"] > after)
+    return tuple(each for each in containers if not after < each["createIndex"] <= until)
+
+
+def _has_all(containers: Sequence[Json], row: Json) -> bool:
+    """Whether no container of a service is missing, too many or on its way.
+
+    A service that is `upgraded` is stable for the API, also while its scale changes.
+    """
+    if row.get("scale") is None or row.get("state") not in _RUNS or is_global(row):
+        return True
+    containers = [each for each in containers if not is_sidekick(each)]
+    running = sum(each.get("state") == "running" for each in containers)
+    if running >= row["scale"]:
+        return bool(running == row["scale"])
+    present = [each for each in containers if each.get("state") not in LEAVING]
+    is_moving = any(each.get("state") not in ("running", "stopped") and not is_ended(each) for each in present)
+    return not is_moving and len({each.get("name") for each in present}) >= row["scale"]
+
+
+def is_global(row: Json) -> bool:
+    """Whether a service runs on every host, whatever its scale is."""
+    labels = (row.get("launchConfig") or {}).get("labels") or {}
+    return str(labels.get(GLOBAL_LABEL)).lower() == "true"
+
+
+def count_running(row: Json) -> int:
+    """Count a service's running containers as its scale does: without sidekicks."""
+    if row.get("currentScale") is not None:
+        return int(row["currentScale"])
+    # Release 0.1.0 does not say it.
+    return sum(each.get("state") == "running" and not is_sidekick(each) for each in row.get("instances") or ())
+
+
+def _undo(goal: Goal, row: Json) -> str:
+    if "rollback" in (row.get("actions") or {}):
+        return f", and `node service rollback {goal.name}` to take the upgrade back"
+    return f", and `node {goal.noun} rm {goal.name}` to take it back" if goal.is_new else ""
+
+
+def _containers_in(goal: Goal, row: Json) -> tuple[Json, ...]:
+    return (row,) if goal.noun == "container" else tuple(row.get("instances") or ())
 
 
 def _row_of(session: Session, goal: Goal, **params: str) -> Json | None:
@@ -177,24 +290,54 @@ def _row_of(session: Session, goal: Goal, **params: str) -> Json | None:
 def _count(row: Json) -> str:
     if row.get("scale") is None:
         return ""
-    running = sum(each.get("state") == "running" for each in row.get("instances") or ())
-    return f", {running} of {row.get('scale')} containers run"
+    if is_global(row):
+        return f", {count_running(row)} containers run"
+    return f", {count_running(row)} of {row.get('scale')} containers run"
 
 
 def _raise_failures(goals: Sequence[Goal], seen: Sequence[Seen]) -> None:
-    failed = [(goal, each.error) for goal, each in zip(goals, seen, strict=True) if each.error is not None]
-    if failed:
-        goal, error = failed[0]
-        try_ = f"see `node {goal.noun} inspect {goal.name}`, and `node {goal.noun} rm {goal.name}` to take it back"
-        raise CliError(f"{goal.noun} {goal.name} failed", error, try_)
+    for goal, each in zip(goals, seen, strict=True):
+        if each.error is not None:
+            try_ = f"see `node {goal.noun} inspect {goal.name}`{each.undo}"
+            raise CliError(f"{goal.noun} {goal.name} failed", each.error, try_)
 
 
-def _not_converged(goals: Sequence[Goal], seen: Sequence[Seen], timeout: float) -> NotConverged:
+def _raise_crashes(
+    session: Session,
+    goals: Sequence[Goal],
+    seen: Sequence[Seen],
+    watches: Sequence[Watch],
+    now: float,
+    *,
+    is_over: bool,
+) -> None:
+    for goal, each, watch in zip(goals, seen, watches, strict=True):
+        if watch.crashed is not None and not goal.undoes_itself and (is_over or watch.has_crashed(now)):
+            if cannot_run(watch.crashed):
+                try_ = f"name a program that the image has{each.undo}"
+                raise CliError(f"{goal.noun} {goal.name} cannot start", tell_end(watch.crashed), try_)
+            what = f"{goal.noun} {goal.name} does not keep running"
+            try_ = f"see `node logs {goal.name}`{each.undo}{_hint_for_jobs(goal, watch.crashed)}"
+            raise CliError(what, tell_end(watch.crashed), try_, log=last_lines(session, watch.crashed))
+
+
+def _hint_for_jobs(goal: Goal, row: Json) -> str:
+    """Say how to run what ends by itself, such as a migration."""
+    is_job = goal.noun == "service" and str(row.get("transitioningMessage")).endswith("code 0")
+    return "; a job that may end needs `--label io.rancher.container.start_once=true`" if is_job else ""
+
+
+def _not_converged(
+    session: Session, goals: Sequence[Goal], seen: Sequence[Seen], watches: Sequence[Watch], *, is_shown: bool
+) -> NotConverged:
+    """Return the error of a wait that is over; the reasons stand above it already if the progress `is_shown`."""
     late = [(goal, each) for goal, each in zip(goals, seen, strict=True) if not each.is_done]
-    why = "; ".join(f"{goal.noun} {goal.name} is {each.text}" for goal, each in late)
+    why = "; ".join(f"{goal.noun} {goal.name} is {each.text}{'' if is_shown else each.reason}" for goal, each in late)
     noun = late[0][0].noun
+    crashed = next((watch.crashed for watch in watches if watch.crashed is not None), None)
     return NotConverged(
-        f"accepted, but not complete after {timeout:g} s",
+        f"accepted, but not complete after {session.settings.wait_timeout:g} s",
         why,
-        f"it continues: see `node {noun} inspect {late[0][0].name}`",
+        f"it continues: see `node {noun} inspect {late[0][0].name}`{late[0][1].undo}",
+        log=() if crashed is None else last_lines(session, crashed),
     )

@@ -24,7 +24,10 @@ class ClusterWelcome:
 
 def render_welcome(cluster: ClusterWelcome, *, program: str, colour: bool) -> str:
     """Return the welcome of a new cluster."""
-    lines = ["", f"{cluster.name} is the first host of a new cluster.", "", f"  API            {cluster.url}"]
+    lines = ["", f"{cluster.name} is the first host of a new cluster.", "", f"  Web pages      {cluster.url}"]
+    if not cluster.is_open:
+        lines.append("                 make the first login there, with the two keys below")
+    lines.append(f"  API            {cluster.url}")
     if cluster.is_clear:
         lines.append("                 https works too, and encrypts your keys on the way")
     if cluster.is_open:

@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import Group
 from node.cli.names import Candidate, pick
@@ -87,7 +88,7 @@ def create(session: Session, login: str, name: str | None, admin: bool, password
 
 
 @command.command("inspect", examples=("node account inspect alice", "node account inspect 1a7 --format '{{.kind}}'"))
-@click.argument("account")
+@click.argument("account", shell_complete=complete_names("account"))
 @one_options()
 @reach_options()
 @pass_session
@@ -97,7 +98,7 @@ def inspect(session: Session, account: str) -> None:
 
 
 @command.command("activate", examples=("node account activate alice", "node account activate 1a7"))
-@click.argument("account")
+@click.argument("account", shell_complete=complete_names("account"))
 @wait_options()
 @reach_options()
 @pass_session
@@ -107,7 +108,7 @@ def activate(session: Session, account: str) -> None:
 
 
 @command.command("deactivate", examples=("node account deactivate alice", "node account deactivate 1a7"))
-@click.argument("account")
+@click.argument("account", shell_complete=complete_names("account"))
 @wait_options()
 @reach_options()
 @pass_session
@@ -127,7 +128,7 @@ def _turn(session: Session, account: str, action: str, state: str) -> None:
 
 
 @command.command("rm", examples=("node account rm alice", "node account rm 1a7 --yes"))
-@click.argument("account")
+@click.argument("account", shell_complete=complete_names("account"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
 @reach_options()
@@ -143,7 +144,7 @@ def rm(session: Session, account: str, yes: bool) -> None:
 @command.command(
     "passwd", examples=("node account passwd alice", "node account passwd alice --password-stdin < password")
 )
-@click.argument("login")
+@click.argument("login", shell_complete=complete_names("account"))
 @click.option(
     "--password-stdin",
     is_flag=True,

@@ -4,6 +4,8 @@ from typing import Any
 
 import click
 
+from node.cli.completing import complete_names
+from node.cli.confirming import confirm, yes_option
 from node.cli.lazy import Group
 from node.cli.names import Candidate, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -59,17 +61,19 @@ def _rows(session: Session, *, admin: bool) -> list[Json]:
 
 
 @command.command("rm", examples=("node apikey rm ci", "node apikey rm root --admin"))
-@click.argument("key", metavar="NAME|ID|ACCESS-KEY")
+@click.argument("key", metavar="NAME|ID|ACCESS-KEY", shell_complete=complete_names("apikey"))
 @click.option("--admin", is_flag=True, help="Look among all keys of the cluster.")
+@yes_option()
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, key: str, admin: bool) -> None:
+def rm(session: Session, key: str, admin: bool, yes: bool) -> None:
     """Remove an API key; it stops working at once."""
     rows = [
         Candidate(row, (str(row.get("name") or row["id"]), str(row["publicValue"])))
         for row in _rows(session, admin=admin)
     ]
     found = pick(rows, key, "apikey", "" if admin else session.where)
+    confirm(session, "removes", "apikey", [found], [key], yes=yes, note="It stops working at once.")
     session.client.delete(f"/v1/apikeys/{found.id}" if admin else session.path("apikey", found.id))
     session.printer.one(found.row, f"removed {found.names[0]}")

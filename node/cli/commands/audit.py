@@ -8,12 +8,14 @@ from typing import Any
 
 import click
 
-from node.cli.commands.events import TYPES
-from node.cli.errors import Interrupted
+from node.cli.commands.events import find_type
+from node.cli.completing import complete_names
+from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import Command
+from node.cli.names import NoSuch
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column, clean, parse_span
-from node.cli.session import Session, pass_session
+from node.cli.session import PLURALS, Session, pass_session
 
 Json = dict[str, Any]
 
@@ -44,8 +46,7 @@ class Wanted:
             params |= {"authenticatedAsAccountId": self.user} if is_id else {"description_like": f"{self.user}%"}
         if self.resource is not None:
             is_id = _ID.fullmatch(self.resource) is not None
-            kind = TYPES.get(self.resource, self.resource)
-            params |= {"resourceId": self.resource} if is_id else {"resourceType": kind}
+            params |= {"resourceId": self.resource} if is_id else {"resourceType": self.resource}
         return params
 
     def exactly(self, rows: list[Json]) -> list[Json]:
@@ -56,6 +57,24 @@ class Wanted:
         if resource is not None and _ID.fullmatch(resource):
             rows = [row for row in rows if row["resourceId"] == resource]
         return rows
+
+
+def find_resource(session: Session, text: str) -> str:
+    """Return the id or the type that is meant; CliError if nothing has that name."""
+    if _ID.fullmatch(text):
+        return text
+    try:
+        return find_type(session, text)
+    except NoSuch:
+        pass
+    found = {each.id: noun for noun in PLURALS for each in session.candidates(noun) if text in each.names}
+    if len(found) == 1:
+        return next(iter(found))
+    if found:
+        listed = ", ".join(f"{noun} {key}" for key, noun in found.items())
+        raise CliError(f"several resources are called {clean(text[:100])!r}", f"there are: {listed}", "use the id")
+    why = "there is no type and no resource of that name now"
+    raise CliError(f"no resource {clean(text[:100])!r}{session.where}", why, "name a removed one by its id, as 1s5")
 
 
 def _resource(row: Json) -> str:
@@ -82,22 +101,36 @@ def _word(value: object) -> str:
 COLUMNS = [
     Column("TIME", lambda row: row["created"]),
     Column("WHO", lambda row: row.get("description")),
-    Column("FROM", lambda row: row.get("clientIp")),
+    Column("FROM", lambda row: row.get("clientIp"), is_wide=True),
     Column("WHAT", lambda row: str(row["eventType"]).removeprefix("api.")),
     Column("RESOURCE", _resource),
     Column("CODE", lambda row: row.get("responseCode")),
-    Column("CHANGE", _change),
+    Column("CHANGE", _change, is_whole=True),
 ]
 
 
 @click.command(
     "audit",
     cls=Command,
-    examples=("node audit --since 24h --user alice", "node audit --resource 1s5 --json", "node audit --failed -f"),
+    examples=(
+        "node audit --since 24h --user alice",
+        "node audit --resource web/nginx --json",
+        "node audit --failed -f",
+    ),
 )
 @click.option("--since", metavar="DURATION", help="Only newer entries, as 30m, 24h or 7d.")
-@click.option("--user", metavar="LOGIN", help="Only changes by this login or account id.")
-@click.option("--resource", metavar="ID|TYPE", help="Only changes of that resource, or of that type: 1s5, service.")
+@click.option(
+    "--user",
+    metavar="LOGIN",
+    shell_complete=complete_names("account"),
+    help="Only changes by this login or account id.",
+)
+@click.option(
+    "--resource",
+    metavar="NAME|ID|TYPE",
+    shell_complete=complete_names("service", "stack", "container", "host"),
+    help="Only changes of a resource, or of a type: web/nginx, 1s5, service.",
+)
 @click.option("--failed", is_flag=True, help="Only changes that were refused or may not have happened.")
 @click.option(
     "--lines", "-n", type=click.IntRange(1, 10_000), default=LINES, help=f"Number of entries; default: {LINES}."
@@ -120,13 +153,15 @@ def command(
 
     Administrators see the log of the whole cluster, or with --env only that of one environment.
     """
-    wanted = Wanted(since, user, resource, failed)
+    wanted = Wanted(since, user, None if resource is None else find_resource(session, resource), failed)
     scope = "/v1" if session.target.environment is None else session.scope
     path, params = f"{scope}/auditlogs", wanted.params(time.time())
     newest = session.client.get(path, sort="id", order="desc", limit=str(lines), **params)["data"]
     rows = wanted.exactly(newest[::-1])
     if not follow:
         session.printer.rows(COLUMNS, rows)
+        if not rows and wanted != Wanted(None, None, None, failed=False):
+            session.note("the log has no such change")
         return
     known = {"id_gt": newest[0]["id"]} if newest else {}
     try:

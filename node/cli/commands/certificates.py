@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import Group
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -90,7 +91,7 @@ def _rest(row: Json) -> str:
 @command.command(
     "inspect", examples=("node certificate inspect www", "node certificate inspect www --format '{{.cert}}'")
 )
-@click.argument("certificate")
+@click.argument("certificate", shell_complete=complete_names("certificate"))
 @one_options()
 @reach_options()
 @pass_session
@@ -100,7 +101,7 @@ def inspect(session: Session, certificate: str) -> None:
 
 
 @command.command("rm", examples=("node certificate rm www", "node certificate rm 1c7 --yes"))
-@click.argument("certificate")
+@click.argument("certificate", shell_complete=complete_names("certificate"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
 @reach_options()

@@ -29,8 +29,9 @@ def status(session: Session) -> None:
 
     Only the leader knows how far behind each member is; other nodes do not show it.
     """
+    session.client.tells_stale = False  # Said below.
     cluster = session.client.get(CLUSTER)
-    session.printer.one(cluster, render_group(cluster, colour=session.printer.colour))
+    session.printer.one(cluster, render_group(cluster, colour=session.printer.colour, width=session.printer.width))
 
 
 @command.command("transfer-leader", examples=("node cluster transfer-leader", "node cluster transfer-leader h2"))
@@ -90,14 +91,14 @@ def _heard_of(row: Json) -> str | None:
     return None if row.get("heardAgo") is None else f"{row['heardAgo'] / 1000:.1f} s"
 
 
-def render_group(cluster: Json, *, colour: bool) -> str:
+def render_group(cluster: Json, *, colour: bool, width: int | None = None) -> str:
     """Return the group as lines for a person."""
     made = f", made {cluster['snapshotted']}" if cluster.get("snapshotted") else ""
     named = {
         "Leader": _name_of(cluster, cluster.get("leader")) if cluster.get("leader") else "none known",
         "Term": str(cluster.get("term")),
-        "Voters": " ".join(_name_of(cluster, node) for node in cluster.get("voters") or ()),
-        "Learners": " ".join(_name_of(cluster, node) for node in cluster.get("learners") or ()) or "-",
+        "Voters": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("voters") or ())),
+        "Learners": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("learners") or ())) or "-",
         "This node": f"{_name_of(cluster, cluster.get('nodeId'))}, {cluster.get('role')}",
         "Applied": f"{cluster.get('appliedIndex')} of {cluster.get('commitIndex')} committed",
         "Snapshot": f"at {cluster.get('snapshotIndex')}{made}",
@@ -114,4 +115,4 @@ def render_group(cluster: Json, *, colour: bool) -> str:
         Column("HEARD", _heard_of),
         Column("SENDING", lambda row: row.get("replication")),
     ]
-    return "\n".join([*lines, "", render_table(columns, cluster.get("members") or [], colour=colour)])
+    return "\n".join([*lines, "", render_table(columns, cluster.get("members") or [], colour=colour, width=width)])

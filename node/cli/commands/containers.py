@@ -5,21 +5,39 @@ from typing import Any
 
 import click
 
-from node.cli.commands.services import image_of
+from node.cli.commands.services import health_column, image_of
 from node.cli.completing import complete_names
-from node.cli.errors import CliError
-from node.cli.inputs import check_name, launch_config, launch_options
+from node.cli.confirming import confirm, yes_option
+from node.cli.errors import CliError, typed
+from node.cli.inputs import check_name, launch_config, launch_options, read_restart
 from node.cli.lazy import Group
-from node.cli.names import Candidate, candidates_of, pick
+from node.cli.names import AWAY, LEAVING, Candidate, service_candidates
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import Column, age_column
+from node.cli.output import Column, age_column, message_of
 from node.cli.session import Session, pass_session
-from node.cli.waiting import Goal, wait_for
+from node.cli.waiting import Goal, outcome, wait_for
 
 Json = dict[str, Any]
+SERVICE_LABEL, STACK_LABEL = "io.rancher.stack_service.name", "io.rancher.stack.name"
 
 
-@click.group("container", cls=Group, examples=("node container ls", "node container restart web_nginx_1"))
+HINTS = {
+    "exec": "exec NAME COMMAND",
+    "history": "history NAME",
+    "kill": "container stop NAME",
+    "logs": "logs NAME",
+    "ps": "container ls",
+    "run": "container create NAME IMAGE",
+    "stats": "stats NAME",
+    "prune": "docker HOST container prune",
+    **{
+        name: f"docker HOST {name} NAME"
+        for name in ("attach", "commit", "cp", "diff", "export", "pause", "port", "top", "unpause", "wait")
+    },
+}
+
+
+@click.group("container", cls=Group, hints=HINTS, examples=("node container ls", "node container restart web_nginx_1"))
 def command() -> None:
     """List, create, start, stop and remove containers."""
 
@@ -27,62 +45,92 @@ def command() -> None:
 @command.command(
     "ls", examples=("node container ls", "node container ls --service web/nginx --filter state=running -q")
 )
-@click.option("--service", metavar="SERVICE", help="Only those of one service.")
+@click.option("--service", metavar="SERVICE", shell_complete=complete_names("service"), help="Only of this service.")
+@click.option("--all", "-a", is_flag=True, expose_value=False, help="Also stopped ones, as always.")
 @list_options()
 @reach_options()
 @pass_session
 def ls(session: Session, service: str | None) -> None:
-    """List the containers of the environment."""
+    """List the containers of the environment, also those that do not run."""
     rows = session.list("container")
     if service is not None:
         found = session.find("service", service)
         own = session.client.list(f"{session.path('service', found.id)}/instances")
         ids = {row["id"] for row in own}
         rows = [row for row in rows if row["id"] in ids]
-    hosts = {row["id"]: row.get("name") for row in session.list("host")}
+    print_containers(session, rows)
+
+
+def print_containers(session: Session, rows: Sequence[Json]) -> None:
+    """Print a list of containers with their hosts."""
+    hosts = {row["id"]: row for row in session.list("host")}
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row["name"]),
+        Column("SERVICE", lambda row: _label(row, SERVICE_LABEL), is_extra=True),
+        Column("STACK", lambda row: _label(row, STACK_LABEL), is_extra=True),
         Column("STATE", lambda row: row["state"], is_state=True),
+        *health_column(rows),
         Column("IMAGE", image_of),
-        Column("HOST", lambda row: hosts.get(row.get("hostId")) or row.get("hostId")),
+        Column("HOST", lambda row: hosts.get(row.get("hostId"), {}).get("name") or row.get("hostId")),
         Column("ADDRESS", lambda row: row.get("primaryIpAddress")),
         Column("PORTS", lambda row: ", ".join(row.get("ports") or ())),
-        Column("MESSAGE", _message_of, is_whole=True),
+        Column("MESSAGE", lambda row: message_of(row) or _tell_away(hosts.get(row.get("hostId"))), is_whole=True),
         age_column(),
     ]
-    if not any(_message_of(row) for row in rows):
-        columns = [column for column in columns if column.title != "MESSAGE"]
     session.printer.rows(columns, rows)
 
 
-def _message_of(row: Json) -> str:
-    message = row.get("transitioningMessage")
-    return "" if message in (None, "In Progress") else str(message)
+def _tell_away(host: Json | None) -> str | None:
+    """Say that a container's state is the last that its host told."""
+    if host is None or host.get("agentState") not in AWAY:
+        return None
+    return f"{host.get('name')} is {host['agentState']}: that was the state before"
 
 
 @command.command(
     "create",
     examples=(
-        "node container create box alpine:3 --command 'sleep 1d'",
-        "node container create web nginx:1.8-alpine --port 8081:80 --host h2",
+        "node container create box alpine:3 sleep 1d",
+        "node container create web nginx:1.8-alpine --port 8081:80 --host h2 --restart always",
     ),
 )
 @click.argument("name")
 @click.argument("image")
-@click.option("--host", metavar="HOST", help="Host to run it on.")
+@click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run it on.")
+@click.option(
+    "--restart",
+    metavar="POLICY",
+    help="When Docker starts it again, also after a reboot: no (default), on-failure[:N], always or unless-stopped.",
+)
 @launch_options()
 @wait_options()
 @reach_options(env=False)
 @pass_session
-def create(session: Session, /, name: str, image: str, host: str | None, no_start: bool, **launch: Any) -> None:
+def create(
+    session: Session, /, name: str, image: str, host: str | None, restart: str | None, no_start: bool, **launch: Any
+) -> None:
     """Create a container from IMAGE that belongs to no service."""
     body = {"name": check_name(name, "container"), "startOnCreate": not no_start, **launch_config(image, **launch)}
+    _check_unused(session, name)
+    if restart is not None:
+        body["restartPolicy"] = read_restart(restart)
     if host is not None:
         body["requestedHostId"] = session.find("host", host).id
     made = session.client.post(session.path("container"), body)
-    wait_for(session, [Goal("container", name, made["id"])])
+    wait_for(session, [Goal("container", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
+
+
+def _check_unused(session: Session, name: str) -> None:
+    """Refuse a second container of a name, as Docker does.  The API allows it, for Rancher's clients."""
+    alike = [row for row in session.list("container") if str(row.get("name")).lower() == name.lower()]
+    if found := [row["id"] for row in alike if row.get("state") not in LEAVING]:
+        raise CliError(
+            f"there is a container {name} already",
+            f"its id is {found[0]}",
+            f"take another name, or first `node container rm {name}`",
+        )
 
 
 @command.command(
@@ -97,25 +145,33 @@ def inspect(session: Session, container: str) -> None:
     session.printer.one(session.find("container", container).row)
 
 
-def _find_all(session: Session, texts: Sequence[str]) -> list[Candidate]:
-    rows = candidates_of(session.list("container"))
-    return [pick(rows, text, "container", session.where) for text in texts]
+def _label(row: Json, name: str) -> object:
+    return (row.get("labels") or {}).get(name)
 
 
-def _act(session: Session, containers: Sequence[str], action: str, done: str) -> None:
-    found = _find_all(session, containers)
+def _service_of(session: Session, container: Candidate) -> str | None:
+    """Return the full name of the active service that keeps this container running."""
+    labels = container.row.get("labels") or {}
+    if SERVICE_LABEL not in labels:
+        return None
+    rows = session.client.list(f"{session.path('container', container.id)}/services")
+    found = service_candidates(rows, session.list("stack"))
+    return next((each.names[0] for each in found if each.row["state"] == "active"), None)
+
+
+def _act(session: Session, containers: Sequence[str], action: str, done: str) -> Sequence[Candidate]:
+    found = session.find_all("container", containers)
     for each in found:
-        if action in (each.row.get("actions") or {}):
-            session.act("container", each.id, action)
-        elif action == "restart":
-            raise CliError(
-                f"{each.names[0]} is {each.row['state']}", "only a running one is restarted", "`node container start`"
-            )
+        # Like Docker, `restart` also starts what does not run.
+        offered = [name for name in (action, "start") if name in (each.row.get("actions") or {})]
+        if action in offered or (action == "restart" and offered):
+            session.act("container", each.id, offered[0])
         else:
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")
-    wait_for(session, [Goal("container", each.names[0], each.id) for each in found])
+    wait_for(session, [Goal("container", each.names[0], each.id, may_end=action == "stop") for each in found])
     for each in found:
-        session.printer.one(each.row, f"{done} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
+    return found
 
 
 @command.command("start", examples=("node container start box", "node container start box web --no-wait"))
@@ -134,8 +190,13 @@ def start(session: Session, containers: tuple[str, ...]) -> None:
 @reach_options()
 @pass_session
 def stop(session: Session, containers: tuple[str, ...]) -> None:
-    """Stop containers."""
-    _act(session, containers, "stop", "stopped")
+    """Stop containers that belong to no service; a service starts its own again."""
+    for each in _act(session, containers, "stop", "stopped"):
+        if (service := _service_of(session, each)) is not None:
+            session.note(
+                f"{each.names[0]} belongs to {service}, which starts it again: to stop it, use "
+                + typed(f"`node service stop {service}` or `node service scale {service}=NUMBER`")
+            )
 
 
 @command.command("restart", examples=("node container restart box", "node container restart web_nginx_1 web_nginx_2"))
@@ -144,20 +205,38 @@ def stop(session: Session, containers: tuple[str, ...]) -> None:
 @reach_options()
 @pass_session
 def restart(session: Session, containers: tuple[str, ...]) -> None:
-    """Stop and start containers."""
+    """Stop and start containers; those that do not run are started."""
     _act(session, containers, "restart", "restarted")
 
 
-@command.command("rm", examples=("node container rm box", "node container rm box web --no-wait"))
+@command.command("rm", examples=("node container rm box", "node container rm box web --yes --no-wait"))
 @click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
+@yes_option("--force", "-f")
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, containers: tuple[str, ...]) -> None:
+def rm(session: Session, containers: tuple[str, ...], yes: bool) -> None:
     """Stop and remove containers; a service replaces its own."""
-    found = _find_all(session, containers)
+    found = session.find_all("container", containers)
+    # One that was stopped before and is named in full can hardly be a mistake.
+    is_small = len(found) == 1 and found[0].row["state"] == "stopped"
+    confirm(
+        session,
+        "removes",
+        "container",
+        found,
+        containers,
+        yes=yes,
+        only_short=is_small,
+        note="Volumes stay, other files in them are lost.",
+        detail=lambda each: str(each.row["state"]),
+    )
+    services = {each.id: _service_of(session, each) for each in found}
     for each in found:
         session.client.delete(session.path("container", each.id))
     wait_for(session, [Goal("container", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
-        session.printer.one(each.row, f"removed {each.names[0]}")
+        session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
+        if (service := services[each.id]) is not None:
+            less = typed(f"`node service scale {service}=NUMBER`")
+            session.note(f"{service} replaces {each.names[0]}: to have fewer containers, use {less}")

@@ -7,13 +7,16 @@ from dataclasses import replace
 import click
 
 from node.cli import contexts
+from node.cli.completing import complete_names
 from node.cli.contexts import Context, Saved
-from node.cli.errors import CliError
+from node.cli.errors import CliError, say, typed
 from node.cli.lazy import Group
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column
 from node.cli.reach import parse_url
 from node.cli.session import Session, pass_session
+
+_LOCAL = "the node of this host"
 
 
 @click.group("ctx", cls=Group, examples=("node ctx add lab --url http://h1:8080 --access-key KEY", "node ctx use lab"))
@@ -89,9 +92,24 @@ def add(
         secret_key = sys.stdin.readline().strip()
     if (access_key is None) != (secret_key is None):
         raise click.UsageError("an access key and its secret key go together")
-    saved = _load().put(Context(name, base, access_key, secret_key, environment, ca=authority))
+    before = _load()
+    is_new = all(each.name != name for each in before.contexts)
+    saved = before.put(Context(name, base, access_key, secret_key, environment, ca=authority))
     _save(saved if saved.current is not None else replace(saved, current=name))
-    click.echo(f"saved {name} ({base})")
+    click.echo(f"{'saved' if is_new else 'replaced'} {name} ({base})")
+    if before.current is None:
+        say(typed(f"from now on commands go there; `node ctx use --none` goes back to {_LOCAL}"))
+        _warn_of_variables()
+    elif before.current != name:
+        say(typed(f"commands still go to {before.current}; `node ctx use {name}` chooses {name}"))
+
+
+def _warn_of_variables() -> None:
+    """Say so if a variable counts more than the chosen context."""
+    for name in ("CORRAL_CONTEXT", "CORRAL_URL", "RANCHER_URL"):
+        if os.environ.get(name):
+            say(f"{name} is set in this shell and counts more")
+            return
 
 
 def _authority(base: str, named: str) -> str:
@@ -103,7 +121,7 @@ def _authority(base: str, named: str) -> str:
 
 
 @command.command("use", examples=("node ctx use lab", "node ctx use --none"))
-@click.argument("name", required=False)
+@click.argument("name", required=False, shell_complete=complete_names("context"))
 @click.option("--none", "is_none", is_flag=True, help="Go back to this host's socket.")
 def use(name: str | None, is_none: bool) -> None:
     """Choose the context that commands use from now on."""
@@ -113,7 +131,8 @@ def use(name: str | None, is_none: bool) -> None:
     if name is not None:
         _find(saved, name)
     _save(replace(saved, current=name))
-    click.echo(f"commands go to {name or 'the node of this host'} from now on")
+    click.echo(f"commands go to {name or _LOCAL} from now on")
+    _warn_of_variables()
 
 
 @command.command("show", examples=("node ctx show", "node ctx show --url h2"))
@@ -128,7 +147,7 @@ def show(session: Session) -> None:
 
 
 @command.command("rm", examples=("node ctx rm lab", "node ctx rm old"))
-@click.argument("name")
+@click.argument("name", shell_complete=complete_names("context"))
 def rm(name: str) -> None:
     """Forget a context, its key with it."""
     saved = _load()
@@ -136,3 +155,5 @@ def rm(name: str) -> None:
     kept = tuple(each for each in saved.contexts if each.name != name)
     _save(replace(saved, contexts=kept, current=None if saved.current == name else saved.current))
     click.echo(f"forgot {name}")
+    if saved.current == name:
+        say(f"commands go to {_LOCAL} from now on")

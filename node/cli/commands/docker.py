@@ -20,8 +20,10 @@ from typing import TYPE_CHECKING
 import click
 
 from node.cli.completing import complete_names
+from node.cli.ending import clean_ending
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CONTEXT_SETTINGS, Command
+from node.cli.names import AWAY
 from node.cli.options import reach_options
 from node.cli.session import Session, pass_session
 
@@ -55,9 +57,12 @@ def command(session: Session, host: str, words: tuple[str, ...]) -> int:
     program = shutil.which("docker")
     if words and program is None:
         raise CliError("there is no `docker` on this machine", None, "install Docker's command line")
+    if found.row.get("agentState") in AWAY:
+        name = found.names[0]
+        raise CliError(f"{name} does not answer", f"it is {found.row['agentState']}", f"see `node host inspect {name}`")
     path = session.path("host", found.id)
     _ask(session, path)  # Checks the rights first, because docker's own error message would be unclear.
-    with _listening(session, path) as place:
+    with clean_ending(), _listening(session, path) as place:
         if program is not None and words:
             return _run([program, *words], place)
         click.echo(f"export DOCKER_HOST=unix://{place}")
@@ -72,10 +77,12 @@ def command(session: Session, host: str, words: tuple[str, ...]) -> int:
 def _run(words: list[str], place: Path) -> int:
     variables = {name: value for name, value in os.environ.items() if name not in _ELSEWHERE}
     before = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is for docker, which may take its time.
+    docker = subprocess.Popen(words, env={**variables, "DOCKER_HOST": f"unix://{place}"})
     try:
-        code = subprocess.Popen(words, env={**variables, "DOCKER_HOST": f"unix://{place}"}).wait()
+        code = docker.wait()
     finally:
         signal.signal(signal.SIGINT, before)
+        docker.terminate()  # Does nothing if it has ended.
     return code if code >= 0 else 128 - code
 
 

@@ -28,8 +28,6 @@ def command(session: Session) -> None:
         Column("DETAIL", lambda row: row.get("detail"), is_whole=True),
         Column("TRY", lambda row: row.get("try") if row["level"] != "ok" else None, is_whole=True),
     ]
-    if not any(row["level"] != "ok" for row in findings):
-        columns.pop()
     session.printer.rows(columns, findings)
     if any(row["level"] == "fail" for row in findings):
         raise click.exceptions.Exit(FAILED)

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from node.cli import contexts
+from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import Group
 from node.cli.names import GONE, Candidate, candidates_of, pick
@@ -26,12 +27,8 @@ def command() -> None:
     """List, create, choose and remove environments, and manage their members."""
 
 
-def _rows(session: Session) -> list[Json]:
-    return [row for row in session.client.list("/v1/projects", all="true") if row.get("state") not in GONE]
-
-
 def _find(session: Session, text: str) -> Candidate:
-    return pick(candidates_of(_rows(session)), text, "environment")
+    return pick(candidates_of(session.environments), text, "environment")
 
 
 @command.command("ls", examples=("node env ls", "node env ls --format '{{.id}} {{.name}}'"))
@@ -40,7 +37,7 @@ def _find(session: Session, text: str) -> Candidate:
 @pass_session
 def ls(session: Session) -> None:
     """List environments; * marks the one that commands work in."""
-    rows = _rows(session)
+    rows = session.environments
     current = session.environment["id"] if rows else None
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -67,7 +64,7 @@ def create(session: Session, name: str, description: str | None) -> None:
 
 
 @command.command("inspect", examples=("node env inspect dev", "node env inspect dev --format '{{.id}}'"))
-@click.argument("environment_name", metavar="NAME")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @one_options()
 @reach_options()
 @pass_session
@@ -77,7 +74,7 @@ def inspect(session: Session, environment_name: str) -> None:
 
 
 @command.command("rename", examples=("node env rename Default dev", "node env rename 1a5 dev"))
-@click.argument("environment_name", metavar="NAME")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.argument("new_name")
 @wait_options()
 @reach_options()
@@ -90,7 +87,7 @@ def rename(session: Session, environment_name: str, new_name: str) -> None:
 
 
 @command.command("use", examples=("node env use test", "node env use dev --context lab"))
-@click.argument("environment_name", metavar="NAME")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @reach_options()
 @pass_session
 def use(session: Session, environment_name: str) -> None:
@@ -110,7 +107,7 @@ def use(session: Session, environment_name: str) -> None:
 
 
 @command.command("rm", examples=("node env rm test", "node env rm test --yes"))
-@click.argument("environment_name", metavar="NAME")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
 @reach_options()
@@ -161,7 +158,7 @@ def _change_member(session: Session, environment_id: str, who: Json, role: str |
 
 
 @command.command("members", examples=("node env members dev", "node env members dev --json"))
-@click.argument("environment_name", metavar="NAME")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @list_options()
 @reach_options()
 @pass_session
@@ -178,8 +175,8 @@ def members(session: Session, environment_name: str) -> None:
 
 
 @command.command("add-member", examples=("node env add-member dev alice", "node env add-member dev alice --role owner"))
-@click.argument("environment_name", metavar="NAME")
-@click.argument("login", metavar="LOGIN|ID")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
+@click.argument("login", metavar="LOGIN|ID", shell_complete=complete_names("account"))
 @click.option("--role", type=click.Choice(ROLES), default="member", show_default=True, help="What they may do there.")
 @reach_options()
 @pass_session
@@ -191,8 +188,8 @@ def add_member(session: Session, environment_name: str, login: str, role: str) -
 
 
 @command.command("rm-member", examples=("node env rm-member dev alice", "node env rm-member dev 1a7"))
-@click.argument("environment_name", metavar="NAME")
-@click.argument("login", metavar="LOGIN|ID")
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
+@click.argument("login", metavar="LOGIN|ID", shell_complete=complete_names("account"))
 @reach_options()
 @pass_session
 def rm_member(session: Session, environment_name: str, login: str) -> None:

@@ -1,5 +1,6 @@
 """`events`: print one line for each change in an environment, until Ctrl-C."""
 
+import difflib
 import json
 import time
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ import click
 
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import Command
+from node.cli.names import NoSuch
 from node.cli.options import reach_options
 from node.cli.output import clean
 from node.cli.session import Session, pass_session
@@ -45,7 +47,7 @@ def command(session: Session, types: tuple[str, ...], as_json: bool) -> None:
 
     Quick changes of one resource may be merged into one line.  If the node restarts, the command reconnects.
     """
-    wanted = {TYPES.get(each, each).lower() for each in types}
+    wanted = {find_type(session, each) for each in types}
     path = f"{session.scope}/subscribe?eventNames={CHANGE}"
     try:
         for event in _events(session, path):
@@ -53,6 +55,18 @@ def command(session: Session, types: tuple[str, ...], as_json: bool) -> None:
                 click.echo(json.dumps(event) if as_json else line_of(event))
     except KeyboardInterrupt:
         raise Interrupted("stopped watching") from None
+
+
+def find_type(session: Session, text: str) -> str:
+    """Return the name that the API has for a type of resources, in lower case; NoSuch if there is none."""
+    rows = session.client.list(f"{session.scope}/schemas")
+    known = {str(row[name]).lower(): str(row["id"]).lower() for row in rows for name in ("pluralName", "id")}
+    known |= {f"{ours}{plural}": theirs for ours, theirs in TYPES.items() for plural in ("", "s")}
+    if text.lower() in known:
+        return known[text.lower()]
+    near = list(dict.fromkeys(known[each] for each in difflib.get_close_matches(text.lower(), known, n=3)))
+    hint = f"did you mean {' or '.join(near)}?" if near else "such as container, service, stack or host"
+    raise NoSuch(f"no type of resources is called {clean(text[:100])!r}", None, hint)
 
 
 def _events(session: Session, path: str) -> Iterator[Json]:

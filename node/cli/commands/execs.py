@@ -5,8 +5,10 @@ One thread waits for all events, and reads more input only after the last was se
 
 import base64
 import contextlib
+import itertools
 import os
 import select
+import shlex
 import signal
 import sys
 from collections.abc import Iterator
@@ -15,7 +17,9 @@ from typing import TYPE_CHECKING
 import click
 
 from node.cli.completing import complete_names
-from node.cli.errors import CliError, Interrupted
+from node.cli.ending import clean_ending
+from node.cli.errors import CliError, Interrupted, typed, where_to_look
+from node.cli.finding import find_running
 from node.cli.lazy import CONTEXT_SETTINGS, Command
 from node.cli.options import reach_options
 from node.cli.session import Session, pass_session
@@ -30,38 +34,52 @@ INPUT_BYTES = 16 * 1024
     "exec",
     cls=Command,
     context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
-    examples=("node exec box cat /etc/hosts", "node exec -it web_nginx_1 sh", "node exec -i box tee /data < data"),
+    examples=("node exec box cat /etc/hosts", "node exec -it web/nginx sh", "node exec -i box tee /data < data"),
 )
 @click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the command.")
 @click.option("--tty", "-t", "has_tty", is_flag=True, help="Give the command a terminal.")
-@click.argument("container", shell_complete=complete_names("container"))
+@click.argument("container", metavar="CONTAINER|SERVICE", shell_complete=complete_names("container", "service"))
 @click.argument("words", metavar="COMMAND...", nargs=-1, required=True, type=click.UNPROCESSED)
 @reach_options()
 @pass_session
 def command(session: Session, container: str, words: tuple[str, ...], interactive: bool, has_tty: bool) -> int:
-    """Run COMMAND in a running container and exit with its code.
+    """Run COMMAND in a running container and exit with its code; for a service, in one of its containers.
 
-    Put options before CONTAINER; everything after it belongs to the command.
+    Put options before the name; everything after it belongs to the command.
     """
     from node.cli.sockets import SocketEnded, connect_with
 
+    words = _own_words(container, words)
     if has_tty and interactive and not sys.stdin.isatty():
         raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
-    found = session.find("container", container)
+    found = find_running(session, container)
     name = found.names[0]
     if "execute" not in (found.row.get("actions") or {}):
         raise CliError(f"nothing can run in {name}", f"it is {found.row['state']}", f"`node container start {name}`")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:
-        with _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
+        with clean_ending(), _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
             return _Talk(socket, sys.stdin.fileno() if interactive else None, resizes).run()
     except SocketEnded as ended:
-        raise CliError(f"lost the connection to the command in {name}", str(ended), "see `node container ls`") from None
+        what = f"lost the connection to the command in {name}"
+        raise CliError(what, str(ended), where_to_look(str(ended))) from None
     except KeyboardInterrupt:
         raise Interrupted(f"closed the connection to the command in {name}") from None
     finally:
         socket.close()
+
+
+def _own_words(name: str, words: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the command, without the `--` that may stand before it; no program's name begins with a hyphen."""
+    if words[0] == "--" and len(words) > 1:
+        return words[1:]
+    if words[0].startswith("-"):
+        options = list(itertools.takewhile(lambda word: word.startswith("-"), words))
+        rest = words[len(options) :] or ("COMMAND",)
+        right = typed(f"`node exec {shlex.join([*options, name, *rest])}`")
+        raise click.UsageError(f"options go before the name: {right}")
+    return words
 
 
 class _Talk:

@@ -3,7 +3,7 @@
 import click
 
 from node.cli.errors import typed
-from node.cli.lazy import Command
+from node.cli.lazy import Command, LazyGroup
 
 TOPICS = {
     "exit-codes": """\
@@ -21,7 +21,7 @@ CORRAL_ENV                             environment to work in
 CORRAL_CONTEXT                         saved context to use
 CORRAL_SOCKET                          unix socket of this host's node
 CORRAL_TOKEN                           join token, for `node join`
-NO_COLOR                               no colours
+NO_COLOR, FORCE_COLOR                  no colours, or colours even where the output is no terminal
 
 Options come before variables, variables before the chosen context, and the context before this host's socket.""",
 }
@@ -37,6 +37,8 @@ def command(ctx: click.Context, words: tuple[str, ...]) -> None:
         return
     here = ctx.find_root()
     found: click.Command = here.command
+    if words and isinstance(found, LazyGroup) and words[0] in found.verbs:
+        words = (*found.verbs[words[0]].split(), *words[1:])
     for word in words:
         if not isinstance(found, click.Group):
             raise click.UsageError(f"{here.command_path} has no commands below it", ctx)

@@ -1,16 +1,18 @@
-"""`host`: list, watch, inspect, label, deactivate, activate and remove hosts."""
+"""`host`: list, watch, inspect, label, drain, deactivate, activate and remove hosts."""
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
 import click
 
+from node.cli.commands.drains import drain
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import Group
-from node.cli.names import candidates_of
+from node.cli.names import AWAY, candidates_of
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import UNKNOWN, Column, age_column, pluck, render_sizes
+from node.cli.output import UNKNOWN, Column, age_column, message_of, pluck, render_sizes
 from node.cli.session import Session, pass_session
 from node.cli.waiting import Goal, wait_for
 
@@ -18,15 +20,35 @@ Json = dict[str, Any]
 MIB = 1024 * 1024
 
 
-@click.group("host", cls=Group, examples=("node host ls", "node host label h1 zone=a"))
+HINTS = {
+    "add": "token create",
+    "create": "token create",
+    "cordon": "host deactivate HOST",
+    "evacuate": "host drain HOST",
+    "uncordon": "host activate HOST",
+    "ps": "container ls --filter host=HOST",
+    "update": "host label HOST KEY=VALUE",
+}
+
+
+@click.group("host", cls=Group, hints=HINTS, examples=("node host ls", "node host label h1 zone=a"))
 def command() -> None:
-    """List, label, deactivate and remove hosts."""
+    """List, label, drain, deactivate and remove hosts."""
 
 
 def _state_of(row: Json) -> str:
-    """Return the state of the host or, if it says more, that of its node, as Rancher does."""
+    """Return the state of the host or, if it says more, that of its drain, or of its node, as Rancher does."""
+    if row["state"] == "inactive" and row.get("drain"):
+        return str(row["drain"]["state"])
     agent = row.get("agentState")
     return str(agent if agent not in (None, "active") and row["state"] == "active" else row["state"])
+
+
+def _message_of(row: Json) -> str:
+    """Return what the host reports, and how many containers are on it if it is drained."""
+    counts = Counter(each["progress"] for each in (row.get("drain") or {}).get("containers", ()))
+    told = ", ".join(f"{number} {progress}" for progress, number in sorted(counts.items()))
+    return "; ".join(filter(None, (message_of(row), told and f"containers: {told}")))
 
 
 def _info(row: Json, path: str) -> object:
@@ -74,27 +96,49 @@ def _shares(row: Json, total: Any, free: Any) -> str:
     return render_sizes((total - free) * MIB if is_known else None, None if total is None else total * MIB)
 
 
+def _containers_of(row: Json) -> object:
+    """Return how many containers run; what a dead host has said last is no longer true."""
+    if _info(row, "corral.reachable") is False:
+        return UNKNOWN
+    return sum(each["state"] == "running" for each in row.get("instances") or ())
+
+
+def _reserved_column(rows: Sequence[Json]) -> list[Column]:
+    """Return a column for what containers reserve of memory and processors, if they do."""
+    if not any(row.get("memoryReserved") or row.get("milliCpuReserved") for row in rows):
+        return []
+    return [Column("RESERVED", _reserved_of)]
+
+
+def _reserved_of(row: Json) -> str:
+    cpus = f"{(row.get('milliCpuReserved') or 0) / 1000:g} / {(row.get('milliCpu') or 0) / 1000:g} CPUs"
+    return f"{render_sizes(row.get('memoryReserved'), row.get('memory'))}, {cpus}"
+
+
 @command.command("ls", examples=("node host ls", "node host ls --filter labels.zone=a -q"))
 @list_options()
 @reach_options()
 @pass_session
 def ls(session: Session) -> None:
     """List the hosts of the environment, and how busy they are: what is used / what there is."""
+    rows = session.list("host", include="instances")
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row.get("name") or row.get("hostname")),
         Column("STATE", _state_of, is_state=True),
         Column("ADDRESS", lambda row: row.get("agentIpAddress")),
-        Column("CONTAINERS", lambda row: sum(each["state"] == "running" for each in row.get("instances") or ())),
+        Column("CONTAINERS", _containers_of),
         Column("LOAD / CPUS", _load_of),
         Column("MEMORY", _memory_of),
-        Column("DISK", _disks_of),
-        Column("DOCKER", _docker_of),
-        Column("VERSION", lambda row: _info(row, "corral.version")),
-        Column("LABELS", _labels_of),
+        *_reserved_column(rows),
+        Column("DISK", _disks_of, is_wide=True),
+        Column("DOCKER", _docker_of, is_wide=True),
+        Column("VERSION", lambda row: _info(row, "corral.version"), is_wide=True),
+        Column("LABELS", _labels_of, is_wide=True),
+        Column("MESSAGE", _message_of, is_whole=True),
         age_column(),
     ]
-    session.printer.rows(columns, session.list("host", include="instances"))
+    session.printer.rows(columns, rows)
 
 
 @command.command("stats", examples=("node host stats", "node host stats h1 h2 --no-stream"))
@@ -107,7 +151,7 @@ def stats(session: Session, hosts: tuple[str, ...], is_once: bool, as_json: bool
     """Show what hosts use, until Ctrl-C; without names, all hosts of the environment."""
     from node.cli.commands.stats import Watch
 
-    found = [session.find("host", each) for each in hosts] or candidates_of(session.list("host"))
+    found = session.find_all("host", hosts) if hosts else candidates_of(session.list("host"))
     up = [each for each in found if _state_of(each.row) != "reconnecting"]
     for each in found:
         if each not in up:
@@ -157,7 +201,7 @@ def label(session: Session, host: str, changes: tuple[str, ...]) -> None:
 
 
 def _act(session: Session, hosts: Sequence[str], action: str, done: str) -> None:
-    found = [session.find("host", each) for each in hosts]
+    found = session.find_all("host", hosts)
     for each in found:
         if action in (each.row.get("actions") or {}):
             session.act("host", each.id, action)
@@ -178,6 +222,9 @@ def deactivate(session: Session, hosts: tuple[str, ...]) -> None:
     _act(session, hosts, "deactivate", "deactivated")
 
 
+command.add_command(drain)
+
+
 @command.command("activate", examples=("node host activate h2", "node host activate h2 h3"))
 @click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
 @wait_options()
@@ -190,7 +237,7 @@ def activate(session: Session, hosts: tuple[str, ...]) -> None:
 
 @command.command("rm", examples=("node host rm h3", "node host rm h3 --force --yes"))
 @click.argument("host", shell_complete=complete_names("host"))
-@click.option("--force", is_flag=True, help="Deactivate it first if necessary.")
+@click.option("--force", is_flag=True, help="Remove it even if it is active and answers.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
 @reach_options()
@@ -199,10 +246,9 @@ def rm(session: Session, host: str, force: bool, yes: bool) -> None:
     """Remove a host that will not come back; otherwise run `node leave` on the host itself."""
     found = session.find("host", host)
     name = found.names[0]
-    if found.row["state"] == "active" and not force:
-        raise CliError(
-            f"{name} is active", "only inactive hosts can be removed", f"`node host deactivate {name}`, or --force"
-        )
+    if found.row["state"] == "active" and found.row.get("agentState") not in AWAY and not force:
+        try_ = f"run `node leave` on {name} itself; or `node host drain {name}` first, or --force"
+        raise CliError(f"{name} is active", "only hosts that are down or inactive can be removed", try_)
     session.confirm(f"Remove {name}{session.where}, and its containers from the cluster?", yes=yes)
     if found.row["state"] == "active":
         session.act("host", found.id, "deactivate")

@@ -25,6 +25,7 @@ from node.cli.hosting import (
     host_options,
     load_identity,
     look_at_kernel,
+    look_for_leftovers,
     own_addresses,
     say_findings,
     split_flags,
@@ -161,6 +162,7 @@ async def _run_join(
 ) -> "Joined":
     import trio
 
+    from dns.control import LISTEN
     from node.cli.client import fetch_join_info
     from node.joining.join import Joining, join_cluster
 
@@ -168,6 +170,7 @@ async def _run_join(
         return await trio.to_thread.run_sync(fetch_join_info, url, abandon_on_cancel=True)
 
     kernel = await look_at_kernel(place, USUAL_NETWORK, host.overlay_port or OVERLAY_PORTS["wireguard"])
+    leftovers = await look_for_leftovers(place)
     joining: Joining = Joining(
         name=name,
         address=address,
@@ -178,10 +181,12 @@ async def _run_join(
         overlay_port=host.overlay_port,
         labels=labels,
         kernel=kernel,
-        range_in_use=find_in_use,
+        range_in_use=lambda network: find_in_use(network, leftovers),
         bind=place.bind or "0.0.0.0",
+        dns_listen=place.dns_listen or LISTEN,
         has_overlay=place.has_overlay,
         api_tls=choose_api_tls(host),
+        leftovers=leftovers,
     )
     return await join_cluster(
         place.folders,

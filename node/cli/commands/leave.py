@@ -31,9 +31,14 @@ def command(session: Session, force: bool, yes: bool) -> None:
             f"{session.target.base} is not this host's socket",
             "run it there, as root",
         )
+    session.client.tells_stale = False  # Others elect a leader while this host leaves.
     cluster = session.client.get(CLUSTER)
     own = own_member(cluster)
     name = own.get("hostName") or cluster["nodeId"]
+    is_last = sum(bool(member.get("hostId")) for member in cluster["members"]) == 1
+    if is_last and not force:
+        why = "this is the last host: the cluster would end, and its stacks would be forgotten"
+        raise CliError(f"{name} does not leave", why, "`node leave --force` if you want that")
     session.confirm(f"Remove {name} from cluster {cluster['uuid'][:12]}, with all its containers?", yes=yes)
     session.note(f"{name} leaves: its containers are removed, then its overlay and its names")
     daemon = _daemon_behind(session.target.socket)
@@ -48,7 +53,8 @@ def command(session: Session, force: bool, yes: bool) -> None:
     finally:
         if daemon is not None:
             os.close(daemon)
-    click.echo(f"{name} has left; `{program()} join` makes it a member again")
+    again = "start` creates a new cluster" if is_last else "join` makes it a member again"
+    click.echo(f"{name} has left; `{program()} {again}")
 
 
 def _daemon_behind(path: str) -> int | None:

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from node.cli.errors import CliError, Interrupted, NotConverged
-from node.cli.inputs import read_pairs
+from node.cli.inputs import check_image, read_pairs
 from node.cli.lazy import Command
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean
@@ -35,14 +35,18 @@ DONE = "Done"
 def command(session: Session, image: str, labels: tuple[str, ...], cached: bool) -> None:
     """Pull an image on the hosts of the environment before a container needs it.
 
-    Exits with 0 when every host has the image.  Hosts that are down or inactive are left out.
+    Exits with 0 when every host has the image, even if its registry cannot be reached.  Hosts that are down or inactive
+    are left out.
     """
+    check_image(image)
     wanted = ",".join(f"{name}={value}" for name, value in read_pairs(labels, "--label").items())
     body = {"image": image, "mode": "cached" if cached else "all", "labels": {HOST_LABEL: wanted} if wanted else {}}
     row = session.client.post(f"{session.scope}/pulltasks", body)
     if session.settings.wait:
         row = watch(session, row)
-        _check(row)
+        check_pulled(row)
+        if warning := row.get("transitioningMessage"):
+            session.note(clean(str(warning)))
     session.printer.one(row, f"{row['id']}  {image}")
 
 
@@ -73,7 +77,7 @@ def watch(
         display.end()
 
 
-def _check(row: Json) -> None:
+def check_pulled(row: Json) -> None:
     """Raise CliError unless every host has the image."""
     status, image = row["status"], row["image"]
     if not status:

@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import Group
 from node.cli.names import Candidate, pick
@@ -102,7 +103,7 @@ def ls(session: Session) -> None:
     """List registries with who pulls from them; the last login is the one that is used."""
     columns = [
         Column("ID", lambda row: row["id"]),
-        Column("REGISTRY", lambda row: row["serverAddress"], is_whole=True),
+        Column("REGISTRY", lambda row: row["serverAddress"]),
         Column("LOGINS", _who),
         Column("STATE", lambda row: row["state"], is_state=True),
         age_column(),
@@ -120,7 +121,7 @@ def _who(row: Json) -> str:
 
 
 @command.command("rm", examples=("node registry rm quay.io", "node registry rm quay.io --username ann --yes"))
-@click.argument("registry")
+@click.argument("registry", shell_complete=complete_names("registry"))
 @click.option("--username", "-u", metavar="NAME", help="Remove this login only.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()

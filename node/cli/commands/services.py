@@ -5,21 +5,35 @@ from typing import Any
 
 import click
 
-from node.cli.completing import complete_names
+from node.cli.commands.explain import explain
+from node.cli.commands.upgrades import COMMANDS
+from node.cli.completing import complete_names, complete_scales, complete_stacks
+from node.cli.confirming import confirm, count, yes_option
+from node.cli.errors import CliError
 from node.cli.inputs import check_name, launch_config, launch_options
 from node.cli.lazy import Group
 from node.cli.names import Candidate, NoSuch, candidates_of, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import Column, age_column
+from node.cli.output import Column, age_column, message_of
 from node.cli.session import Session, pass_session
-from node.cli.waiting import Goal, wait_for
+from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome, wait_for
 
 Json = dict[str, Any]
 
 
-@click.group("service", cls=Group, examples=("node service ls", "node service scale web/nginx=3"))
+HINTS = {
+    "exec": "exec STACK/NAME COMMAND",
+    "logs": "logs STACK/NAME",
+    "ps": "container ls --service STACK/NAME",
+    "run": "service create STACK/NAME IMAGE",
+    "stats": "stats STACK/NAME",
+    "update": "service upgrade STACK/NAME IMAGE",
+}
+
+
+@click.group("service", cls=Group, hints=HINTS, examples=("node service ls", "node service scale web/nginx=3"))
 def command() -> None:
-    """List, create, scale, start, stop and remove services."""
+    """List, create, scale, upgrade, start, stop and remove services."""
 
 
 def image_of(row: Json) -> str:
@@ -32,19 +46,36 @@ def image_of(row: Json) -> str:
 
 def endpoints_of(row: Json) -> str:
     """Return where published ports are reached."""
-    ends = [f"{end['ipAddress']}:{end['port']}" for end in row.get("publicEndpoints") or ()]
+    places = ((end["ipAddress"], end["port"]) for end in row.get("publicEndpoints") or ())
+    ends = [f"[{address}]:{port}" if ":" in address else f"{address}:{port}" for address, port in places]
     return ", ".join(dict.fromkeys(ends))
+
+
+def health_column(rows: Sequence[Json]) -> list[Column]:
+    """Return a column for the health of services or containers if one of them has a health check."""
+    if not any(map(_has_health, rows)):
+        return []
+    return [Column("HEALTH", lambda row: (row.get("healthState") if _has_health(row) else None) or "-", is_state=True)]
+
+
+def _has_health(row: Json) -> bool:
+    """Whether a service or container is checked; that its image has a HEALTHCHECK shows only once it runs."""
+    containers = row.get("instances") or () if "launchConfig" in row else (row,)
+    return bool((row.get("launchConfig") or row).get("healthCheck")) or any(map(_tells_health, containers))
+
+
+def _tells_health(row: Json) -> bool:
+    return row.get("healthState") is not None
 
 
 def _scale_of(row: Json) -> str:
     if row.get("scale") is None:
         return "-"
-    running = sum(each.get("state") == "running" for each in row.get("instances") or ())
-    return f"{running}/{row.get('scale')}"
+    return f"{count_running(row)}/{'hosts' if is_global(row) else row.get('scale')}"
 
 
 @command.command("ls", examples=("node service ls", "node service ls --format '{{.name}} {{.scale}}'"))
-@click.option("--stack", "stack", metavar="STACK", help="Only those of one stack.")
+@click.option("--stack", "stack", metavar="STACK", shell_complete=complete_names("stack"), help="Only of this stack.")
 @list_options()
 @reach_options()
 @pass_session
@@ -59,21 +90,16 @@ def ls(session: Session, stack: str | None) -> None:
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: f"{names.get(row['environmentId'], '?')}/{row['name']}"),
+        Column("STACK", lambda row: names.get(row["environmentId"]), is_extra=True),
         Column("STATE", lambda row: row["state"], is_state=True),
         Column("SCALE", _scale_of),
+        *health_column(rows),
         Column("IMAGE", image_of),
         Column("ENDPOINTS", endpoints_of),
-        Column("MESSAGE", _message_of, is_whole=True),
+        Column("MESSAGE", message_of, is_whole=True),
         age_column(),
     ]
-    if not any(_message_of(row) for row in rows):
-        columns = [column for column in columns if column.title != "MESSAGE"]
     session.printer.rows(columns, rows)
-
-
-def _message_of(row: Json) -> str:
-    message = row.get("transitioningMessage")
-    return "" if message in (None, "In Progress") else str(message)
 
 
 def _split(name: str) -> tuple[str, str]:
@@ -91,7 +117,8 @@ def _stack_for(session: Session, name: str, *, may_create: bool) -> str:
     try:
         return session.find("stack", name).id
     except NoSuch as error:
-        error.try_ = f"{error.try_}; or add --create-stack to create it"
+        others = [str(error.try_), "add --create-stack to create it"]
+        error.try_ = "; or ".join(others if str(error.try_).startswith("did you mean") else reversed(others))
         raise
 
 
@@ -100,11 +127,15 @@ def _stack_for(session: Session, name: str, *, may_create: bool) -> str:
     examples=(
         "node service create web/nginx nginx:1.8-alpine --scale 2 --port 10086:80",
         "node service create shop/redis redis:alpine --create-stack --env MODE=fast",
+        "node service create web/api example/api --scale 3 --health-port 8080 --health-path /ping",
+        "node service create ops/agent example/agent --global",
     ),
 )
-@click.argument("name", metavar="STACK/NAME")
+@click.argument("name", metavar="STACK/NAME", shell_complete=complete_stacks)
 @click.argument("image")
-@click.option("--scale", type=click.IntRange(min=0), default=1, show_default=True, help="How many containers.")
+@click.option("--scale", type=click.IntRange(min=0), show_default="1", help="How many containers.")
+@click.option("--global", "everywhere", is_flag=True, help="One container on each host, also on those that join later.")
+@click.option("--retain-ip", is_flag=True, help="A container that replaces another on its host gets its address.")
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @click.option("--description", help="Description.")
 @launch_options()
@@ -116,7 +147,9 @@ def create(
     /,
     name: str,
     image: str,
-    scale: int,
+    scale: int | None,
+    everywhere: bool,
+    retain_ip: bool,
     create_stack: bool,
     description: str | None,
     no_start: bool,
@@ -124,32 +157,41 @@ def create(
 ) -> None:
     """Create a service from IMAGE and start it."""
     stack, service = _split(name)
-    body: Json = {"name": service, "scale": scale, "startOnCreate": not no_start}
-    body |= {"launchConfig": launch_config(image, **launch)} | ({"description": description} if description else {})
+    if everywhere and scale is not None:
+        raise click.UsageError("--global and --scale exclude each other: there is one container on each host")
+    config = launch_config(image, **launch)
+    if everywhere:
+        config["labels"] = {**config.get("labels", {}), GLOBAL_LABEL: "true"}
+    body: Json = {"name": service, "scale": 1 if scale is None else scale, "startOnCreate": not no_start}
+    body |= {"launchConfig": config} | ({"description": description} if description else {})
+    body |= {"retainIp": True} if retain_ip else {}
     body["environmentId"] = _stack_for(session, stack, may_create=create_stack)
     made = session.client.post(session.path("service"), body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
         made = session.act("service", made["id"], "activate")
-    wait_for(session, [Goal("service", name, made["id"])])
+    wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
 
 
 @command.command("alias", examples=("node service alias web/db shop/mysql", "node service alias web/all web/a web/b"))
-@click.argument("name", metavar="STACK/NAME")
+@click.argument("name", metavar="STACK/NAME", shell_complete=complete_stacks)
 @click.argument("targets", metavar="SERVICE...", nargs=-1, required=True, shell_complete=complete_names("service"))
 @wait_options()
 @reach_options(env=False)
 @pass_session
 def alias(session: Session, name: str, targets: tuple[str, ...]) -> None:
-    """Create a name that stands for other services: it answers with the addresses of their containers."""
+    """Create a name that stands for other services.
+
+    It answers with the addresses of their containers.
+    """
     stack, service = _split(name)
     found = [session.find("service", each).id for each in targets]
     body = {"name": service, "environmentId": session.find("stack", stack).id, "startOnCreate": True}
     made = session.client.post(session.path("alias"), body)
     links = [{"serviceId": each} for each in found]
     session.client.post(f"{session.path('service', made['id'])}/?action=setservicelinks", {"serviceLinks": links})
-    wait_for(session, [Goal("service", name, made["id"])])
+    wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
 
 
@@ -166,11 +208,13 @@ def inspect(session: Session, service: str) -> None:
 
 
 def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
-    found = []
+    found: list[tuple[str, int]] = []
     for text in texts:
         name, equals, number = text.rpartition("=")
         if not equals or not name or not number.isascii() or not number.isdigit() or len(number) > 6:
-            raise click.UsageError(f"write NAME=NUMBER, such as web/nginx=3, not {text!r}")
+            next_ = texts[len(found) + 1 : len(found) + 2]
+            example = f"{text}={next_[0]}" if not equals and next_ and next_[0].isdigit() else "web/nginx=3"
+            raise click.UsageError(f"write NAME=NUMBER, such as {example}, not {text!r}")
         found.append((name, int(number)))
     return found
 
@@ -178,13 +222,25 @@ def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
 @command.command(
     "scale", examples=("node service scale web/nginx=3", "node service scale web/nginx=2 shop/redis=1 --no-wait")
 )
-@click.argument("scales", nargs=-1, required=True, metavar="SERVICE=N...")
+@click.argument("scales", nargs=-1, required=True, metavar="SERVICE=N...", shell_complete=complete_scales)
+@yes_option()
 @wait_options()
 @reach_options()
 @pass_session
-def scale(session: Session, scales: tuple[str, ...]) -> None:
-    """Set the number of containers of services."""
-    found = [(session.find("service", name), number) for name, number in _parse_scales(scales)]
+def scale(session: Session, scales: tuple[str, ...], yes: bool) -> None:
+    """Set the number of containers of services.  Asks for 0 if a name is not written in full."""
+    wanted = _parse_scales(scales)
+    found = [(session.find("service", name), number) for name, number in wanted]
+    if other := next((each for each, _ in found if each.row.get("scale") is None), None):
+        why = "it is an alias, and answers with the containers of other services"
+        raise CliError(f"{other.names[0]} has no containers of its own", why, "scale those")
+    if everywhere := next((each for each, _ in found if is_global(each.row)), None):
+        name, why = everywhere.names[0], "it is global: it has one container on each host"
+        raise CliError(f"the scale of {name} does not count", why, f"`node service stop {name}` stops all of them")
+    if none := [each for each, number in found if number == 0]:
+        names = [name for name, number in wanted if number == 0]
+        verb = "removes all containers of"
+        confirm(session, verb, "service", none, names, yes=yes, only_short=True, detail=_size_of)
     for each, number in found:
         session.client.put(session.path("service", each.id), {"scale": number})
     wait_for(session, [_goal(each) for each, _ in found])
@@ -192,20 +248,24 @@ def scale(session: Session, scales: tuple[str, ...]) -> None:
         session.printer.one({**each.row, "scale": number}, f"{each.names[0]} scaled to {number}")
 
 
-def _goal(each: Candidate, *, is_removal: bool = False) -> Goal:
-    return Goal("service", each.names[0], each.id, is_removal)
+def _goal(each: Candidate, *, is_removal: bool = False, may_end: bool = False) -> Goal:
+    return Goal("service", each.names[0], each.id, is_removal, may_end=may_end)
 
 
-def _act_on_all(session: Session, services: Sequence[str], action: str, done: str) -> None:
-    found = [session.find("service", each) for each in services]
+def _size_of(service: Candidate) -> str:
+    """Return how many containers a service has."""
+    return "an alias" if service.row.get("scale") is None else count(service.row["scale"], "container")
+
+
+def _act_on_all(session: Session, found: Sequence[Candidate], action: str, done: str) -> None:
     for each in found:
         if action in (each.row.get("actions") or {}):
             session.act("service", each.id, action)
         else:
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")
-    wait_for(session, [_goal(each) for each in found])
+    wait_for(session, [_goal(each, may_end=action == "deactivate") for each in found])
     for each in found:
-        session.printer.one(each.row, f"{done} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
 
 
 @command.command("start", examples=("node service start web/nginx", "node service start web/nginx shop/redis"))
@@ -215,29 +275,38 @@ def _act_on_all(session: Session, services: Sequence[str], action: str, done: st
 @pass_session
 def start(session: Session, services: tuple[str, ...]) -> None:
     """Start services that were stopped."""
-    _act_on_all(session, services, "activate", "started")
+    _act_on_all(session, session.find_all("service", services), "activate", "started")
 
 
 @command.command("stop", examples=("node service stop web/nginx", "node service stop web/nginx --no-wait"))
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
+@yes_option()
 @wait_options()
 @reach_options()
 @pass_session
-def stop(session: Session, services: tuple[str, ...]) -> None:
-    """Stop services; their containers are kept."""
-    _act_on_all(session, services, "deactivate", "stopped")
+def stop(session: Session, services: tuple[str, ...], yes: bool) -> None:
+    """Stop services; their containers are kept.  Asks if a name is not written in full."""
+    found = session.find_all("service", services)
+    confirm(session, "stops", "service", found, services, yes=yes, only_short=True, detail=_size_of)
+    _act_on_all(session, found, "deactivate", "stopped")
 
 
-@command.command("rm", examples=("node service rm web/nginx", "node service rm web/nginx shop/redis --no-wait"))
+@command.command("rm", examples=("node service rm web/nginx", "node service rm web/nginx shop/redis --yes --no-wait"))
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
+@yes_option()
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, services: tuple[str, ...]) -> None:
+def rm(session: Session, services: tuple[str, ...], yes: bool) -> None:
     """Remove services with their containers; volumes stay."""
-    found = [session.find("service", each) for each in services]
+    found = session.find_all("service", services)
+    confirm(session, "removes", "service", found, services, yes=yes, note="Volumes stay.", detail=_size_of)
     for each in found:
         session.client.delete(session.path("service", each.id))
     wait_for(session, [_goal(each, is_removal=True) for each in found])
     for each in found:
-        session.printer.one(each.row, f"removed {each.names[0]}")
+        session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
+
+
+for _each in (explain, *COMMANDS):
+    command.add_command(_each)

@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from node.cli.completing import complete_names
 from node.cli.lazy import Group
 from node.cli.names import Candidate, NoSuch, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -35,7 +36,7 @@ def _find(session: Session, name: str) -> Candidate:
 def ls(session: Session) -> None:
     """List settings with their values, and whether they are set or defaults."""
     columns = [
-        Column("NAME", lambda row: row["name"], is_whole=True),
+        Column("NAME", lambda row: row["name"]),
         Column("VALUE", lambda row: row.get("activeValue")),
         Column("SOURCE", lambda row: row.get("source")),
     ]
@@ -43,7 +44,7 @@ def ls(session: Session) -> None:
 
 
 @command.command("get", examples=("node setting get api.host", "node setting get help.enabled --json"))
-@click.argument("name")
+@click.argument("name", shell_complete=complete_names("setting"))
 @one_options()
 @reach_options()
 @pass_session
@@ -54,7 +55,7 @@ def get(session: Session, name: str) -> None:
 
 
 @command.command("set", examples=("node setting set api.host http://h1:8080", "node setting set api.host --default"))
-@click.argument("name")
+@click.argument("name", shell_complete=complete_names("setting"))
 @click.argument("value", required=False)
 @click.option("--default", "is_default", is_flag=True, help="Use the default again.")
 @wait_options()

@@ -1,22 +1,34 @@
-"""`stack`: list, make, inspect, export and remove stacks."""
+"""`stack`: list, make, inspect, export and remove stacks, and end the upgrades of their services."""
 
 import json
 from pathlib import Path
 
 import click
 
+from node.cli.commands.upgrades import FOR_STACKS
 from node.cli.completing import complete_names
+from node.cli.confirming import confirm, count, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name
 from node.cli.lazy import Group
+from node.cli.names import GONE, MAX_LISTED, Candidate
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import Column, age_column
+from node.cli.output import Column, age_column, clean
 from node.cli.session import Session, pass_session
-from node.cli.waiting import Goal, wait_for
+from node.cli.waiting import Goal, outcome, wait_for
 from node.store.files import write_private
 
+HINTS = {
+    "deploy": "compose up -d",
+    "down": "stack rm STACK",
+    "ps": "container ls",
+    "services": "service ls --stack STACK",
+    "up": "compose up -d",
+    "upgrade": "compose up -d --upgrade",
+}
 
-@click.group("stack", cls=Group, examples=("node stack ls", "node stack create web"))
+
+@click.group("stack", cls=Group, hints=HINTS, examples=("node stack ls", "node stack create web"))
 def command() -> None:
     """List, create, export and remove stacks: services that belong together."""
 
@@ -61,10 +73,17 @@ def inspect(session: Session, stack: str) -> None:
     session.printer.one(session.find("stack", stack).row)
 
 
-@command.command("export", examples=("node stack export web", "node stack export web -o /srv/web --force"))
+@command.command(
+    "export",
+    examples=("node stack export web", "node stack export web -o /srv/web --force", "node stack export web -o -"),
+)
 @click.argument("stack", shell_complete=complete_names("stack"))
 @click.option(
-    "-o", "--output", metavar="DIR", default=".", help="Folder for the files, created if necessary; default: here."
+    "-o",
+    "--output",
+    metavar="DIR|-",
+    default=".",
+    help="Folder for the files, created if necessary; default: here.  With - both go to standard output.",
 )
 @click.option("--force", is_flag=True, help="Replace existing files.")
 @click.option("--json", "as_json", is_flag=True, help="Print both texts as JSON, and write no file.")
@@ -81,6 +100,9 @@ def export(session: Session, stack: str, output: str, force: bool, as_json: bool
         return
     folder = Path(output)
     texts = {"docker-compose.yml": "dockerComposeConfig", "rancher-compose.yml": "rancherComposeConfig"}
+    if output == "-":
+        click.echo("---\n".join(f"# {name}\n{found[field]}" for name, field in texts.items()), nl=False)
+        return
     if not force and (there := [name for name in texts if (folder / name).exists()]):
         why = f"{' and '.join(there)} would be replaced"
         raise CliError(
@@ -92,16 +114,31 @@ def export(session: Session, stack: str, output: str, force: bool, as_json: bool
         click.echo(folder / name)
 
 
-@command.command("rm", examples=("node stack rm web", "node stack rm web shop --no-wait"))
+def _contents_of(stack: Candidate) -> str:
+    """Return what goes with a stack."""
+    rows = [row for row in stack.row.get("services") or () if row.get("state") not in GONE]
+    names = ", ".join(clean(str(row["name"])) for row in rows[:MAX_LISTED])
+    more = f", and {len(rows) - MAX_LISTED} more" if len(rows) > MAX_LISTED else ""
+    containers = sum(row.get("scale") or 0 for row in rows)
+    return f"{names}{more}, with {count(containers, 'container')}" if rows else "it is empty"
+
+
+@command.command("rm", examples=("node stack rm web", "node stack rm web shop --yes --no-wait"))
 @click.argument("stacks", nargs=-1, required=True, shell_complete=complete_names("stack"))
+@yes_option()
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, stacks: tuple[str, ...]) -> None:
+def rm(session: Session, stacks: tuple[str, ...], yes: bool) -> None:
     """Remove stacks with their services and containers; volumes stay."""
-    found = [session.find("stack", each) for each in stacks]
+    found = session.find_all("stack", stacks, include="services")
+    confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)
     for each in found:
         session.client.delete(session.path("stack", each.id))
     wait_for(session, [Goal("stack", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
-        session.printer.one(each.row, f"removed {each.names[0]}")
+        session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
+
+
+for _each in FOR_STACKS:
+    command.add_command(_each)

@@ -5,31 +5,35 @@ Nothing is written before every check has passed.
 
 import dataclasses
 import os
+import shlex
 import sys
 import time
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from node.cli.errors import CliError, program
+from node.cli.errors import CliError, program, typed
 from node.cli.hosting import (
     HostFlags,
     Place,
     become_daemon,
     choose_address,
     choose_api_tls,
+    clear_leftovers,
     find_in_use,
     held_folder,
     host_name,
     host_options,
     load_identity,
     look_at_kernel,
+    look_for_leftovers,
     say_findings,
     split_flags,
     version_asker,
 )
 from node.cli.inputs import read_pairs
-from node.cli.lazy import Command
+from node.cli.lazy import CONTEXT_SETTINGS, Command
+from node.cli.options import Settings
 from node.cli.session import is_coloured
 from node.cli.welcome import ClusterWelcome, render_welcome
 from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, VERSION, api_url, sends_keys_in_clear
@@ -45,7 +49,10 @@ OVERLAY_SUBNET_BITS = 24
 
 
 @click.command(
-    "start", cls=Command, examples=("node start", "node start --name h1 --advertise 192.0.2.1 --label zone=a")
+    "start",
+    cls=Command,
+    context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
+    examples=("node start", "node start --name h1 --advertise 192.0.2.1 --label zone=a"),
 )
 @host_options()
 @click.option(
@@ -73,6 +80,9 @@ def command(
 
     Ctrl-C or SIGTERM stops the node; containers, their network and DNS keep running.
     """
+    if names := click.get_current_context().args:
+        right = typed(f"`node container start {shlex.join(names)}`")
+        raise click.UsageError(f"this starts the node of this host; to start containers, use {right}")
     place, host = split_flags(flags)
     identity = load_identity(place)
     creating = {
@@ -178,10 +188,11 @@ def _bootstrap(place: Place, settings: "ClusterSettings") -> "NewCluster":
 
 async def _check_host(place: Place, settings: "ClusterSettings") -> "HostFacts":
     """Print what was found out about this host, a line each, and return what it is; CliError if it cannot be a node."""
+    from dns.control import LISTEN
     from node.joining.preflight import Local, ask_docker, check_local
 
     asks = version_asker(place)
-    network = settings.overlay_network
+    network, leftovers = settings.overlay_network, await look_for_leftovers(place)
     local = Local(
         data_dir=place.folders.data,
         api_port=settings.api_port,
@@ -190,16 +201,22 @@ async def _check_host(place: Place, settings: "ClusterSettings") -> "HostFacts":
         kernel=await look_at_kernel(place, network, settings.overlay_port),
         overlay_mode=settings.overlay_mode,
         overlay_network=network,
-        range_in_use=find_in_use(network) if place.has_overlay else (),
+        range_in_use=find_in_use(network, leftovers) if place.has_overlay else (),
+        tunnel_port=leftovers.overlay.port if leftovers else None,
         # Without Docker and an overlay there is nothing that needs root.
         euid=os.geteuid() if place.has_overlay else 0,
         address=place.bind or "0.0.0.0",
+        dns_listen=place.dns_listen or LISTEN,
+        dns_socket=place.folders.dns_socket,
     )
-    findings = await check_local(local, asks)
+    former = leftovers.check(place.folders.data, is_joining=False) if leftovers else None
+    findings = (*await check_local(local, asks), *((former,) if former else ()))
     say_findings(findings)
     _, version = await ask_docker(asks)
     if version is None or not all(finding.ok for finding in findings):
         raise CliError("this host cannot run a node yet; nothing was written", None, "fix the lines with FAIL")
+    if leftovers is not None:
+        await clear_leftovers(leftovers)
     return facts_of(version, settings.facts.mtu)
 
 
@@ -230,5 +247,5 @@ def _welcome(cluster: "NewCluster", *, is_open: bool) -> str:
         is_open=is_open,
         is_clear=sends_keys_in_clear(identity.address, identity.api_tls.plain_http),
     )
-    colour = is_coloured(sys.stdout, no_color=False, variables=os.environ)
+    colour = is_coloured(sys.stdout, Settings(), os.environ)
     return render_welcome(welcome, program=program(), colour=colour)

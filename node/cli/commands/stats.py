@@ -4,6 +4,7 @@ import contextlib
 import json
 import operator
 import select
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -38,7 +39,7 @@ SILENT_AFTER = 5.0
     cls=Command,
     examples=("node stats web/nginx", "node stats web_nginx_1 box --no-stream", "node stats web/nginx --json"),
 )
-@click.argument("names", nargs=-1, required=True, shell_complete=complete_names("container"))
+@click.argument("names", nargs=-1, required=True, shell_complete=complete_names("container", "service"))
 @click.option("--no-stream", "is_once", is_flag=True, help="Print once and exit.")
 @click.option("--json", "as_json", is_flag=True, help="Print each measurement as one line of JSON.")
 @reach_options()
@@ -144,8 +145,12 @@ class Watch:
                 told.add(row["id"])
 
     def _draw(self, *, is_once: bool) -> None:
-        columns = [Column(title, operator.itemgetter(title)) for title in figures_of("", None, None)]
-        colour = self.session.printer.colour
+        titles = figures_of("", None, None)
+        columns = [
+            Column(title, operator.itemgetter(title), is_wide="%" in title or "DISK" in title) for title in titles
+        ]
+        width = self.session.printer.width
+        is_redrawn = not is_once and sys.stdout.isatty() and self.session.variables.get("TERM") != "dumb"
         give_up_at = time.monotonic() + ONCE_WITHIN
         while self.sockets:
             draw_at = time.monotonic() + DRAW_EVERY
@@ -154,9 +159,9 @@ class Watch:
             is_whole = self.before.keys() >= self.names.keys()
             if is_once and not is_whole and time.monotonic() < give_up_at:
                 continue
-            table = render_table(columns, self.rows())
+            table = render_table(columns, self.rows(), width=width)
             # On a terminal each picture takes the place of the one before.
-            click.echo(f"\x1b[H\x1b[J{table}" if colour and not is_once else table, nl=not table.endswith("\n"))
+            click.echo(f"\x1b[H\x1b[J{table}" if is_redrawn else table, nl=not table.endswith("\n"))
             if is_once:
                 return
 

@@ -23,6 +23,7 @@ Json = dict[str, Any]
 def command(session: Session, data_dir: Path) -> None:
     """Show this node, its cluster and the cluster's members."""
     try:
+        session.client.tells_stale = False  # Said below.
         cluster = session.client.get(CLUSTER)
     except CliError as error:
         if session.target.socket is not None and error.message == "no node runs on this host":
@@ -32,7 +33,10 @@ def command(session: Session, data_dir: Path) -> None:
     host = session.client.get(f"/v1/hosts/{own['hostId']}") if own.get("hostId") else {}
     environment = session.client.get(f"/v1/projects/{host['accountId']}") if host.get("accountId") else {}
     shown = {**cluster, "host": host, "environment": environment}
-    session.printer.one(shown, render_status(cluster, own, host, environment, colour=session.printer.colour))
+    session.printer.one(
+        shown,
+        render_status(cluster, own, host, environment, colour=session.printer.colour, width=session.printer.width),
+    )
 
 
 def _not_running(data_dir: Path, socket: str) -> CliError:
@@ -91,7 +95,9 @@ def _releases(hosts: list[Json]) -> str:
     return ", ".join(f"{each['hostName']} ({each.get('version') or 'not heard of'})" for each in hosts)
 
 
-def render_status(cluster: Json, own: Json, host: Json, environment: Json, *, colour: bool) -> str:
+def render_status(
+    cluster: Json, own: Json, host: Json, environment: Json, *, colour: bool, width: int | None = None
+) -> str:
     """Return the status as lines for a person."""
     members = cluster.get("members") or []
     leader = next((each.get("hostName") for each in members if each["nodeId"] == cluster.get("leader")), None)
@@ -113,7 +119,7 @@ def render_status(cluster: Json, own: Json, host: Json, environment: Json, *, co
     lines = [f"{name:<12} {clean(value)}" for name, value in named.items()]
     alarms = [str(text) for text in cluster.get("alarms") or ()]
     alarms += open_alarms(cluster)
-    if cluster.get("staleSince"):
+    if cluster.get("staleSince") and not cluster.get("isolatedSince"):
         alarms.append(f"NO LEADER since {cluster['staleSince']}: this is what was known then, and changes must wait")
     lines += [paint(clean(text), "alarm") if colour else f"!! {clean(text)}" for text in alarms]
     columns = [
@@ -124,4 +130,4 @@ def render_status(cluster: Json, own: Json, host: Json, environment: Json, *, co
         Column("ROLE", lambda row: "leader" if row["nodeId"] == cluster.get("leader") else row.get("role")),
         Column("VERSION", lambda row: row.get("version")),
     ]
-    return "\n".join([*lines, "", render_table(columns, members, colour=colour)])
+    return "\n".join([*lines, "", render_table(columns, members, colour=colour, width=width)])

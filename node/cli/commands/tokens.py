@@ -39,7 +39,7 @@ def _show(session: Session, made: Json) -> None:
     url, token = str(made.get("registrationUrl") or "").partition("/v1/scripts/")[0], str(made.get("token"))
     command = f"node join {url} --token {token}" if url else str(made.get("command") or token)
     if session.settings.template is None and not session.settings.json and not session.settings.quiet:
-        session.note(f"shown only once; run this on the host that should join{session.where}:")
+        session.note(f"run this on the host that should join{session.where}:")
     session.printer.one({**made, "id": made["token"] if session.settings.quiet else made["id"]}, command)
 
 
@@ -62,16 +62,18 @@ def create(session: Session, expires: str | None, quiet: bool) -> None:
     _show(session, made)
 
 
-@command.command("ls", examples=("node token ls", "node token ls --env test --json"))
+@command.command(
+    "ls", examples=("node token ls", "node token ls --env test --filter state=active --format '{{.command}}'")
+)
 @list_options()
 @reach_options()
 @pass_session
 def ls(session: Session) -> None:
-    """List join tokens, without their secrets."""
+    """List join tokens.  `--json` has the commands of active ones."""
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("STATE", lambda row: row["state"], is_state=True),
-        Column("EXPIRES", lambda row: row.get("expires")),
+        Column("EXPIRES", lambda row: row.get("expires") or "never"),
         age_column(),
     ]
     session.printer.rows(columns, session.list("token"))

@@ -33,7 +33,7 @@ def command(session: Session, only_client: bool) -> None:
     click.echo(f"client  {VERSION}")
     if nodes:
         columns = [Column("NODE", lambda row: row["name"]), Column("VERSION", lambda row: row["version"])]
-        click.echo(f"\n{render_table(columns, nodes)}")
+        click.echo(f"\n{render_table(columns, nodes, width=session.printer.width)}")
     elif why is not None:
         session.note(f"nodes are not asked: {why}")
     versions = {node["version"] for node in nodes if node["version"]} | {VERSION}

@@ -1,6 +1,8 @@
 """A served API, and a way to type commands at it as a person would."""
 
 import json
+import os
+import pty
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,6 +56,7 @@ def away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     monkeypatch.setenv("CORRAL_SOCKET", str(tmp_path / "nobody.sock"))
     monkeypatch.setattr("sys.argv", ["node"])
+    monkeypatch.setattr("node.cli.waiting.STEADY", 0.0)  # The containers in memory never end by themselves.
 
     def run(*words: str) -> Result:
         capsys.readouterr()
@@ -69,3 +72,17 @@ def typed(served: Served, away: Typed, monkeypatch: pytest.MonkeyPatch) -> Typed
     """Types commands on a host of the cluster, as root."""
     monkeypatch.setenv("CORRAL_SOCKET", str(served.socket))
     return away
+
+
+@pytest.fixture
+def answer(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], None]]:
+    """Types answers on a terminal that is standard input."""
+    far, near = pty.openpty()
+
+    def type_(text: str) -> None:
+        os.write(far, f"{text}\n".encode())
+
+    with open(near) as terminal:
+        monkeypatch.setattr("sys.stdin", terminal)
+        yield type_
+    os.close(far)

@@ -6,7 +6,7 @@ The server runs in a thread of its own, as the CLI blocks.
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -27,12 +27,15 @@ from node.engine.memory import MemoryEngine, _Held
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
 from node.model import Done, State
+from node.peers.link import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.rounds import ClusterView
 from node.ports import ContainerSpec, EngineContainer, MemberView
 from protocol.ids import NodeId
+from tests.fakes.lookups import FakeLookups
 from tests.fakes.planning import plan
 from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.sealed import KeyHolder
 from tests.fakes.states import admit, carried_out, done, found, launch
 from tests.fakes.usages import FakeUsages
 from tests.node.api.client import KEYS
@@ -48,6 +51,8 @@ class SettlingReplica(FakeReplica):
         state = done(found(), msgspec.structs.replace(admit(1), node=ME))
         super().__init__(done(done(state, admit(2)), admit(3)))
         self.settles = True
+        self.round_ms = 0
+        """How much time passes in each round of `settle`."""
         self.known = {
             host.node: MemberView(
                 node=host.node,
@@ -69,14 +74,15 @@ class SettlingReplica(FakeReplica):
         return result
 
     def settle(self) -> None:
-        """Plan and carry out until nothing is left to do."""
+        """Plan and carry out until nothing is left to do, or as long as time passes."""
         for _ in range(ROUNDS):
+            self.now += self.round_ms
             planned = plan(self.state, ClusterView(dead_for={}), self.now, self.rng)
             if planned:
                 self.apply(Batch(commands=tuple(planned)))
             before = self.state
             self._put(carried_out(before, at=self.now))
-            if not planned and self.state is before:
+            if not planned and self.state is before and not self.round_ms:
                 return
 
     def _put(self, state: State) -> None:
@@ -106,7 +112,7 @@ class NoLink:
     """Reaches no other host."""
 
     async def open_apart(self, node: object) -> Any:
-        raise OSError("no host is reached from here")
+        raise LinkDownError("no host is reached from here")
 
 
 class Chores:
@@ -143,8 +149,11 @@ class Served:
     engine: MemoryEngine
     """That of h1."""
     feed: Feed
+    lookups: FakeLookups
     ca: str
     """The authority of its certificate, which is for 127.0.0.1, in PEM."""
+    lost: set[NodeId] = field(default_factory=set)
+    """Nodes whose hosts do not answer."""
     token: trio.lowlevel.TrioToken | None = None
 
     def do(self, function: Callable[..., object], *arguments: object) -> None:
@@ -171,9 +180,9 @@ class Served:
 def serving(folder: Path) -> Iterator[Served]:
     """Serve until the block ends."""
     replica, chores = SettlingReplica(), Chores()
-    engine, feed = OpenEngine(replica.now_ms), Feed(replica.now_ms)
+    engine, feed = OpenEngine(replica.now_ms), Feed(replica.now_ms, lambda: replica.applied_index)
     replica.listeners.append(feed.note)
-    served = Served(folder / "api.sock", "", replica, chores, engine, feed, ca_pem())
+    served = Served(folder / "api.sock", "", replica, chores, engine, feed, FakeLookups(), ca_pem())
     shown = Shown()
     show(shown, folder, "127.0.0.1")
     ready = threading.Event()
@@ -193,6 +202,9 @@ def serving(folder: Path) -> Iterator[Served]:
             access=access,
             keys=KEYS,
             usages=FakeUsages(),
+            comparer=KeyHolder(),
+            lookups=served.lookups,
+            lost=lambda: served.lost,
             audit=audit_writer.note,
             sockets={
                 "subscribe": SocketRoute(subscribing(feed)),

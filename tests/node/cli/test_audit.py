@@ -72,6 +72,30 @@ def test_filter_leaves_what_was_asked_for(log: Served, typed: Typed, words: tupl
     assert ids(typed("audit", "-q", *words)) == found
 
 
+def test_resource_is_found_by_its_name(log: Served, typed: Typed) -> None:
+    typed("service", "create", "web/nginx", "nginx", "--create-stack")
+    for name, found in (
+        ("web/nginx", ["1al2"]),
+        ("nginx", ["1al2"]),
+        ("web", ["1al1"]),
+        ("Services", ["1al2", "1al3"]),
+    ):
+        assert ids(typed("audit", "-q", "--since", "30h", "--resource", name))[: len(found)] == found, name
+
+
+def test_resource_that_nothing_is_called_is_refused(log: Served, typed: Typed) -> None:
+    result = typed("audit", "--resource", "web/nignx")
+    assert (result.code, result.out) == (1, "")
+    assert "no resource 'web/nignx'" in result.err
+    for stack in ("a", "b"):
+        typed("service", "create", f"{stack}/nginx", "nginx", "--create-stack")
+    assert "service 1s1, service 1s2" in typed("audit", "--resource", "nginx").err
+
+
+def test_conditions_that_nothing_meets_are_not_met_with_silence(log: Served, typed: Typed) -> None:
+    assert "no such change" in typed("audit", "--user", "nobody").err
+
+
 def test_root_on_a_host_is_in_the_log_by_the_host_s_name(served: Served, typed: Typed) -> None:
     served.replica.now = int(time.time() * 1000)
     assert typed("stack", "create", "web").code == 0

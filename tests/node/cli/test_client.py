@@ -2,14 +2,17 @@
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
 
 import pytest
 
 from node.cli.client import ApiFailure, Client, failure_of, fetch_join_info
 from node.cli.errors import CliError
 from node.cli.reach import Target
+from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
 
@@ -50,28 +53,28 @@ def answering(raw: bytes) -> Iterator[str]:
 
 
 def test_change_is_asked_for_again_until_there_is_a_leader(served: Served) -> None:
-    time, notes = Time(), list[str]()
+    clock, notes = Time(), list[str]()
     served.replica.leaderless_since = 1
 
     def sleep(seconds: float) -> None:
-        time.sleep(seconds)
+        clock.sleep(seconds)
         served.replica.leaderless_since = None
 
-    client = Client(Target("http://localhost", str(served.socket)), note=notes.append, sleep=sleep, clock=time.clock)
+    client = Client(Target("http://localhost", str(served.socket)), note=notes.append, sleep=sleep, clock=clock.clock)
     assert client.post("/v1/projects/1a5/environments", {"name": "web"})["name"] == "web"
     client.close()
-    assert time.slept == [2.0]
+    assert clock.slept == [2.0]
     assert "trying again in 2 s" in notes[0]
 
 
 def test_change_is_given_up_after_some_seconds_with_the_reason(served: Served) -> None:
-    time = Time()
+    clock = Time()
     served.replica.leaderless_since = 1
-    client = Client(Target("http://localhost", str(served.socket)), sleep=time.sleep, clock=time.clock)
+    client = Client(Target("http://localhost", str(served.socket)), sleep=clock.sleep, clock=clock.clock)
     with pytest.raises(ApiFailure) as caught:
         client.post("/v1/projects/1a5/environments", {"name": "web"})
     client.close()
-    assert time.now == 8.0
+    assert clock.now == 8.0
     assert "nothing was changed" in caught.value.message
     assert "too few to elect one" in (caught.value.why or "")
 
@@ -130,3 +133,16 @@ def test_socket_that_a_dead_daemon_left_is_no_daemon(tmp_path_factory: pytest.Te
     with pytest.raises(CliError) as caught:
         Client(Target("http://localhost", str(path)))
     assert caught.value.message == "no node runs on this host"
+
+
+def test_node_without_a_leader_says_once_how_old_its_answers_are(served: Served, typed: Typed) -> None:
+    now = time.time()
+    served.replica.leaderless_since = int((now - 100) * 1000)
+    at = datetime.fromtimestamp(now - 100).strftime("%H:%M:%S")
+    for words in (("host", "ls"), ("ps", "-q"), ("service", "ls", "--json"), ("inspect", "nosuch"), ("env", "ls")):
+        result = typed(*words)
+        assert result.err.count(f"no leader since {at} (1m ago): this is the state of then\n") == 1, words
+        assert "leader" not in result.out
+    assert typed("status").err == ""  # Its alarms say it.
+    served.replica.leaderless_since = None
+    assert typed("host", "ls").err == ""

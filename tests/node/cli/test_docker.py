@@ -1,5 +1,6 @@
 """`docker HOST` by typing: another program talks to a host's Docker over a unix socket of ours."""
 
+import signal
 import socket
 from pathlib import Path
 
@@ -63,4 +64,15 @@ def test_socket_without_a_command_is_named_and_gone_after_ctrl_c(served: Served)
             assert connection.recv(1000).startswith(b"HTTP/1.1 200")
         code, err = ended(process)
     assert (code, "closed the connection" in err) == (130, True)
+    assert not Path(place).parent.exists()
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_socket_is_gone_after_a_signal(served: Served, number: signal.Signals) -> None:
+    with started(served, "docker", "h1") as process:
+        assert process.stdout is not None
+        place = process.stdout.readline().decode().strip().removeprefix("export DOCKER_HOST=unix://")
+        assert Path(place).exists()
+        process.send_signal(number)
+        assert process.wait(30) == 128 + number
     assert not Path(place).parent.exists()

@@ -45,6 +45,11 @@ def ended(process: "subprocess.Popen[bytes]") -> tuple[int, str]:
     return process.returncode, err.decode()
 
 
+def test_events_of_an_unknown_type_are_refused(typed: Typed) -> None:
+    result = typed("events", "--type", "contaner")
+    assert (result.code, "did you mean container" in result.err) == (1, True)
+
+
 def test_events_of_one_type_are_lines_until_ctrl_c(served: Served, typed: Typed) -> None:
     with started(served, "events", "--type", "stack") as process:
         wait_for_listener(served, process)
@@ -110,7 +115,7 @@ def test_stats_once_show_shares_and_sizes(served: Served, typed: Typed) -> None:
     head, row = result.out.splitlines()
     assert head.split()[:3] == ["NAME", "CPU", "MEMORY"]
     assert row.startswith("box")
-    assert "1.0 MiB / " in row
+    assert " MiB / 64.0 MiB " in row
     assert "%" in row.split()[1]
 
 
@@ -159,3 +164,13 @@ def test_container_without_a_look_shows_no_figures() -> None:
 )
 def test_sockets_are_opened_with_what_requests_are_sent_with(proof: dict[str, str], sent: dict[str, str]) -> None:
     assert _authorization(Target("http://h1:8080", **proof)) == sent
+
+
+def test_stats_in_a_pipe_do_not_clear_a_screen_even_with_colours(
+    served: Served, typed: Typed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    typed("container", "create", "cup", "alpine", "--host", "h1")
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    with started(served, "stats", "cup") as process:
+        assert process.stdout is not None
+        assert process.stdout.readline().startswith(b"NAME")

@@ -61,6 +61,7 @@ def test_help_explains_commands_and_exit_codes(away: Typed) -> None:
     assert "STACK/NAME" in away("help", "service", "create").out
     assert [line.split()[0] for line in away("help", "exit-codes").out.splitlines()] == ["0", "1", "2", "3", "130"]
     assert "CORRAL_URL" in away("help", "environment").out
+    assert away("help", "ps").out == away("help", "container", "ls").out
     assert away("help", "nosuch").code == 2
 
 
@@ -104,6 +105,40 @@ def test_completion_knows_the_names_of_the_cluster(typed: Typed) -> None:
     complete = ShellComplete(cli, {}, "node", "_NODE_COMPLETE")
     assert [item.value for item in complete.get_completions(["service", "rm"], "w")] == ["web/nginx"]
     assert [item.value for item in complete.get_completions(["host", "inspect"], "h")] == ["h1", "h2", "h3"]
+
+
+@pytest.mark.parametrize(
+    ("words", "incomplete", "found"),
+    [
+        (("service", "scale"), "we", ["web/nginx=2"]),
+        (("logs",), "we", ["web_nginx_1", "web_nginx_2", "web/nginx"]),
+        (("exec", "-it"), "web/", ["web/nginx"]),
+        (("stats",), "web/", ["web/nginx"]),
+        (("stop",), "web_", ["web_nginx_1", "web_nginx_2"]),
+        (("service", "ls", "--stack"), "", ["web"]),
+        (("ctx", "use"), "l", ["lab"]),
+        (("ctx", "rm"), "", ["lab"]),
+        (("ps", "--context"), "", ["lab"]),
+        (("env", "rm"), "D", ["Default"]),
+        (("ps", "--environment"), "", ["Default"]),
+        (("apikey", "rm"), "", ["ci"]),
+        (("setting", "get"), "api.h", ["api.host"]),
+        (("container", "create", "--host"), "", ["h1", "h2", "h3"]),
+        (("service", "create"), "w", ["web/"]),
+        (("history",), "", ["web/nginx", "web", "web_nginx_1", "web_nginx_2", "h1", "h2", "h3"]),
+        (("audit", "--resource"), "web/", ["web/nginx"]),
+    ],
+    ids=lambda each: " ".join(each) if isinstance(each, tuple) else None,
+)
+def test_completion_knows_every_kind_of_name(
+    typed: Typed, words: tuple[str, ...], incomplete: str, found: list[str]
+) -> None:
+    typed("service", "create", "web/nginx", "nginx", "--create-stack", "--scale", "2")
+    typed("apikey", "create", "ci")
+    typed("ctx", "add", "lab", "--url", "h1")
+    typed("ctx", "use", "--none")
+    complete = ShellComplete(cli, {}, "node", "_NODE_COMPLETE")
+    assert [item.value for item in complete.get_completions(list(words), incomplete)] == found
 
 
 def test_completion_is_silent_without_a_cluster(away: Typed) -> None:

@@ -1,9 +1,13 @@
 """Flags that describe a container, from text to the API's launchConfig."""
 
+from pathlib import Path
+from typing import Any
+
 import click
 import pytest
 
-from node.cli.inputs import check_name, check_port, launch_config, read_command, read_pairs
+from node.cli.errors import CliError
+from node.cli.inputs import check_name, check_port, launch_config, read_command, read_pairs, read_restart
 
 
 def test_launch_config_has_only_what_was_said() -> None:
@@ -52,6 +56,31 @@ def test_pair_keeps_everything_behind_the_first_sign() -> None:
     assert read_pairs(["A=b=c", "E="], "--env") == {"A": "b=c", "E": ""}
 
 
+def test_variable_without_a_value_has_the_one_that_it_has_here(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MODE", "fast=1")
+    assert launch_config("nginx", (), ("MODE", "A=b"), (), (), None)["environment"] == {"MODE": "fast=1", "A": "b"}
+
+
+def test_variables_are_read_from_files_and_options_count_more(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MODE", "fast")
+    file = tmp_path / "variables"
+    file.write_text("# comment\n\nPASSWORD=a 'b' #c\nMODE\n  A=1\n")
+    made = launch_config("nginx", (), ("A=2",), (), (), None, files=[file])
+    assert made["environment"] == {"PASSWORD": "a 'b' #c", "MODE": "fast", "A": "2"}
+    file.write_text("NOSUCHVARIABLE\n")
+    with pytest.raises(click.UsageError, match="--env-file takes NAME=VALUE"):
+        launch_config("nginx", (), (), (), (), None, files=[file])
+    file.write_bytes(b"\xff\xfe")
+    with pytest.raises(CliError, match="cannot read"):
+        launch_config("nginx", (), (), (), (), None, files=[file])
+
+
+def test_command_may_follow_the_image() -> None:
+    assert launch_config("alpine", (), (), (), (), None, words=("sh", "-c", "a b"))["command"] == ["sh", "-c", "a b"]
+    with pytest.raises(click.UsageError, match="not both"):
+        launch_config("alpine", (), (), (), (), "sh", words=("sh",))
+
+
 def test_pair_without_a_sign_is_refused_and_names_the_other_meaning_of_env() -> None:
     with pytest.raises(click.UsageError, match="--environment"):
         read_pairs(["dev"], "--env")
@@ -66,3 +95,24 @@ def test_image_that_is_none_is_refused(image: str) -> None:
 def test_command_with_an_open_quote_is_refused() -> None:
     with pytest.raises(click.UsageError):
         read_command("sh -c 'open")
+
+
+def test_health_check_needs_a_port_and_says_no_more_than_was_said() -> None:
+    def check(**said: Any) -> Any:
+        return launch_config("nginx", (), (), (), (), None, **said).get("healthCheck")
+
+    assert check() is None
+    assert check(health_port=80) == {"port": 80}
+    request = {"requestLine": "GET /ping HTTP/1.0", "interval": 500}
+    assert check(health_port=80, health_path="/ping", health_interval=0.5) == {"port": 80, **request}
+    for wrong in ({"health_path": "/"}, {"health_interval": 2}, {"health_port": 80, "health_path": "ping"}):
+        with pytest.raises(click.UsageError):
+            check(**wrong)
+
+
+def test_restart_policy_is_read_as_docker_writes_it() -> None:
+    assert read_restart("always") == {"name": "always"}
+    assert read_restart("on-failure:3") == {"name": "on-failure", "maximumRetryCount": 3}
+    for text in ("", "sometimes", "always:3", "on-failure:x"):
+        with pytest.raises(click.UsageError, match="--restart takes no, always"):
+            read_restart(text)

@@ -10,11 +10,13 @@ import termios
 import time
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from node.cli.errors import CliError
 from node.cli.reach import Target
 from node.cli.sockets import SocketEnded, connect, connect_with
+from node.commands import Observation, ReportContainers, RestartContainer
 from node.ports import ERR
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -79,8 +81,54 @@ def test_logs_print_what_was_written_where_it_was(served: Served, box: Typed) ->
     served.engine.say("docker-1", b"oh", kind=ERR)
     result = box("logs", "box", "--tail", "3")
     assert (result.code, result.out, result.err) == (0, "two\nthree\n", "oh\n")
-    assert box("logs", "box", "--tail", "0").out == ""
+    assert box("logs", "box", "-n", "0").out == ""
     assert box("logs", "box", "--tail", "all", "-t").out.splitlines()[0].split("Z ")[1] == "one"
+
+
+def report_end(served: Served, container: int, **fields: int) -> None:
+    """Have h1 report that a container has ended."""
+    seen = served.replica.state.containers[container].seen
+    seen = msgspec.structs.replace(seen, status="exited", exit_code=3, message="exited with code 3", **fields)
+    observation = Observation(container_id=container, seen=seen)
+    served.do(served.replica.apply, ReportContainers(node=served.me, observations=(observation,)))
+
+
+def test_log_that_is_followed_from_before_the_start_begins_with_its_tail(served: Served, typed: Typed) -> None:
+    served.replica.settles = False
+    typed("container", "create", "box", "alpine:3", "--host", "h1", "--no-wait")
+    with started(served, "logs", "--follow", "--tail", "1", "box") as process:
+        assert process.stderr is not None
+        assert process.stderr.readline() == b"box is requested and has no log yet\n"
+        for line in (b"one", b"two"):
+            served.engine.say("docker-1", line)
+        served.do(served.replica.settle)
+        assert process.stdout is not None
+        assert process.stdout.readline() == b"two\n"
+        ended(process)
+
+
+def test_followed_container_goes_on_with_its_next_start_and_ends_with_it(served: Served, box: Typed) -> None:
+    served.replica.settles = False
+    served.replica.now += 1000
+    served.engine.say("docker-1", b"one")
+    process = start(served, "logs", "-f", "box", "--raw", stdin=subprocess.DEVNULL)
+    assert process.stdout is not None
+    assert process.stdout.readline() == b"one\n"
+    served.do(served.engine.exit, "docker-1", 3)
+    served.replica.now += 1000
+    served.engine.say("docker-1", b"two")
+    served.replica.apply(RestartContainer(id=1))
+    report_end(served, 1, starts=2)
+    assert process.stdout.readline() == b"two\n"
+    out, _ = process.communicate(timeout=PATIENCE)
+    assert (process.returncode, out) == (0, b"")
+
+
+def test_raw_logs_have_no_names(served: Served, box: Typed) -> None:
+    assert box("container", "create", "other", "alpine:3", "--host", "h1").code == 0
+    served.engine.say("docker-1", b"one")
+    served.engine.say("docker-2", b"two")
+    assert sorted(box("logs", "box", "other", "--raw").out.splitlines()) == ["one", "two"]
 
 
 def test_followed_service_tells_of_containers_that_come_later_and_of_those_that_run_again(
@@ -101,9 +149,31 @@ def test_followed_service_tells_of_containers_that_come_later_and_of_those_that_
         assert said("docker-2", b"two") == "web_nginx_2 | two\n"
         # Its log ends, and what it says after that comes once.
         served.do(served.engine.exit, "docker-1", 1)
+        report_end(served, 1, starts=2)
         assert said("docker-1", b"three") == "web_nginx_1 | three\n"
         code, err = ended(process)
     assert (code, "web_nginx_1: the log ended" in err) == (130, True)
+
+
+def test_log_of_a_container_that_has_ended_is_read_and_shown_when_a_wait_fails(served: Served, box: Typed) -> None:
+    for number in range(12):
+        served.engine.say("docker-1", b"line %d" % number)
+    served.replica.settles = False
+    report_end(served, 1)
+    started = box("container", "start", "box", "--wait-timeout", "0")
+    assert started.code == 3
+    log = ["  log:", *(f"    line {number}" for number in range(2, 12))]
+    assert "\n".join(log) in started.err
+    assert box("container", "inspect", "box", "--format", "{{.state}}").out == "starting\n"
+    assert box("logs", "box", "--tail", "1").out == "line 11\n"
+
+
+def test_stop_of_a_container_that_has_ended_with_an_error_is_no_failure(served: Served, box: Typed) -> None:
+    served.replica.settles = False
+    report_end(served, 1)
+    assert box("container", "inspect", "box", "--format", "{{.transitioningMessage}}").out == "exited with code 3\n"
+    assert box("container", "stop", "box").code == 0
+    assert box("container", "start", "box", "--wait-timeout", "0").code == 3
 
 
 def test_logs_of_several_begin_with_whose_they_are(served: Served, box: Typed) -> None:
@@ -137,12 +207,54 @@ def test_logs_followed_end_with_ctrl_c(served: Served, box: Typed) -> None:
     assert err.startswith(b"interrupted: stopped reading")
 
 
+@pytest.mark.parametrize("words", [("logs", "far"), ("exec", "far", "ls")])
+def test_container_of_a_host_that_cannot_be_reached_leads_to_the_list_of_hosts(
+    typed: Typed, words: tuple[str, ...]
+) -> None:
+    typed("container", "create", "far", "alpine", "--host", "h2")
+    result = typed(*words)
+    assert result.code == 1
+    assert "why: host h2: " in result.err
+    assert "try: see `node host ls`" in result.err
+    assert result.err.count("host h2") == 1
+
+
 def test_exec_passes_output_and_exit_code_on(box: Typed) -> None:
     result = box("exec", "box", "echo", "-n", "hi")
     assert (result.code, result.out) == (0, "-n hi\n")
     assert box("exec", "box", "sh", "-c", "exit 7").code == 7
     failed = box("exec", "box", "nosuch")
     assert (failed.code, failed.out, failed.err) == (127, "", "nosuch: not found\n")
+
+
+def test_exec_takes_a_service_and_runs_in_one_of_its_containers(box: Typed) -> None:
+    for name, host in (("web1", "h2"), ("web2", "h3")):
+        box("container", "create", name, "alpine", "--host", host)
+    box("service", "create", "my/web", "nginx", "--create-stack")
+    assert box("exec", "my/web", "echo", "hi").out == "hi\n"
+    # Two containers only begin like that.
+    assert box("exec", "web", "echo", "hi").out == "hi\n"
+    box("service", "stop", "my/web")
+    result = box("exec", "my/web", "echo", "hi")
+    assert (result.code, "no container of my/web is running" in result.err) == (1, True)
+    assert "my_web_1 is stopped" in result.err
+
+
+def test_exec_takes_two_hyphens_before_the_command(box: Typed) -> None:
+    assert box("exec", "box", "--", "echo", "--", "hi").out == "-- hi\n"
+
+
+@pytest.mark.parametrize(
+    ("words", "right"),
+    [
+        (("-it", "sh"), "node exec -it box sh"),
+        (("-i", "-t", "sh", "-c", "ls x"), "node exec -i -t box sh -c 'ls x'"),
+        (("--tty",), "node exec --tty box COMMAND"),
+    ],
+)
+def test_exec_says_where_options_go(box: Typed, words: tuple[str, ...], right: str) -> None:
+    result = box("exec", "box", *words)
+    assert (result.code, f"options go before the name: `{right}`" in result.err) == (2, True)
 
 
 def test_exec_hands_on_more_input_than_fits_anywhere(served: Served, box: Typed) -> None:
@@ -160,7 +272,10 @@ def test_exec_in_what_does_not_run_is_an_error(box: Typed) -> None:
     assert "nothing can run in box" in result.err
 
 
-def test_exec_with_a_terminal_gives_it_back_as_it_was(served: Served, box: Typed) -> None:
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143), (signal.SIGHUP, 129)])
+def test_exec_with_a_terminal_gives_it_back_as_it_was(
+    served: Served, box: Typed, number: signal.Signals, code: int
+) -> None:
     ours, theirs = pty.openpty()
     before = termios.tcgetattr(theirs)
     process = start(served, "exec", "-it", "box", "cat", stdin=theirs, stdout=theirs)
@@ -173,9 +288,9 @@ def test_exec_with_a_terminal_gives_it_back_as_it_was(served: Served, box: Typed
         os.write(ours, b"\x03")
         assert select.select([ours], [], [], PATIENCE)[0]
         assert os.read(ours, 100) == b"\x03"
-        process.send_signal(signal.SIGINT)
+        process.send_signal(number)
         process.communicate(timeout=PATIENCE)
-        assert process.returncode == 130
+        assert process.returncode == code
         assert termios.tcgetattr(theirs) == before
     finally:
         os.close(ours)

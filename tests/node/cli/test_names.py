@@ -34,6 +34,26 @@ def test_text_that_fits_several_lists_them_and_picks_none(text: str) -> None:
     assert "shop/nginx (1s10)" in (caught.value.why or "")
 
 
+@pytest.mark.parametrize(("noun", "nouns"), [("registry", "registries"), ("apikey", "apikeys"), ("host", "hosts")])
+def test_several_are_counted_in_english(noun: str, nouns: str) -> None:
+    with pytest.raises(CliError, match=f"fits 2 {nouns}$"):
+        pick(candidates_of([{"id": "1x1", "name": "web1"}, {"id": "1x2", "name": "web2"}]), "web", noun)
+
+
+def test_twins_are_told_apart_by_their_ids() -> None:
+    rows = candidates_of([{"id": "1i1", "name": "box"}, {"id": "1i2", "name": "box"}])
+    with pytest.raises(CliError) as caught:
+        pick(rows, "box", "container")
+    said = (caught.value.message, caught.value.why, caught.value.try_)
+    assert said == ("'box' fits 2 containers", "box (1i1), box (1i2)", "they have the same name: use the id")
+
+
+def test_name_means_the_one_that_stays_while_its_twin_is_removed() -> None:
+    rows = candidates_of([{"id": "1i1", "name": "box", "state": "removing"}, {"id": "1i2", "name": "box"}])
+    assert pick(rows, "box", "container").id == "1i2"
+    assert pick(rows[:1], "box", "container").id == "1i1"
+
+
 def test_id_goes_before_a_name_that_looks_like_one() -> None:
     rows = candidates_of([{"id": "1e1", "name": "1e2"}, {"id": "1e2", "name": "other"}])
     assert pick(rows, "1e2", "stack").id == "1e2"

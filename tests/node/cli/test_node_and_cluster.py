@@ -6,13 +6,17 @@ import time
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from node.commands import MarkHostDown, ReportHost
+from node.commands import MarkHostDown, Observation, ReportContainers, ReportHost
 from node.config import VERSION
-from node.model import HostFacts
+from node.model import ContainerStatus, HostFacts
+from tests.fakes.replica import START
+from tests.fakes.states import node_id
 from tests.fakes.usages import GIB
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
+from tests.node.plan.host.test_troubles import member
 
 
 def test_status_names_cluster_environment_role_and_members(typed: Typed) -> None:
@@ -45,6 +49,16 @@ def test_hosts_are_listed_with_what_they_are(typed: Typed) -> None:
     assert lines[1].split()[:4] == ["1h1", "h1", "active", "192.0.2.1"]
 
 
+def test_host_whose_names_fail_says_so_in_the_list(typed: Typed, served: Served) -> None:
+    typed("container", "create", "box", "nginx", "--host", "h2", "--no-wait")
+    host = served.replica.state.hosts[2]
+    assert "MESSAGE" not in typed("host", "ls").out
+    served.replica.known[host.node] = member(2, node=host.node, trouble="names")
+    titles, _, line, *_ = typed("host", "ls").out.splitlines()
+    assert "MESSAGE" in titles
+    assert "another program has port 53: `node doctor` on that host says more" in line
+
+
 def test_hosts_are_listed_with_how_busy_they_are_unless_they_are_out_of_reach(typed: Typed, served: Served) -> None:
     facts = HostFacts(cpus=2, memory_bytes=4 * GIB, docker_version="20.10.24", file_systems={"/dev/vda1": 100 * GIB})
     for host in tuple(served.replica.state.hosts.values())[:2]:
@@ -59,6 +73,58 @@ def test_hosts_are_listed_with_how_busy_they_are_unless_they_are_out_of_reach(ty
     assert "io.rancher" not in " ".join(busy)
 
 
+def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, served: Served) -> None:
+    typed("container", "create", "box", "nginx", "--host", "h2", "--no-wait")
+    served.replica.apply(ReportHost(node=node_id(2), engine_trouble="no-rules"))
+    second = re.split(r"  +", typed("host", "ls").out.splitlines()[2])
+    assert second[2] == "active"
+    assert any(text.startswith("Docker's firewall rules are gone: restart Docker") for text in second)
+    served.replica.apply(ReportHost(node=node_id(2), engine_trouble="down"))
+    assert "reconnecting" in typed("host", "ls").out
+    assert "h2 is reconnecting: that was the state before" in typed("container", "ls").out
+    assert "h2: Docker does not run: start it there" in typed("status").out
+    ended = ContainerStatus(status="exited", message="failed to update store")
+    served.replica.apply(ReportContainers(node=node_id(2), observations=(Observation(container_id=1, seen=ended),)))
+    assert "h2: Docker does not run" in typed("container", "ls").out
+    served.replica.apply(ReportHost(node=node_id(2), engine_trouble=""))
+    assert "MESSAGE" not in typed("host", "ls").out
+
+
+def test_isolated_host_says_since_when_and_that_its_containers_go_on(typed: Typed, served: Served) -> None:
+    replica = served.replica
+    replica.leaderless_since, replica.voters = START, (served.me, node_id(2), node_id(3))
+    assert "isolated" not in typed("status").out, "it hears the others: they elect a leader at any moment"
+    for number in (2, 3):
+        replica.known[node_id(number)] = replace(replica.known[node_id(number)], status="dead")
+        served.lost.add(node_id(number))
+    told = "isolated since 2016-04-12T06:00:00Z: no answer from h2, h3; containers here go on"
+    status, hosts = typed("status").out, typed("host", "ls").out.splitlines()
+    assert f"!! {told}" in status
+    assert "NO LEADER" not in status
+    assert told in hosts[1]
+    assert [re.split(r"  +", line)[2] for line in hosts[1:]] == ["active", "reconnecting", "reconnecting"]
+    assert typed("cluster", "status", "--json").json["isolatedSince"] == "2016-04-12T06:00:00Z"
+
+
+def test_containers_of_a_dead_host_are_not_counted_and_those_without_a_daemon_are(typed: Typed, served: Served) -> None:
+    typed("service", "create", "web/nginx", "nginx", "--create-stack", "--scale", "3", "--port", "80:80")
+
+    def look() -> tuple[str, str, str, str]:
+        service = re.split(r"  +", typed("service", "ls").out.splitlines()[1])
+        host = re.split(r"  +", typed("host", "ls").out.splitlines()[2])
+        return service[3], service[5], host[4], host[-2]
+
+    every = "192.0.2.1:80, 192.0.2.2:80, 192.0.2.3:80"
+    # The audit log is written a moment later, and a planner that runs after it would find the host alive.
+    served.replica.settles = False
+    served.replica.apply(MarkHostDown(id=2, why="test"))
+    assert look()[:3] == ("3/3", every, "1")
+    assert "its daemon does not answer since 2016" in look()[3]
+    served.lost.add(node_id(2))
+    assert look()[:3] == ("2/3", "192.0.2.1:80, 192.0.2.3:80", "--")
+    assert look()[3].startswith("no answer since 2016")
+
+
 def test_host_labels_are_set_and_taken_away_and_filtered_by(typed: Typed) -> None:
     assert typed("host", "label", "h1", "zone=a", "disk=ssd").out == "h1  disk=ssd,zone=a\n"
     assert typed("host", "label", "h1", "disk-").out == "h1  zone=a\n"
@@ -70,11 +136,18 @@ def test_host_labels_are_set_and_taken_away_and_filtered_by(typed: Typed) -> Non
 def test_host_is_removed_only_when_deactivated_and_confirmed(typed: Typed) -> None:
     refused = typed("host", "rm", "h3", "--yes")
     assert refused.code == 1
-    assert "`node host deactivate h3`" in refused.err
+    assert "`node host drain h3`" in refused.err
     assert typed("host", "deactivate", "h3").code == 0
     assert "use --yes" in typed("host", "rm", "h3").err
     assert typed("host", "rm", "h3", "--yes").code == 0
     assert typed("host", "ls", "--format", "{{.name}}").out.split() == ["h1", "h2"]
+
+
+def test_host_that_does_not_answer_is_removed_at_once_and_has_no_docker(typed: Typed, served: Served) -> None:
+    served.replica.apply(ReportHost(node=node_id(3), engine_trouble="down"))
+    away = typed("docker", "h3", "ps")
+    assert (away.code, "error: h3 does not answer" in away.err) == (1, True)
+    assert typed("host", "rm", "h3", "--yes").code == 0
 
 
 def test_environments_are_made_renamed_used_and_removed(typed: Typed) -> None:
@@ -140,13 +213,15 @@ def test_url_without_a_key_is_told_to_bring_one(typed: Typed, served: Served) ->
     assert "--access-key" in result.err
 
 
-def test_api_prints_the_answer_and_its_head_without_secrets(typed: Typed) -> None:
-    result = typed("api", "GET", "/v1/projects/1a5", "-i", "--verbose", "--access-key", "A", "--secret-key", "hidden")
+def test_api_prints_the_answer_and_its_head_without_secrets(typed: Typed, served: Served) -> None:
+    made = typed("apikey", "create", "ci", "--json").json
+    key = ("--url", served.url, "--access-key", made["publicValue"], "--secret-key", made["secretValue"])
+    result = typed("api", "GET", "/v1/projects/1a5", "-i", "--verbose", *key)
     assert result.code == 0
     assert result.out.startswith("HTTP/1.1 200 OK\n")
     assert '"type": "project"' in result.out
     assert "> GET " in result.err
-    assert "hidden" not in result.out + result.err
+    assert made["secretValue"] not in result.out + result.err
 
 
 @pytest.mark.parametrize(
@@ -192,6 +267,16 @@ def test_leave_needs_a_yes_and_this_hosts_socket(typed: Typed, served: Served) -
     assert served.chores.left == []
 
 
+def test_last_host_says_before_anything_happens_that_the_cluster_would_end(typed: Typed, served: Served) -> None:
+    for host in ("h2", "h3"):
+        assert typed("host", "rm", host, "--force", "--yes").code == 0
+    refused = typed("leave", "--yes")
+    assert (refused.code, refused.out) == (1, "")
+    assert "this is the last host: the cluster would end" in refused.err
+    assert "leaves:" not in refused.err
+    assert served.chores.left == []
+
+
 def test_version_shows_this_program_and_every_node(typed: Typed) -> None:
     found = typed("version", "--json").json
     assert found["client"] == VERSION
@@ -219,6 +304,19 @@ def test_context_is_saved_privately_chosen_shown_and_forgotten(
     file.chmod(0o600)
     assert typed("ctx", "rm", "lab").code == 0
     assert typed("stack", "ls").code == 1
+
+
+def test_context_says_where_commands_go_and_how_to_go_back(typed: Typed, monkeypatch: pytest.MonkeyPatch) -> None:
+    first = typed("ctx", "add", "lab", "--url", "h1")
+    assert first.out == "saved lab (http://h1:8080)\n"
+    assert "from now on commands go there; `node ctx use --none` goes back" in first.err
+    second = typed("ctx", "add", "office", "--url", "h2")
+    assert "commands still go to lab; `node ctx use office` chooses office" in second.err
+    assert typed("ctx", "add", "office", "--url", "h3").out == "replaced office (http://h3:8080)\n"
+    monkeypatch.setenv("CORRAL_URL", "h4")
+    assert "CORRAL_URL is set in this shell and counts more" in typed("ctx", "use", "office").err
+    assert "commands go to the node of this host" in typed("ctx", "rm", "office").err
+    assert typed("ctx", "rm", "lab").err == ""
 
 
 @pytest.mark.parametrize(

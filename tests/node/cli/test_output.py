@@ -1,20 +1,9 @@
-"""Tables, templates, filters and spans."""
+"""Tables and spans."""
 
 import click
 import pytest
 
-from node.cli.errors import CliError
-from node.cli.output import (
-    Column,
-    matches,
-    parse_filters,
-    parse_span,
-    pluck,
-    render_age,
-    render_span,
-    render_table,
-    render_template,
-)
+from node.cli.output import Column, fold, parse_span, pluck, render_age, render_span, render_table
 
 ROW = {"id": "1s1", "name": "web", "state": "active", "labels": {"io.x/y": "1"}, "deep": {"er": [1]}, "none": None}
 COLUMNS = [Column("ID", lambda row: row["id"]), Column("STATE", lambda row: row["state"], is_state=True)]
@@ -29,11 +18,44 @@ def test_table_of_nothing_is_its_headers() -> None:
     assert render_table(COLUMNS, []) == "ID  STATE"
 
 
-def test_table_shortens_long_cells_unless_told_not_to() -> None:
-    columns = [Column("IMAGE", lambda row: row["image"]), Column("WHY", lambda row: row["image"], is_whole=True)]
-    rows = [{"image": "x" * 50}]
-    assert render_table(columns, rows).splitlines()[1] == f"{'x' * 39}…  {'x' * 50}"
-    assert render_table(columns, rows, trunc=False).splitlines()[1] == f"{'x' * 50}  {'x' * 50}"
+WIDE = [
+    Column("ID", lambda row: row["id"]),
+    Column("IMAGE", lambda row: row["image"]),
+    Column("DISK", lambda row: "1.0 GiB / 2.0 GiB", is_wide=True),
+    Column("MESSAGE", lambda row: row["why"], is_whole=True),
+    Column("LABELS", lambda row: "zone=a", is_wide=True),
+]
+ROWS = [{"id": "1i1", "image": "quay.io/shop/frontend:2", "why": "the image cannot be pulled: no such host"}]
+
+
+def test_table_has_every_column_in_full_where_nobody_reads_it_on_a_terminal() -> None:
+    assert [len(line) for line in render_table(WIDE, ROWS).splitlines()] == [97, 97]
+
+
+@pytest.mark.parametrize(
+    ("width", "header"),
+    [
+        (97, "ID IMAGE DISK MESSAGE LABELS"),
+        (96, "ID IMAGE DISK MESSAGE"),
+        (80, "ID IMAGE MESSAGE"),
+        (60, "ID IMAGE"),
+        (16, "ID IMAGE"),
+    ],
+)
+def test_table_leaves_out_the_least_important_where_a_terminal_is_narrow(width: int, header: str) -> None:
+    lines = render_table(WIDE, ROWS, width=width).splitlines()
+    assert lines[0].split() == header.split()
+    assert max(map(len, lines)) <= width
+    assert "no such host" in " ".join(" ".join(lines).split())
+
+
+def test_table_shortens_its_widest_column_first() -> None:
+    assert render_table(WIDE, ROWS, width=20).splitlines()[1] == "1i1  quay.io/shop/f…"
+
+
+def test_message_ends_its_lines_between_words_but_keeps_commands_whole() -> None:
+    lines = fold("  try: stop the service with `node service stop web/nginx` first", 40)
+    assert lines == ["  try: stop the service with", "    `node service stop web/nginx` first"]
 
 
 def test_table_colours_states_only_and_keeps_its_columns() -> None:
@@ -43,40 +65,6 @@ def test_table_colours_states_only_and_keeps_its_columns() -> None:
 
 def test_table_lets_no_control_character_reach_the_terminal() -> None:
     assert "\x1b" not in render_table(COLUMNS, [{"id": "\x1b[2J\u202e", "state": "a\nb"}])
-
-
-@pytest.mark.parametrize(
-    ("template", "text"),
-    [
-        ("{{.name}} {{.state}}", "web active"),
-        ("{{ .id }}", "1s1"),
-        (r"{{.name}}\t{{.none}}|", "web\t|"),
-        ("{{json .labels}}", '{"io.x/y": "1"}'),
-        ("{{.labels.io.x/y}}", "1"),
-        ("{{.deep.er}}", "[1]"),
-        ("plain", "plain"),
-    ],
-)
-def test_template_is_filled_from_the_row(template: str, text: str) -> None:
-    assert render_template(template, ROW) == text
-
-
-def test_template_with_an_unknown_field_lists_the_known_ones() -> None:
-    with pytest.raises(CliError) as caught:
-        render_template("{{.nmae}}", ROW)
-    assert "name" in (caught.value.why or "")
-
-
-def test_filters_match_fields_labels_and_lists() -> None:
-    for text in ("state=active", "label=io.x/y=1", "labels.io.x/y=1", "deep.er=1", "none="):
-        assert matches(ROW, parse_filters([text])), text
-    assert not matches(ROW, parse_filters(["state=active", "name=other"]))
-
-
-@pytest.mark.parametrize("text", ["state", "=active", ""])
-def test_filter_without_key_and_value_is_a_usage_error(text: str) -> None:
-    with pytest.raises(click.UsageError):
-        parse_filters([text])
 
 
 def test_pluck_raises_for_what_is_not_there() -> None:

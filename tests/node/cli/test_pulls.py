@@ -2,15 +2,17 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 
 from node.cli.commands import pulls
 from node.commands import ReportPull, UpdateHost
+from protocol.ids import NodeId
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
 
-def host_ends(served: Served, monkeypatch: pytest.MonkeyPatch, **errors: str | None) -> None:
+def host_ends(served: Served, monkeypatch: pytest.MonkeyPatch, **errors: str | ReportPull | None) -> None:
     """Have one of these hosts end each time the client waits."""
     left = list(errors.items())
     served.replica.settles = False
@@ -18,7 +20,8 @@ def host_ends(served: Served, monkeypatch: pytest.MonkeyPatch, **errors: str | N
     def sleep(seconds: float) -> None:
         name, error = left.pop(0)
         host = next(host for host in served.replica.state.hosts.values() if host.name == name)
-        served.replica.apply(ReportPull(node=host.node, id=1, error=error))
+        report = error if isinstance(error, ReportPull) else ReportPull(node=host.node, id=1, error=error)
+        served.replica.apply(msgspec.structs.replace(report, node=host.node))
 
     watch = pulls.watch
 
@@ -42,6 +45,14 @@ def test_pull_fails_with_the_reason_of_each_host(served: Served, typed: Typed, m
     assert (result.code, result.out) == (1, "")
     assert "1 of 3 hosts could not pull nowhere" in result.err
     assert "why: h2: no such image" in result.err
+
+
+def test_pull_says_which_host_could_only_keep_what_it_had(
+    served: Served, typed: Typed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host_ends(served, monkeypatch, h1=None, h2=ReportPull(node=NodeId(""), id=1, warning="no such host"), h3=None)
+    result = typed("pull", "nginx")
+    assert (result.code, result.err.splitlines()[-1]) == (0, "h2: no such host")
 
 
 def test_pull_asks_only_hosts_with_the_labels(served: Served, typed: Typed) -> None:

@@ -67,8 +67,36 @@ def test_context_goes_before_the_socket_and_brings_its_key_and_environment() -> 
 
 
 def test_key_of_the_variables_replaces_that_of_the_context_as_a_pair() -> None:
-    target = pick_target(Settings(), {"RANCHER_ACCESS_KEY": "A"}, SAVED)
-    assert (target.base, target.access_key, target.secret_key) == ("http://lab:8080", "A", None)
+    target = pick_target(Settings(), {"RANCHER_ACCESS_KEY": "A", "RANCHER_SECRET_KEY": "S"}, SAVED)
+    assert (target.base, target.access_key, target.secret_key) == ("http://lab:8080", "A", "S")
+
+
+@pytest.mark.parametrize(
+    ("settings", "variables", "missing"),
+    [
+        (Settings(), {"RANCHER_ACCESS_KEY": "A"}, "RANCHER_SECRET_KEY"),
+        (Settings(), {"CORRAL_SECRET_KEY": "S"}, "CORRAL_ACCESS_KEY"),
+        (Settings(access_key="A"), {}, "--secret-key"),
+        (Settings(url="h1", secret_key="S"), {}, "--access-key"),
+        (
+            Settings(),
+            {"CORRAL_ACCESS_KEY": "A", "RANCHER_ACCESS_KEY": "R", "RANCHER_SECRET_KEY": "S"},
+            "CORRAL_SECRET_KEY",
+        ),
+    ],
+)
+def test_half_of_a_key_is_an_error_that_names_the_other_half(
+    settings: Settings, variables: dict[str, str], missing: str
+) -> None:
+    with pytest.raises(CliError, match="only half of a key") as caught:
+        pick_target(settings, variables, SAVED)
+    assert missing in (caught.value.try_ or "")
+
+
+def test_key_for_the_socket_is_refused_because_nothing_checks_it_there() -> None:
+    with pytest.raises(CliError, match="a key is for a URL"):
+        pick_target(Settings(access_key="A", secret_key="S"), {}, Saved())
+    assert pick_target(Settings(), {"CORRAL_ACCESS_KEY": "A"}, Saved()).socket == SOCKET
 
 
 def test_variables_go_before_the_context_and_do_not_borrow_its_key() -> None:

@@ -8,8 +8,11 @@ from pathlib import Path
 import pytest
 
 from node.cli import waiting
+from node.cli.commands import containers, hosts, services, stacks
 from node.cli.root import DOCKER_VERBS, HINTS
+from node.commands import ReportHost
 from node.config import VERSION
+from node.model import HostFacts
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -29,6 +32,31 @@ def test_service_list_shows_what_runs_of_what_is_wanted(typed: Typed) -> None:
     assert ":10086" in lines[1]
 
 
+def test_global_service_has_a_container_on_each_host_and_no_scale(typed: Typed) -> None:
+    assert typed("service", "create", "ops/agent", "agent", "--create-stack", "--global").code == 0
+    assert typed("service", "ls").out.splitlines()[1].split()[3] == "3/hosts"
+    refused = typed("service", "create", "ops/other", "agent", "--global", "--scale", "2")
+    assert (refused.code, "one container on each host" in refused.err) == (2, True)
+    refused = typed("service", "scale", "ops/agent=0", "--no-wait")
+    assert refused.code == 1
+    assert "service stop ops/agent" in refused.err
+
+
+def test_health_is_listed_where_something_checks_it(typed: Typed) -> None:
+    typed("service", "create", "web/plain", "nginx", "--create-stack")
+    assert "HEALTH" not in typed("service", "ls").out + typed("container", "ls").out
+    check = ["--health-port", "80", "--health-path", "/ping", "--health-interval", "1"]
+    assert typed("service", "create", "web/nginx", "nginx", "--no-wait", *check).code == 0
+    for noun in ("service", "container"):
+        rows = typed(noun, "ls", "--format", "{{.name}} {{.healthState}}").out
+        assert "nginx" in rows
+        assert "initializing" in rows
+        first, *lines = (line.split() for line in typed(noun, "ls").out.splitlines())
+        assert [line[first.index("HEALTH")] for line in lines] == ["-", "initializing"]
+    kept = typed("service", "inspect", "web/nginx").json["launchConfig"]["healthCheck"]
+    assert (kept["port"], kept["requestLine"], kept["interval"]) == (80, "GET /ping HTTP/1.0", 1000)
+
+
 def test_alias_stands_for_other_services(typed: Typed) -> None:
     typed("service", "create", "web/nginx", "nginx", "--create-stack")
     typed("service", "create", "web/other", "nginx")
@@ -42,14 +70,14 @@ def test_alias_stands_for_other_services(typed: Typed) -> None:
 
 def test_service_is_made_as_the_flags_say(typed: Typed) -> None:
     typed("stack", "create", "web")
-    words = ["--env", "A=b=c", "--label", "tier=front", "--command", "sh -c 'sleep 1d'", "--port", "53:53/udp"]
+    words = ["--env", "A=b=c", "--label", "tier=front", "--command", "sh -c 'sleep 1d'", "--port", "5353:53/udp"]
     assert typed("service", "create", "web/box", "alpine:3", *words).code == 0
     config = typed("service", "inspect", "web/box").json["launchConfig"]
     assert config["imageUuid"] == "docker:alpine:3"
     assert config["environment"] == {"A": "b=c"}
     assert config["labels"] == {"tier": "front"}
     assert config["command"] == ["sh", "-c", "sleep 1d"]
-    assert config["ports"] == ["53:53/udp"]
+    assert config["ports"] == ["5353:53/udp"]
 
 
 def test_service_scales_by_each_of_its_names(typed: Typed) -> None:
@@ -80,6 +108,13 @@ def test_rm_removes_a_service_and_a_stack_and_lists_forget_them(typed: Typed) ->
     assert typed("stack", "ls", "-q").out == typed("service", "ls", "-q").out == ""
 
 
+def test_change_that_nobody_waits_for_has_only_begun(typed: Typed) -> None:
+    typed("service", "create", "web/nginx", "nginx", "--create-stack")
+    assert typed("service", "stop", "web/nginx", "--no-wait").out == "stopping web/nginx\n"
+    assert typed("service", "rm", "web/nginx", "--no-wait").out == "removing web/nginx\n"
+    assert typed("stack", "rm", "web", "--no-wait").out == "removing web\n"
+
+
 def test_stack_export_writes_both_files_for_their_owner_only(typed: Typed, tmp_path: Path) -> None:
     typed("service", "create", "web/nginx", "nginx", "--create-stack", "--scale", "2", "--env", "PASSWORD=x")
     folder = tmp_path / "new" / "web"
@@ -102,6 +137,14 @@ def test_stack_export_replaces_files_only_when_told_to(typed: Typed, tmp_path: P
     assert kept.read_text() == "nginx:\n  scale: 1\n"
 
 
+def test_stack_export_writes_to_standard_output(typed: Typed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    typed("service", "create", "web/nginx", "nginx", "--create-stack")
+    texts = typed("stack", "export", "web", "-o", "-").out.split("---\n")
+    assert texts == ["# docker-compose.yml\nnginx:\n  image: nginx\n", "# rancher-compose.yml\nnginx:\n  scale: 1\n"]
+    assert not Path("-").exists()
+
+
 def test_stack_export_as_json_writes_no_file(typed: Typed, tmp_path: Path) -> None:
     typed("service", "create", "web/nginx", "nginx", "--create-stack")
     folder = tmp_path / "none"
@@ -113,10 +156,17 @@ def test_stack_export_as_json_writes_no_file(typed: Typed, tmp_path: Path) -> No
 def test_container_is_created_stopped_started_restarted_and_removed(typed: Typed) -> None:
     assert typed("container", "create", "my_box", "alpine:3", "--host", "h2", "--command", "sleep 1d").code == 0
     assert typed("container", "ls").out.splitlines()[1].split()[:5] == ["1i1", "my_box", "running", "alpine:3", "h2"]
-    assert typed("container", "restart", "my_box", "--no-wait").out == "restarted my_box\n"
+    assert typed("container", "restart", "my_box", "--no-wait").out == "restarting my_box\n"
     for action in ("stop", "start", "rm"):
         assert typed("container", action, "my_box", "--no-wait").code == 0, action
     assert typed("container", "ls", "-q").out == ""
+
+
+def test_second_container_of_a_name_is_refused_as_by_docker(typed: Typed) -> None:
+    typed("container", "create", "box", "alpine")
+    refused = typed("container", "create", "Box", "alpine")
+    assert refused.code == 1
+    assert "its id is 1i1" in refused.err
 
 
 def test_container_list_of_a_service_has_its_containers_only(typed: Typed) -> None:
@@ -126,6 +176,17 @@ def test_container_list_of_a_service_has_its_containers_only(typed: Typed) -> No
         "web_nginx_1",
         "web_nginx_2",
     ]
+
+
+def test_lists_are_filtered_by_stack_and_service_and_show_them_when_wide(typed: Typed) -> None:
+    for name in ("web/nginx", "shop/db"):
+        typed("service", "create", name, "nginx", "--create-stack")
+    typed("container", "create", "box", "alpine")
+    assert typed("service", "ls", "-q", "--filter", "stack=shop").out == "1s2\n"
+    assert typed("ps", "--filter", "stack=shop", "--format", "{{.name}} {{.service}}").out == "shop_db_1 shop/db\n"
+    assert typed("ps", "-q", "--filter", "service=web/nginx").out == "1i1\n"
+    assert "SERVICE" not in typed("ps").out
+    assert typed("ps", "-o", "wide").out.split()[:5] == ["ID", "NAME", "SERVICE", "STACK", "STATE"]
 
 
 def test_unknown_stack_is_an_error_that_names_the_near_one_and_changes_nothing(typed: Typed, served: Served) -> None:
@@ -234,6 +295,16 @@ def test_terminal_display_rewrites_its_lines(capsys: pytest.CaptureFixture[str])
     assert capsys.readouterr().err == "\r\x1b[2Ka: activating\n\x1b[1A\r\x1b[2Ka: active\n"
 
 
+def test_terminal_display_goes_back_over_lines_that_were_too_long(capsys: pytest.CaptureFixture[str]) -> None:
+    display = waiting.TerminalDisplay(width=20)
+    display.show(["a: activating (there are no hosts yet)"])
+    display.show(["a: active"])
+    display.show(["a: active"])
+    first, _, second = capsys.readouterr().err.partition("\x1b[2A")
+    assert first == "\r\x1b[2Ka: activating (there\n\r\x1b[2K  are no hosts yet)\n"
+    assert second == "\r\x1b[2Ka: active\n\x1b[J"
+
+
 def test_plain_display_prints_news_only(capsys: pytest.CaptureFixture[str]) -> None:
     display = waiting.PlainDisplay()
     for line in ("a: activating", "a: activating", "a: active"):
@@ -248,10 +319,76 @@ def test_verbs_of_docker_do_what_they_do_there(typed: Typed) -> None:
     assert typed("scale", "web/nginx=2").code == 0
     refused = typed("run", "nginx")
     assert (refused.code, "container create NAME IMAGE" in refused.err) == (2, True)
-    assert typed("--version").out == f"Corral {VERSION}\n"
+    assert typed("ps", "--all", "-q").out == "1i1\n1i2\n"
+    assert typed("--version").out == typed("-v").out == f"Corral {VERSION}\n"
 
 
-@pytest.mark.parametrize("words", [*DOCKER_VERBS.values(), *HINTS.values()])
+def test_verbs_that_could_mean_the_node_itself_say_how_to_do_either(typed: Typed) -> None:
+    for words, right in (
+        (("start", "box"), "node container start box"),
+        (("stop",), "systemctl stop corral"),
+        (("restart",), "systemctl restart corral"),
+    ):
+        result = typed(*words)
+        assert (result.code, right in result.err) == (2, True), words
+
+
+OF_GROUPS = {"container": containers.HINTS, "host": hosts.HINTS, "service": services.HINTS, "stack": stacks.HINTS}
+
+
+@pytest.mark.parametrize(("group", "word"), [(group, word) for group, hints in OF_GROUPS.items() for word in hints])
+def test_groups_know_the_words_of_docker_too(group: str, word: str, typed: Typed) -> None:
+    refused = typed(group, word, "web/nginx")
+    assert (refused.code, f"Use `node {OF_GROUPS[group][word]}`" in refused.err) == (2, True)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [*DOCKER_VERBS.values(), *HINTS.values(), *(words for each in OF_GROUPS.values() for words in each.values())],
+)
 def test_what_a_verb_stands_for_is_a_command(words: str, typed: Typed) -> None:
     command = [word for word in words.split() if word.islower() and "/" not in word][:2]
     assert typed(*(command if command[0] != "docker" else command[:1]), "--help").code == 0
+
+
+def test_explain_says_where_containers_are_and_what_speaks_against_each_host(typed: Typed, served: Served) -> None:
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack", "--port", "10086:80", "--scale", "2")
+    said = typed("service", "explain", "web/nginx")
+    assert said.code == 0
+    assert said.out.splitlines() == [
+        "web/nginx is active with 2 containers, its scale is 2.",
+        "One more would go to h3: no other host fits",
+        "",
+        "CONTAINER    HOST  WHY THERE",
+        "web_nginx_1  h1    fewer images to pull (0) than h3 (1)",
+        "web_nginx_2  h2    fewer images to pull (0) than h3 (1)",
+        "",
+        "HOST  OF SERVICE  CONTAINERS  IMAGES TO PULL  NOT THERE BECAUSE",
+        "h3    0           0           1               -",
+        "h1    1           1           0               port 10086/tcp taken (web_nginx_1 on h1)",
+        "h2    1           1           0               port 10086/tcp taken (web_nginx_2 on h2)",
+    ]
+    assert typed("service", "explain", "web/nginx", "--format", "{{.nextHostId}}").out == "1h3\n"
+    typed("service", "scale", "web/nginx=4", "--no-wait")
+    assert "One more has no place: no host fits: 3 of 3 hosts have port" in typed("service", "explain", "web/nginx").out
+
+
+def test_explain_sends_from_an_alias_to_its_targets(typed: Typed) -> None:
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    typed("service", "alias", "web/all", "web/nginx")
+    said = typed("service", "explain", "web/all")
+    assert (said.code, "it is an alias" in said.err) == (1, True)
+
+
+def test_reservations_are_read_as_docker_reads_sizes_and_shown_for_each_host(typed: Typed, served: Served) -> None:
+    facts = HostFacts(cpus=2, memory_bytes=4 * 2**30)
+    served.replica.apply(ReportHost(node=served.me, facts=facts))
+    options = ("--reserve-memory", "1.5g", "--reserve-cpu", "0.25")
+    assert typed("service", "create", "web/db", "postgres:9.5", "--create-stack", *options).code == 0
+    config = typed("service", "inspect", "web/db", "--format", "{{.launchConfig.memoryReservation}}")
+    assert config.out == f"{3 * 2**29}\n"
+    head, first, *_ = typed("host", "ls").out.splitlines()
+    assert "RESERVED" in head
+    assert "1.5 GiB / 4.0 GiB, 0.25 / 2 CPUs" in first
+    odd = typed("service", "create", "web/odd", "nginx", "--reserve-memory", "much")
+    assert (odd.code, "write a size such as 512m or 2g" in odd.err) == (2, True)

@@ -243,7 +243,8 @@ def test_daemon_finds_the_code_that_started_it_and_no_other(tmp_path: Path) -> N
 def test_welcome_tells_where_to_go_how_to_sign_in_and_how_others_join() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "ACCESS", "S3CRET", is_open=False)
     text = render_welcome(cluster, program="corral", colour=False)
-    assert "http://192.0.2.1:8080" in text
+    assert "Web pages      http://192.0.2.1:8080\n" in text
+    assert "first login" in text
     assert "ACCESS" in text
     assert "S3CRET" in text
     assert f"corral join http://192.0.2.1:8080 --token {TOKEN}\n" in text
@@ -260,7 +261,9 @@ def test_welcome_speaks_of_https_where_keys_can_be_read_on_the_way() -> None:
 def test_welcome_warns_in_red_of_open_access() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "A", "S", is_open=True)
     assert "\x1b[1;31mACCESS CONTROL IS OFF" in render_welcome(cluster, program="node", colour=True)
-    assert "!! ACCESS CONTROL IS OFF" in render_welcome(cluster, program="node", colour=False)
+    text = render_welcome(cluster, program="node", colour=False)
+    assert "!! ACCESS CONTROL IS OFF" in text
+    assert "first login" not in text
 
 
 def test_joined_host_reads_what_it_is_part_of() -> None:

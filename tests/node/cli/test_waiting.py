@@ -1,14 +1,15 @@
 """Waiting asks little of the node while nothing has changed, and tells what it saw last."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
-from node.cli.errors import NotConverged
+from node.cli.crashes import PATIENCE, Watch, is_ended
+from node.cli.errors import CliError, NotConverged
 from node.cli.session import Session
-from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, Goal, wait_for
+from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, count_running, look, progress_of, wait_for
 
 GOAL = Goal("service", "shop/web", "1s1")
 
@@ -33,9 +34,180 @@ class Node:
         self.now += seconds
 
 
-def session_of(node: Node, timeout: float = 60.0) -> Session:
-    settings = SimpleNamespace(wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False)
-    return cast(Session, SimpleNamespace(client=node, settings=settings, path=lambda *words: "/".join(words)))
+@dataclass
+class Crashing(Node):
+    """Answers for a service with one container that ends a moment after each start, `crashes` times."""
+
+    crashes: int = 1000
+    back_off: float = 1.0
+    runs_for: float = 0.1
+    ends: str = "starting"
+    code: int = 3
+
+    def get(self, path: str, **params: str) -> dict[str, Any]:
+        before = int(self.now / (self.runs_for + self.back_off))
+        runs = before >= self.crashes or self.now % (self.runs_for + self.back_off) < self.runs_for
+        message = None if runs else f"exited with code {self.code}"
+        state = "running" if runs else self.ends
+        box = {"id": "1i1", "name": "shop_web_1", "state": state, "startCount": min(before, self.crashes) + 1}
+        box |= {"transitioningMessage": message, "transitioning": "no"}
+        return box if path.startswith("container") else {**box, "state": "active", "scale": 1, "instances": [box]}
+
+
+@dataclass
+class Restarting(Node):
+    """Answers for a service whose containers end and start once, one after the other, each after `pause` seconds."""
+
+    count: int = 6
+    pause: float = 3.0
+
+    def get(self, path: str, **params: str) -> dict[str, Any]:
+        turn, passed = divmod(self.now, self.pause)
+        rows = []
+        for number in range(self.count):
+            has_ended = number == turn and passed < 1.0
+            starts = 2 if number < turn or (number == turn and not has_ended) else 1
+            ended = {"state": "starting", "transitioningMessage": "exited with code 0"}
+            rows.append({"id": f"1i{number}", "startCount": starts, **(ended if has_ended else {"state": "running"})})
+        is_done = turn >= self.count
+        state = {"state": "active" if is_done else "restarting", "transitioning": "no" if is_done else "yes"}
+        return {**state, "scale": self.count, "instances": rows}
+
+
+@dataclass
+class Upgraded(Node):
+    """Answers for an upgraded service that gets a second container, and may lose it; the old ones are kept."""
+
+    scale: int = 2
+    fewer_at: float = 1000.0
+
+    def get(self, path: str, **params: str) -> dict[str, Any]:
+        names = [("web_1", "running"), ("web_1", "stopped")]
+        if (self.now >= 0.5 or self.scale == 1) and self.now < self.fewer_at:
+            names.append(("web_2", "running" if self.now >= self.active_at else "creating"))
+        rows = [{"id": f"1i{at}", "name": name, "state": state} for at, (name, state) in enumerate(names)]
+        return {"state": "upgraded", "transitioning": "no", "scale": self.scale, "instances": rows}
+
+
+def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> Session:
+    settings = SimpleNamespace(
+        wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False, steady=steady
+    )
+
+    def act(*words: object) -> None:
+        raise CliError("no logs here")
+
+    return cast(Session, SimpleNamespace(client=node, settings=settings, path=lambda *words: "/".join(words), act=act))
+
+
+def wait(node: Node, goal: Goal = GOAL, **more: float) -> float:
+    """Wait in the time of the node; return how long it took."""
+    wait_for(session_of(node, **more), [goal], clock=lambda: node.now, sleep=node.sleep)
+    return node.now
+
+
+@pytest.mark.parametrize(
+    "node", [Crashing(0), Crashing(0, back_off=3.0), Crashing(0, runs_for=0.9), Crashing(0, runs_for=1.5, back_off=0.1)]
+)
+def test_wait_notices_a_container_that_ends_again_and_again(node: Crashing) -> None:
+    with pytest.raises(CliError, match=r"service shop/web does not keep running") as crash:
+        wait(node, replace(GOAL, is_new=True))
+    assert "shop_web_1 " in (crash.value.why or "")
+    assert node.now <= 3 * PATIENCE
+
+
+def test_wait_fails_at_once_for_a_container_that_ended_for_good() -> None:
+    node = Crashing(0, ends="stopped", back_off=1000.0)
+    with pytest.raises(CliError) as crash:
+        wait(node, Goal("container", "box", "1i1", is_new=True))
+    assert (crash.value.why, node.now < 1) == ("shop_web_1 exited with code 3", True)
+
+
+def test_wait_lets_a_container_try_again_until_what_it_needs_is_there() -> None:
+    assert STEADY < wait(Crashing(0, crashes=2), replace(GOAL, is_new=True)) < 3 * STEADY
+
+
+def test_wait_takes_no_longer_when_nothing_had_to_start() -> None:
+    assert wait(Crashing(0, crashes=0)) == 0
+    assert wait(Crashing(0, crashes=0), replace(GOAL, is_new=True)) >= STEADY
+    assert wait(Crashing(0, crashes=0), replace(GOAL, is_new=True), steady=0) == 0
+
+
+def test_wait_that_is_over_before_the_containers_are_steady_fails_only_if_one_has_ended() -> None:
+    assert wait(Crashing(0, crashes=0), replace(GOAL, is_new=True), timeout=1.0) >= 1
+    with pytest.raises(CliError, match="does not keep running"):
+        wait(Crashing(0, back_off=100.0), replace(GOAL, is_new=True), timeout=1.0)
+
+
+def test_restart_of_each_container_in_turn_is_no_crash() -> None:
+    assert wait(Restarting(0)) >= 6 * 3
+
+
+def test_wait_sees_an_upgraded_service_get_more_containers_and_lose_some() -> None:
+    assert wait(Upgraded(4.0)) >= 4
+    assert wait(Upgraded(0.0, scale=1, fewer_at=4.0)) >= 4
+
+
+def test_wait_fails_soon_for_a_program_that_the_image_does_not_have() -> None:
+    class Missing(Node):
+        def get(self, path: str, **params: str) -> dict[str, Any]:
+            message = 'exec: "ngnix": executable file not found in $PATH'
+            box = {"id": "1i1", "name": "shop_web_1", "state": "error", "transitioningMessage": message}
+            return {"state": "activating", "transitioning": "yes", "scale": 1, "instances": [box]}
+
+    node = Missing(0)
+    with pytest.raises(CliError, match="service shop/web cannot start") as failed:
+        wait(node)
+    assert 'shop_web_1: exec: "ngnix": executable file not found' in (failed.value.why or "")
+    assert node.now < 2 * PATIENCE
+
+
+def test_job_that_runs_again_and_again_is_told_the_label_for_jobs() -> None:
+    with pytest.raises(CliError) as crash:
+        wait(Crashing(0, code=0), replace(GOAL, is_new=True))
+    assert "io.rancher.container.start_once=true" in (crash.value.try_ or "")
+
+
+@pytest.mark.parametrize(
+    ("actions", "is_new", "advice"),
+    [
+        ({"rollback": "", "remove": ""}, False, "`node service rollback shop/web`"),
+        ({"remove": ""}, True, "`node service rm shop/web`"),
+        ({"remove": ""}, False, None),
+    ],
+)
+@pytest.mark.parametrize("fault", ["crash", "error", "late"])
+def test_failure_names_the_way_back_that_loses_nothing(
+    fault: str, actions: dict[str, str], is_new: bool, advice: str | None
+) -> None:
+    node = {"crash": Crashing(0, runs_for=0.0), "error": Node(0), "late": Node(1000.0)}[fault]
+    answer = node.get
+
+    def get(path: str, **params: str) -> dict[str, Any]:
+        failed = {"transitioning": "error"} if fault == "error" else {}
+        return {**answer(path, **params), "actions": actions, **failed}
+
+    node.get = get  # type: ignore[method-assign]
+    with pytest.raises(CliError) as failure:
+        wait(node, replace(GOAL, is_new=is_new))
+    try_ = failure.value.try_ or ""
+    assert ("rm shop/web" in try_, "rollback shop/web" in try_) == ("rm" in str(advice), "rollback" in str(advice))
+
+
+@pytest.mark.parametrize(
+    ("state", "message", "ended"),
+    [
+        ("starting", "exited with code 0", True),
+        ("stopped", "exited with code 0", False),
+        ("stopped", "Exited with code 137", True),
+        ("stopped", None, False),
+        ("running", None, False),
+        ("starting", None, False),
+        ("removed", "exited with code 1", False),
+    ],
+)
+def test_end_of_a_job_or_by_request_is_no_crash(state: str, message: str | None, ended: bool) -> None:
+    assert is_ended({"state": state, "transitioningMessage": message}) == ended
 
 
 def test_wait_counts_containers_once_a_second_and_at_the_end(capsys: pytest.CaptureFixture[str]) -> None:
@@ -54,3 +226,47 @@ def test_wait_that_is_over_tells_what_was_counted_last() -> None:
     with pytest.raises(NotConverged) as late:
         wait_for(session_of(node, timeout=5.5), [GOAL], clock=lambda: node.now, sleep=node.sleep)
     assert "service shop/web is activating, 5 of 30 containers run" in "\n".join(late.value.lines())
+
+
+@pytest.mark.parametrize("progress", ["plain", "none"])
+def test_reason_of_a_wait_that_is_over_is_told_once(progress: str, capsys: pytest.CaptureFixture[str]) -> None:
+    node, reason = Node(active_at=100.0), "nginx:nope is not here and cannot be pulled"
+    answer = node.get
+    node.get = lambda path, **params: {**answer(path, **params), "transitioningMessage": reason}  # type: ignore[method-assign]
+    session = session_of(node, timeout=0.5)
+    cast(SimpleNamespace, session.settings).progress = progress
+    with pytest.raises(NotConverged) as late:
+        wait_for(session, [GOAL], clock=lambda: node.now, sleep=node.sleep)
+    assert (capsys.readouterr().err + "\n".join(late.value.lines())).count(reason) == 1
+
+
+def test_global_service_has_no_wanted_number() -> None:
+    labels = {"labels": {"io.rancher.scheduler.global": "true"}}
+    node = Node(active_at=0.0)
+    answer = node.get
+    node.get = lambda path, **params: {**answer(path, **params), "launchConfig": labels}  # type: ignore[method-assign]
+    assert look(session_of(node), GOAL).text == "active, 30 containers run"
+
+
+def test_scale_counts_containers_without_their_sidekicks() -> None:
+    label = "io.rancher.service.launch.config"
+    configs: tuple[dict[str, str], ...] = ({}, {label: "io.rancher.service.primary.launch.config"}, {label: "data"})
+    row = {"scale": 2, "instances": [{"state": "running", "labels": each} for each in configs]}
+    assert count_running(row) == 2
+
+
+@pytest.mark.parametrize(("starts", "has_crashed"), [(1, False), (2, True)])
+def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, has_crashed: bool) -> None:
+    watch, row = Watch(), {"id": "1i1", "state": "starting", "transitioningMessage": "Exited with code 143"}
+    watch.note([{**row, "startCount": 1}], 0)
+    watch.note([{**row, "startCount": starts}], 2 * PATIENCE)
+    assert watch.has_crashed(2 * PATIENCE) == has_crashed
+
+
+@pytest.mark.parametrize(("until", "watched"), [(None, [2, 3]), (2, [1, 3])])
+def test_containers_that_an_upgrade_or_a_rollback_replaces_are_not_watched(
+    until: int | None, watched: list[int]
+) -> None:
+    upgrade = {"inServiceStrategy": {"newAfterIndex": 1, "newUntilIndex": until}}
+    row = {"state": "upgrading", "upgrade": upgrade, "instances": [{"createIndex": each} for each in (1, 2, 3)]}
+    assert [each["createIndex"] for each in progress_of(GOAL, row).containers] == watched

@@ -1,0 +1,403 @@
+"""`compose`: the commands and options of rancher-compose, and `ps`, `config` and `diff`."""
+
+import json
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from node.cli.commands.containers import print_containers
+from node.cli.commands.logs import MAX_LINES, print_logs
+from node.cli.compose.deployment import Deployment, choose_services, interval
+from node.cli.compose.files import FileOptions, load_project
+from node.cli.compose.jobs import STEADY
+from node.cli.compose.plan import Planned, UpOptions, find_differences, find_orphans, plan_json, plan_lines
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack
+from node.cli.errors import FAILED, USAGE, CliError
+from node.cli.finding import Named
+from node.cli.inputs import check_name
+from node.cli.lazy import Command, Group
+from node.cli.names import GONE, candidates_of
+from node.cli.options import list_options, progress_options, reach_options
+from node.cli.session import Session, is_coloured, pass_session
+from node.compose.syntax import render_yaml
+from node.compose.write import resolved
+from node.config import VERSION
+from node.state.rules import MAX_SCALE
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+HINTS = {
+    "exec": "exec -it STACK/SERVICE sh",
+    "run": "container create NAME IMAGE",
+    "build": "docker HOST build",
+    "ls": "stack ls",
+    "kill": "compose stop",
+    "top": "stats STACK/SERVICE",
+    "events": "events",
+}
+LOG_LINES = 100
+_MARKS = {"+": "green", "-": "red", "~": "yellow"}
+
+
+def _shared(func: F) -> F:
+    return progress_options("How long to wait while nothing moves", steady=STEADY)(reach_options(env=False)(func))
+
+
+def _pace(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
+    """The options for batches; None: as the files say."""
+    size = click.option(
+        "--batch-size",
+        type=click.IntRange(1, MAX_SCALE),
+        metavar="N",
+        default=batch_size,
+        help=f"Containers at a time; default: {batch_size or 'as in the files, or 2'}.",
+    )
+    pause = click.option(
+        "--interval",
+        type=click.IntRange(min=0),
+        metavar="MS",
+        default=milliseconds,
+        help=f"Milliseconds between batches; default: {milliseconds or 'as in the files, or 1000'}.",
+    )
+    return lambda func: size(pause(func))
+
+
+_services = click.argument("services", nargs=-1)
+_detach = click.option(
+    "--detach", "-d", is_flag=True, help="Return when the services run, and do not follow their logs."
+)
+
+
+@click.group(
+    "compose",
+    cls=Group,
+    hints=HINTS,
+    examples=(
+        "node compose up -d",
+        "node compose -p shop -f compose.yaml -f production.yaml diff",
+        "node compose up -d --upgrade",
+        "node compose up -d --rollback",
+    ),
+)
+@click.option(
+    "--file", "-f", "files", multiple=True, metavar="FILE|-", help="Compose file; later ones change earlier ones."
+)
+@click.option("--project-name", "-p", metavar="STACK", help="Default: `name` in the file, or the name of its folder.")
+@click.option("--rancher-file", "-r", metavar="FILE", help="Default: rancher-compose.yml beside the compose file.")
+@click.option("--env-file", "-e", "env_files", multiple=True, metavar="FILE", help="Variables; default: .env.")
+@click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Also the services of this profile.")
+@click.option("--verbose", "--debug", is_flag=True, help="Say what is looked up and found.")
+@click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
+@_shared
+@click.pass_context
+def command(ctx: click.Context, /, **options: Any) -> None:
+    """Run the services of compose files as a stack.
+
+    Reads docker-compose.yml or compose.yaml of any version, and rancher-compose.yml.  Commands concern all services of
+    the files, or those that are named.
+    """
+    ctx.obj = FileOptions(**options)
+
+
+def _open(session: Session, named: Sequence[str], *, warns: bool = False) -> Deployment:
+    """Read the files and look the stack up; only commands that use the settings of services print warnings."""
+    options: FileOptions = click.get_current_context().obj
+    report = Report(session, verbose=options.verbose)
+    stacks = []
+
+    def variables(name: str) -> Mapping[str, str]:
+        stacks.append(RemoteStack(session, report, check_name(name, "stack")))
+        return (stacks[0].row or {}).get("environment") or {}
+
+    project = load_project(options, named, report, variables)
+    for name in project.services:
+        report.debug(f"[0/0] [{name}]: Adding")
+    for warning in project.warnings if warns else ():
+        report.warn(warning)
+    return Deployment(project, stacks[0], report)
+
+
+def _finish(work: Deployment, names: Sequence[str], *, follows: bool = False) -> None:
+    """Print the services for --json, or follow their logs."""
+    if work.stack.session.settings.json:
+        click.echo(json.dumps(work.stack.rows(names), indent=2))
+    elif follows:
+        _print_logs(work, names, LOG_LINES, follow=True)
+
+
+def _print_logs(work: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False) -> None:
+    services = candidates_of(row for row in work.stack.rows(names) if row["kind"] == "service")
+    body = {"follow": follow, "lines": lines}
+    print_logs(work.stack.session, Named((), tuple(services)), body, prefixed=True, timestamps=timestamps)
+
+
+def _print_plan(session: Session, plan: Sequence[Planned], nothing: str) -> None:
+    if session.settings.json:
+        click.echo(plan_json(plan))
+        return
+    lines, colour = list(plan_lines(plan)), is_coloured(sys.stdout, session.settings, session.variables)
+    for line in lines:
+        click.secho(line, fg=_MARKS.get(line[0]), color=colour)
+    if not lines:
+        session.note(nothing)
+
+
+@command.command(
+    "up",
+    examples=(
+        "node compose up -d",
+        "node compose up --upgrade --prune --plan",
+        "node compose up -d --upgrade --pull web",
+        "node compose up -d --confirm-upgrade",
+    ),
+)
+@_services
+@_detach
+@click.option("--pull", "-p", is_flag=True, help="Pull the images first.")
+@click.option("--upgrade", "-u", "--recreate", is_flag=True, help="Upgrade services that differ from the files.")
+@click.option("--force-upgrade", "--force-recreate", is_flag=True, help="Upgrade services even if they do not differ.")
+@click.option("--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades: no way back.")
+@click.option("--rollback", "-r", is_flag=True, help="Go back to the old containers, and do nothing else.")
+@_pace(None, None)
+@click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
+@click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
+@_shared
+@pass_session
+def up(session: Session, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
+    """Create and start services, and follow their logs.
+
+    Services that exist get new containers only with --upgrade.  The old ones are kept until --confirm-upgrade, so that
+    --rollback can start them again.
+    """
+    options = UpOptions(**given)
+    if options.rollback and (options.confirm_upgrade or options.prune):
+        raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune")
+    work = _open(session, services, warns=True)
+    plan = work.plan(services, options)
+    if only_plan:
+        _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
+        return
+    work.up(plan, options)
+    _finish(work, choose_services(work.project, services), follows=not detach)
+
+
+@command.command("create", examples=("node compose create", "node compose create web"))
+@_services
+@_shared
+@pass_session
+def create(session: Session, services: tuple[str, ...]) -> None:
+    """Create the services that are missing, and start none."""
+    work, options = _open(session, services, warns=True), UpOptions(start=False)
+    work.up([each for each in work.plan(services, options) if "update" not in each.steps], options)
+    _finish(work, choose_services(work.project, services))
+
+
+@command.command("start", examples=("node compose start -d", "node compose start web"))
+@_services
+@_detach
+@_shared
+@pass_session
+def start(session: Session, services: tuple[str, ...], detach: bool) -> None:
+    """Start services that exist, and follow their logs."""
+    work = _open(session, services)
+    work.start(choose_services(work.project, services, with_needed=True))
+    _finish(work, choose_services(work.project, services), follows=not detach)
+
+
+@command.command("stop", examples=("node compose stop", "node compose stop web"))
+@_services
+@click.option("--timeout", "-t", type=int, metavar="SECONDS", help="Has no effect: see stop_grace_period.")
+@_shared
+@pass_session
+def stop(session: Session, services: tuple[str, ...], timeout: int | None) -> None:
+    """Stop services, and keep their containers."""
+    work = _open(session, services)
+    if timeout is not None:
+        work.report.warn("--timeout is ignored: stop_grace_period in the file says how long a container may take")
+    work.stop(names := choose_services(work.project, services))
+    _finish(work, names)
+
+
+command.add_command(
+    Command(
+        "down",
+        callback=stop.callback,
+        params=stop.params,
+        help="The same as stop; `rm` removes services.",
+        examples=("node compose down", "node compose down web"),
+    )
+)
+
+
+@command.command("restart", examples=("node compose restart", "node compose restart web --batch-size 2"))
+@_services
+@_pace(1, 1000)
+@_shared
+@pass_session
+def restart(session: Session, services: tuple[str, ...], batch_size: int, interval: int) -> None:
+    """Restart the containers of services, batch by batch."""
+    work = _open(session, services)
+    work.restart(names := choose_services(work.project, services), batch_size, interval)
+    _finish(work, names)
+
+
+@command.command("scale", examples=("node compose scale web=3", "node compose scale web=3 worker=0"))
+@click.argument("scales", nargs=-1, required=True, metavar="SERVICE=N...")
+@_shared
+@pass_session
+def scale(session: Session, scales: tuple[str, ...]) -> None:
+    """Set the number of containers of services."""
+    given = {}
+    for text in scales:
+        name, _, number = text.partition("=")
+        if not number.isdecimal() or len(number) > 9 or int(number) > MAX_SCALE:
+            raise click.BadParameter(f"expected SERVICE=N with 0 to {MAX_SCALE}, such as web=3, got {text[:60]!r}")
+        given[name] = int(number)
+    work = _open(session, list(given))
+    work.scale({choose_services(work.project, [name])[0]: number for name, number in given.items()})
+    _finish(work, choose_services(work.project, list(given)))
+
+
+@command.command("rm", examples=("node compose rm web", "node compose rm --force"))
+@_services
+@click.option("--force", "-f", "--yes", "-y", is_flag=True, help="Do not ask; scripts need it to remove all services.")
+@_shared
+@pass_session
+def rm(session: Session, services: tuple[str, ...], force: bool) -> None:
+    """Remove services; stack, volumes and secrets stay."""
+    work = _open(session, services)
+    names = work.existing(choose_services(work.project, services))
+    question = f"Remove {', '.join(names)} of stack {work.stack.name}{session.where}? Volumes stay."
+    session.confirm(question, yes=force or not names or (bool(services) and not sys.stdin.isatty()))
+    work.remove(names)
+    _finish(work, names)
+
+
+@command.command("pull", examples=("node compose pull", "node compose pull web --cached"))
+@_services
+@click.option("--cached", "-c", is_flag=True, help="Only on hosts that have some version of the image.")
+@_shared
+@pass_session
+def pull(session: Session, services: tuple[str, ...], cached: bool) -> None:
+    """Pull the images of services on their hosts."""
+    work = _open(session, services)
+    work.pull(names := choose_services(work.project, services), cached=cached)
+    _finish(work, names)
+
+
+@command.command("upgrade", examples=("node compose upgrade web web-v2", "node compose upgrade web web-v2 --cleanup"))
+@click.argument("old")
+@click.argument("new")
+@click.option(
+    "--scale", type=click.IntRange(1, MAX_SCALE), metavar="N", help="Of NEW in the end; default: that of OLD."
+)
+@_pace(2, 2000)
+@click.option(
+    "--update-links/--no-update-links", default=True, help="Have links to OLD lead to NEW, too (the default)."
+)
+@click.option("--wait", "-w", is_flag=True, help="Return when NEW has taken over.")
+@click.option("--pull", "-p", is_flag=True, help="Pull the images of NEW first.")
+@click.option("--cleanup", "-c", is_flag=True, help="Wait, and then remove OLD.")
+@_shared
+@pass_session
+def upgrade(session: Session, /, old: str, new: str, **given: Any) -> None:
+    """Have service NEW take over from OLD, batch by batch.
+
+    Of OLD the files need only the name.  To give a service itself new containers, use `up --upgrade`.
+    """
+    work = _open(session, [new], warns=True)
+    old, new = work.project.names.get(old, old), choose_services(work.project, [new])[0]
+    if given["pull"]:
+        work.pull([new], cached=False)
+    pace = {"batchSize": given["batch_size"], "intervalMillis": interval(given["interval"])}
+    work.begin_replacing(old, new, {"finalScale": given["scale"], "updateLinks": given["update_links"], **pace})
+    if given["wait"] or given["cleanup"]:
+        work.finish_replacing(old, new, cleanup=given["cleanup"])
+    _finish(work, [old, new])
+
+
+@command.command("logs", examples=("node compose logs", "node compose logs web --follow --lines 20"))
+@_services
+@click.option("--follow", "-f", is_flag=True, help="Follow new output, until Ctrl-C.")
+@click.option(
+    "--lines",
+    "--tail",
+    "-n",
+    type=click.IntRange(0, MAX_LINES),
+    default=LOG_LINES,
+    metavar="N",
+    help="Of each container.",
+)
+@click.option("--timestamps", "-t", is_flag=True, help="Show the time of each line.")
+@reach_options(env=False)
+@pass_session
+def logs(session: Session, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool) -> None:
+    """Print the logs of services, from all hosts."""
+    work = _open(session, services)
+    _print_logs(
+        work, work.existing(choose_services(work.project, services)), lines, follow=follow, timestamps=timestamps
+    )
+
+
+@command.command("ps", examples=("node compose ps", "node compose ps web --json"))
+@_services
+@list_options()
+@reach_options(env=False)
+@pass_session
+def ps(session: Session, services: tuple[str, ...]) -> None:
+    """List the containers of services."""
+    work = _open(session, services)
+    work.stack.refresh(with_containers=True)
+    rows = work.stack.rows(work.existing(choose_services(work.project, services)))
+    print_containers(
+        session, [each for row in rows for each in row.get("instances") or () if each["state"] not in GONE]
+    )
+
+
+@command.command("config", examples=("node compose config", "node compose config --quiet"))
+@click.option("--services", "only_names", is_flag=True, help="Print the names of the services only.")
+@click.option("--quiet", "-q", is_flag=True, help="Only check the files.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@pass_session
+def config(session: Session, only_names: bool, quiet: bool, as_json: bool) -> None:
+    """Check the files, and print what they come to.
+
+    It needs no cluster, so variables that only the stack has are not set.  Values of secrets are not printed.
+    """
+    options: FileOptions = click.get_current_context().obj
+    report = Report(session, verbose=options.verbose)
+    project = load_project(options, (), report, lambda name: {})
+    for warning in project.warnings:
+        report.warn(warning)
+    if quiet:
+        return
+    whole = resolved(project.name, project.services.values())
+    whole["services"] |= dict.fromkeys(project.placeholders)
+    if as_json or session.settings.json:
+        click.echo(json.dumps(list(whole["services"]) if only_names else whole, indent=2))
+    else:
+        click.echo("".join(f"{name}\n" for name in whole["services"]) if only_names else render_yaml(whole), nl=False)
+
+
+@command.command("diff", examples=("node compose diff", "node compose diff web --json"))
+@_services
+@_shared
+@pass_session
+def diff(session: Session, services: tuple[str, ...]) -> None:
+    """Compare the stack with the files, field by field.
+
+    Exits with 0 if nothing differs, with 1 if something does, and with 2 if they cannot be compared.
+    """
+    try:
+        work = _open(session, services, warns=True)
+        found = find_differences(work.project, work.stack, choose_services(work.project, services))
+    except CliError as error:
+        error.show()
+        raise click.exceptions.Exit(USAGE) from None
+    found += [] if services else find_orphans(work.project, work.stack)
+    _print_plan(session, found, f"stack {work.stack.name} is as the files say")
+    if any(each.steps or each.differences for each in found):
+        raise click.exceptions.Exit(FAILED)

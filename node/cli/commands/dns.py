@@ -1,0 +1,200 @@
+"""`dns lookup`: look up a name as a container does, and show which server answered what, and from where.
+
+The container's host sends the questions from the container's network.  This module applies the search list as C
+libraries do, writes the messages and prints them.
+"""
+
+import base64
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address
+from typing import Any
+
+import click
+from dnslib import QTYPE, RCODE, DNSError, DNSRecord
+
+from dns.zone import NAMESERVER_ADDRESS, Zone
+from node.cli.completing import complete_names
+from node.cli.errors import FAILED, CliError
+from node.cli.lazy import Command, Group
+from node.cli.options import list_options, reach_options
+from node.cli.output import Column
+from node.cli.session import Session, pass_session
+from node.host.resolvers import ResolvConf, parse_resolv_conf
+
+Json = dict[str, Any]
+TYPES = ("A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "SRV", "TXT")
+
+
+@click.group("dns", cls=Group, examples=("node dns lookup nginx --from web_box_1", "node dns lookup --help"))
+def command() -> None:
+    """Look up names as containers do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """What one server said to one question."""
+
+    name: str
+    server: str
+    milliseconds: float
+    message: DNSRecord | None
+    source: str
+    """Who answered, and from where; or why there is no answer."""
+
+    @property
+    def result(self) -> str:
+        """The data of the answer section, or why there is none."""
+        if self.message is None:
+            return "no answer"
+        data = [str(record.rdata) for record in self.message.rr]
+        return ", ".join(data) or {0: "no record of this type"}.get(self.message.header.rcode, self.code)
+
+    @property
+    def code(self) -> str:
+        """The response code by name."""
+        return "" if self.message is None else RCODE[self.message.header.rcode]
+
+
+@command.command(
+    "lookup",
+    cls=Command,
+    examples=(
+        "node dns lookup nginx --from web_box_1",
+        "node dns lookup example.com --from web_box_1 --type AAAA",
+        "node dns lookup 10.42.0.2 --from web_box_1",
+    ),
+)
+@click.argument("name")
+@click.option(
+    "--from",
+    "container",
+    metavar="CONTAINER",
+    required=True,
+    shell_complete=complete_names("container"),
+    help="Ask as this container does.",
+)
+@click.option("--type", "qtype", type=click.Choice(TYPES, case_sensitive=False), help="Record type; default: A.")
+@click.option("--messages", is_flag=True, help="Print the whole messages, as dig does.")
+@list_options()
+@reach_options()
+@pass_session
+def lookup(session: Session, name: str, container: str, qtype: str | None, messages: bool) -> int:
+    """Look up NAME as a container does: with its resolv.conf, from its network.
+
+    Exits with 1 if no server knows the name.
+    """
+    found = session.find("container", container)
+    if "lookup" not in (found.row.get("actions") or {}):
+        raise CliError(
+            f"{found.names[0]} cannot ask", f"it is {found.row['state']}", f"`node container start {found.names[0]}`"
+        )
+    asker = _Asker(session, found.id, _host_of(session, found.row))
+    answers = asker.look_up(name, qtype)
+    if messages:
+        click.echo("\n\n".join(f";; {each.server}: {each.source}\n{each.message or ''}" for each in answers))
+    else:
+        _show(session, answers)
+    return 0 if answers and answers[-1].message is not None and answers[-1].message.rr else FAILED
+
+
+def _host_of(session: Session, row: Json) -> str:
+    host = session.client.get(session.path("host", row["hostId"]))
+    return str(host.get("name") or host["id"])
+
+
+def expand_name(name: str, conf: ResolvConf) -> Iterator[str]:
+    """Yield the names that C libraries try: with a dot in it, first the name itself; a final dot ends the search."""
+    if name.endswith("."):
+        yield name
+        return
+    searched = [f"{name}.{domain}" for domain in conf.search]
+    yield from (name, *searched) if "." in name else (*searched, name)
+
+
+class _Asker:
+    """Sends questions through the container's host."""
+
+    def __init__(self, session: Session, container_id: str, host: str) -> None:
+        self._session = session
+        self._container_id = container_id
+        self._host = host
+        self.resolv_conf = ""
+
+    def look_up(self, name: str, qtype: str | None) -> list[Answer]:
+        """Ask until a server knows the name, or none answers."""
+        # Only our DNS server knows this name: this shows whether it answers, and what is in the resolv.conf.
+        first = self._ask(Zone().nameserver, "A")
+        is_ours = any(each.message is not None and _is_ours(each.message) for each in first)
+        try:
+            names: Sequence[str] = [ip_address(name).reverse_pointer]
+            qtype = qtype or "PTR"
+        except ValueError:
+            names = [*expand_name(name, parse_resolv_conf(self.resolv_conf))]
+        answers: list[Answer] = []
+        for each in names:
+            answers += self._ask(each, qtype or "A", is_ours=is_ours)
+            last = answers[-1].message if answers else None
+            if last is None or last.rr:
+                break
+        return answers
+
+    def _ask(self, name: str, qtype: str, *, is_ours: bool = True) -> list[Answer]:
+        try:
+            query = bytes(DNSRecord.question(name, qtype.upper()).pack())
+        except (DNSError, UnicodeError) as error:
+            raise CliError(f"{name} is no name that DNS can carry", str(error)) from None
+        told = self._session.act("container", self._container_id, "lookup", {"query": base64.b64encode(query).decode()})
+        self.resolv_conf = str(told["resolvConf"])
+        return [self._read(name, each, told["forwardsTo"], is_ours=is_ours) for each in told["tries"]]
+
+    def _read(self, name: str, tried: Json, forwards_to: Sequence[str], *, is_ours: bool) -> Answer:
+        message, source = None, str(tried["error"] or "")
+        if tried["answer"]:
+            try:
+                message = DNSRecord.parse(base64.b64decode(tried["answer"]))
+                source = self._source(str(tried["server"]), message, forwards_to, is_ours=is_ours)
+            except DNSError as error:
+                source = f"its answer cannot be read: {error}"
+        return Answer(name, str(tried["server"]), float(tried["milliseconds"]), message, source)
+
+    def _source(self, server: str, message: DNSRecord, forwards_to: Sequence[str], *, is_ours: bool) -> str:
+        if server != NAMESERVER_ADDRESS:
+            return "a resolver of the container's own"
+        if not is_ours:
+            return f"another program on {self._host}, not Corral: see `node doctor` there"
+        if message.header.aa:
+            return f"Corral's names, on {self._host}"
+        return f"{', '.join(forwards_to) or 'no resolver'}, asked by {self._host}"
+
+
+def _is_ours(message: DNSRecord) -> bool:
+    return bool(message.header.aa) and [str(record.rdata) for record in message.rr] == [NAMESERVER_ADDRESS]
+
+
+def _show(session: Session, answers: Sequence[Answer]) -> None:
+    columns = [
+        Column("QUESTION", lambda row: row["name"], is_whole=True),
+        Column("ANSWER", lambda row: row["result"], is_whole=True),
+        Column("SERVER", lambda row: row["server"]),
+        Column("FROM", lambda row: row["source"], is_whole=True),
+        Column("TIME", lambda row: f"{row['milliseconds']:.1f} ms"),
+    ]
+    session.printer.rows(columns, [_as_json(each) for each in answers])
+
+
+def _as_json(answer: Answer) -> Json:
+    records = [] if answer.message is None else answer.message.rr
+    return {
+        "id": answer.name,
+        "name": answer.name,
+        "server": answer.server,
+        "source": answer.source,
+        "result": answer.result,
+        "code": answer.code or None,
+        "milliseconds": answer.milliseconds,
+        "records": [
+            {"name": str(each.rname), "type": QTYPE[each.rtype], "ttl": each.ttl, "data": str(each.rdata)}
+            for each in records
+        ],
+    }

@@ -1,0 +1,139 @@
+"""`host drain`: moves the containers of hosts elsewhere, and shows what still moves and what stays."""
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import click
+
+from node.cli.completing import complete_names
+from node.cli.confirming import count
+from node.cli.errors import Interrupted, NotConverged
+from node.cli.lazy import Command
+from node.cli.names import Candidate
+from node.cli.options import reach_options, wait_options
+from node.cli.output import clean, parse_span
+from node.cli.session import Session, pass_session
+from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+
+Json = dict[str, Any]
+
+NAMED = 3
+"""How many containers a line of progress names."""
+
+
+def drain_of(row: Json) -> Json:
+    """Return the drain of a host as the API has it; one that was activated meanwhile counts as drained."""
+    return row.get("drain") or {"state": "drained", "containers": []}
+
+
+def _left(row: Json) -> list[Json]:
+    """Return the containers that still have to go."""
+    return [each for each in drain_of(row)["containers"] if each["progress"] in ("moving", "waiting")]
+
+
+def _tell(each: Json) -> str:
+    return clean(each["name"] + (f": {each['why']}" if each["why"] else ""))
+
+
+def _brief(each: Json) -> str:
+    """Return what a container waits for without the details, which may name every host."""
+    return _tell({**each, "why": each["why"].partition(": ")[0]} if each["progress"] == "waiting" else each)
+
+
+def tell_progress(name: str, row: Json, total: int) -> str:
+    """Return one line about a host that is drained."""
+    left = _left(row)
+    if not left:
+        return f"host {clean(name)}: drained"
+    # What cannot move now comes first: someone may have to make room.
+    told = [_brief(each) for each in sorted(left, key=lambda each: each["progress"] != "waiting") if each["why"]]
+    more = "; ".join(told[:NAMED]) + ("; …" if len(told) > NAMED else "")
+    return f"host {clean(name)}: {total - len(left)} of {count(total, 'container')} gone{more and f' ({more})'}"
+
+
+def wait_for_drains(
+    session: Session,
+    found: Sequence[Candidate],
+    deadline: float | None,
+    *,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> list[Json]:
+    """Return the hosts once nothing moves any more.
+
+    Raises NotConverged if nothing has moved for the time that one waits; before a deadline it goes on.
+    """
+    display, names = display_for(session), ", ".join(clean(each.names[0]) for each in found)
+    total: dict[str, int] = {}
+    started = moved = clock()
+    before: object = None
+    try:
+        while True:
+            rows = [session.client.get(session.path("host", each.id)) for each in found]
+            for row in rows:
+                total[row["id"]] = max(total.get(row["id"], 0), len(_left(row)))
+            lines = [tell_progress(one.names[0], row, total[row["id"]]) for one, row in zip(found, rows, strict=True)]
+            display.show(lines)
+            left, now = [_left(row) for row in rows], clock()
+            if not any(left):
+                return rows
+            if left != before:
+                before, moved = left, now
+            if now - max(moved, started + (deadline or 0)) >= session.settings.wait_timeout:
+                what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
+                try_ = f"it continues: see `node host ls`; `node host activate {names}` takes it back"
+                raise NotConverged(what, "; ".join(_tell(each) for rest in left for each in rest), try_)
+            sleep(POLL_SECONDS if now - started < SLOW_AFTER else SLOW_POLL_SECONDS)
+    except KeyboardInterrupt:
+        try_ = f"`node host ls` shows how far it is; `node host activate {names}` takes it back"
+        raise Interrupted(f"stopped waiting; the drain of {names} continues", try_=try_) from None
+    finally:
+        display.end()
+
+
+def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None) -> float | None:
+    return None if value is None else 0.0 if value in ("0", "0s") else parse_span(value)
+
+
+@click.command("drain", cls=Command, examples=("node host drain h2", "node host drain h2 --deadline 10m"))
+@click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
+@click.option(
+    "--deadline",
+    metavar="TIME",
+    callback=_read_deadline,
+    help="Stop what is still there after this time, such as 90s or 10m; it starts again once the host is activated.",
+)
+@wait_options()
+@reach_options()
+@pass_session
+def drain(session: Session, hosts: Sequence[str], deadline: float | None) -> None:
+    """Move the containers of hosts elsewhere, for example before a restart; `host activate` takes it back.
+
+    Each service starts a new container on another host before the old one stops.  What cannot move keeps running, and
+    is named with the reason: containers with data on the host, those of global services, and stand-alone ones.
+    """
+    found = session.find_all("host", hosts)
+    for each in found:
+        session.act(
+            "host", each.id, "evacuate", None if deadline is None else {"deadlineMillis": round(deadline * 1000)}
+        )
+    if not session.settings.wait:
+        for each in found:
+            session.printer.one(each.row, f"draining {each.names[0]}")
+        return
+    for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
+        _tell_rest(session, each.names[0], row)
+        session.printer.one(row, f"drained {each.names[0]}")
+
+
+def _tell_rest(session: Session, name: str, row: Json) -> None:
+    """Name what is still on a drained host."""
+    rest = drain_of(row)["containers"]
+    for progress, verb in (("staying", "still run"), ("stopped", "stopped")):
+        named = [each for each in rest if each["progress"] == progress]
+        if named:
+            session.note(f"{count(len(named), 'container')} {verb} on {clean(name)}:")
+            for each in named:
+                session.note(f"  {_tell(each)}")
+    session.note(f"next: `node host activate {clean(name)}` lets it run containers again")

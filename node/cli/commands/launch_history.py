@@ -1,0 +1,137 @@
+"""`service history`: what a service ran before, and what has changed in between."""
+
+import json
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import click
+
+from node.cli.completing import complete_names
+from node.cli.errors import CliError
+from node.cli.lazy import Command
+from node.cli.names import Candidate
+from node.cli.options import list_options, reach_options
+from node.cli.output import Column, render_age
+from node.cli.session import Session, pass_session
+
+Json = dict[str, Any]
+
+HIDDEN = "(hidden)"
+_NAMED = ("environment", "labels")
+"""Fields whose entries are listed one by one."""
+_SECRET = ("environment.", "volumeOptions", "healthCmd")
+"""The beginning of fields whose values may be passwords."""
+
+
+def versions_of(session: Session, found: Candidate) -> list[Json]:
+    """Return what a service runs and has run, lowest number first."""
+    rows = session.client.list(f"{session.path('service', found.id)}/launchversions")
+    return [{**row, "id": row["number"]} for row in rows]
+
+
+def pick_version(found: Candidate, versions: Sequence[Json], number: int) -> Json:
+    """Return the version with this number."""
+    row = next((each for each in versions if each["number"] == number), None)
+    if row is None:
+        known = ", ".join(str(each["number"]) for each in versions)
+        why = f"there are: {known}" + ("; older ones are forgotten" if versions[0]["number"] > 1 else "")
+        raise CliError(f"{found.names[0]} has no version {number}", why, f"see `node service history {found.names[0]}`")
+    return row
+
+
+def changes_between(before: Json, after: Json, *, with_values: bool = False) -> list[Json]:
+    """Return the fields that differ between two versions; values of environment variables only if asked for."""
+    old, new = dict(_fields_of(before)), dict(_fields_of(after))
+    return [
+        {"id": name, "field": name, "before": _shown(old, name, with_values), "after": _shown(new, name, with_values)}
+        for name in _changed(before, after)
+    ]
+
+
+def _changed(before: Json, after: Json) -> list[str]:
+    old, new = dict(_fields_of(before)), dict(_fields_of(after))
+    return [name for name in sorted({*old, *new}) if old.get(name) != new.get(name)]
+
+
+def _shown(fields: Mapping[str, str], name: str, with_values: bool) -> str | None:
+    is_secret = any(each in name for each in _SECRET) and not with_values
+    return HIDDEN if is_secret and name in fields else fields.get(name)
+
+
+def _fields_of(version: Json) -> Iterator[tuple[str, str]]:
+    yield from _flat("", version["launchConfig"])
+    for each in version["secondaryLaunchConfigs"]:
+        yield from _flat(f"{each['name']}: ", each)
+
+
+def _flat(prefix: str, config: Json) -> Iterator[tuple[str, str]]:
+    """Yield the fields of a launch config, and each entry of its maps by itself."""
+    for name, value in config.items():
+        if isinstance(value, dict):
+            yield from _flat(f"{prefix}{name}.", value)
+        elif name == "imageUuid":
+            yield f"{prefix}image", str(value).removeprefix("docker:")
+        elif value not in (None, [], "") and name != "type":
+            yield f"{prefix}{name}", value if isinstance(value, str) else json.dumps(value)
+
+
+def _in_short(field: str) -> str:
+    """Return `healthCheck` for all fields of a health check, but `environment.MODE` as it is."""
+    prefix, _, name = field.rpartition(": ")
+    head = name.partition(".")[0]
+    return field if head in _NAMED else f"{prefix}: {head}" if prefix else head
+
+
+def _with_changes(versions: Sequence[Json]) -> list[Json]:
+    """Add to each version the fields in which it differs from the one before it."""
+    pairs = zip([None, *versions], versions, strict=False)
+    return [
+        {**row, "changes": [] if old is None else list(dict.fromkeys(map(_in_short, _changed(old, row))))}
+        for old, row in pairs
+    ]
+
+
+@click.command(
+    "history",
+    cls=Command,
+    examples=(
+        "node service history web/nginx",
+        "node service history web/nginx --diff 3 4",
+    ),
+)
+@click.argument("service", shell_complete=complete_names("service"))
+@click.option("--diff", nargs=2, type=int, metavar="N M", help="What differs between versions N and M.")
+@click.option("--values", is_flag=True, help="With --diff: also the values of environment variables.")
+@list_options()
+@reach_options()
+@pass_session
+def history(session: Session, service: str, diff: tuple[int, int] | None, values: bool) -> None:
+    """List what a service runs and ran before: its last ten images and settings.
+
+    CHANGES are the fields in which a version differs from the one above it.
+    """
+    found = session.find("service", service)
+    if (found.row.get("type") or "service") != "service":
+        raise CliError(f"{found.names[0]} has no containers of its own", "it is an alias", "see the services behind it")
+    versions = versions_of(session, found)
+    if diff is None:
+        now = time.time()
+        columns = [
+            Column("VERSION", lambda row: row["number"]),
+            Column("IMAGE", lambda row: str(row["launchConfig"]["imageUuid"]).removeprefix("docker:")),
+            Column("REPLACED", lambda row: f"{render_age(row['untilTS'], now)} ago" if row["until"] else "runs now"),
+            Column("CHANGES", lambda row: ", ".join(row["changes"])),
+        ]
+        session.printer.rows(columns, _with_changes(versions))
+        return
+    before, after = (pick_version(found, versions, number) for number in diff)
+    columns = [
+        Column("FIELD", lambda row: row["field"]),
+        Column(f"VERSION {diff[0]}", lambda row: row["before"]),
+        Column(f"VERSION {diff[1]}", lambda row: row["after"]),
+    ]
+    rows = changes_between(before, after, with_values=values)
+    session.printer.rows(columns, rows)
+    if not values and any(HIDDEN in (row["before"], row["after"]) for row in rows):
+        session.note("--values shows the environment variables, too: they may be passwords")

@@ -1,0 +1,114 @@
+"""`rebalance`: shows which containers would move so that all hosts have equal shares, asks, and moves them."""
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import click
+
+from node.cli.completing import complete_names
+from node.cli.confirming import count
+from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.lazy import Command
+from node.cli.names import GONE
+from node.cli.options import reach_options, wait_options
+from node.cli.output import Column, clean
+from node.cli.session import Session, pass_session
+from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+
+Json = dict[str, Any]
+
+
+@click.command(
+    "rebalance",
+    cls=Command,
+    examples=("node rebalance --dry-run", "node rebalance web/nginx", "node rebalance --all --yes"),
+)
+@click.argument("services", nargs=-1, shell_complete=complete_names("service"))
+@click.option("--all", "is_all", is_flag=True, help="All services of the environment; the same as naming none.")
+@click.option("--dry-run", is_flag=True, help="Only show the moves.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@wait_options()
+@reach_options()
+@pass_session
+def command(session: Session, services: Sequence[str], is_all: bool, dry_run: bool, yes: bool) -> None:
+    """Move containers so that all hosts have equal shares, for example after a host has joined or returned.
+
+    Each container starts on its new host before the old one stops, one at a time or a tenth of a large service.
+    Nothing moves that has data on its host.
+    """
+    if services and is_all:
+        raise click.UsageError("name services or use --all, not both")
+    moves = _find_moves(session, services)
+    if moves or session.settings.json:
+        session.printer.rows(_columns(session), moves)
+    else:
+        session.note("nothing to move: all hosts have their share, as far as containers can move")
+    if dry_run or not moves:
+        return
+    session.confirm(f"Move {count(len(moves), 'container')}{session.where}?", yes=yes)
+    for move in moves:
+        session.act("container", move["containerId"], "migrate", {"hostId": move["toHostId"]})
+    if session.settings.wait:
+        wait_for_moves(session, moves)
+
+
+def _find_moves(session: Session, services: Sequence[str]) -> list[Json]:
+    owners = [session.path("service", each.id) for each in session.find_all("service", services)] if services else []
+    found: dict[str, Json] = {}
+    for path in owners or [session.scope]:
+        for move in session.client.get(f"{path}/moves")["moves"]:
+            found[move["containerId"]] = {"id": move["containerId"], **move}
+    return list(found.values())
+
+
+def _columns(session: Session) -> list[Column]:
+    names = {row["id"]: row.get("name") for row in session.list("host")}
+    return [
+        Column("CONTAINER", lambda row: row["name"]),
+        Column("FROM", lambda row: names.get(row["hostId"], row["hostId"])),
+        Column("TO", lambda row: row["toHost"]),
+        Column("WHY", lambda row: row["why"], is_whole=True),
+    ]
+
+
+def wait_for_moves(
+    session: Session,
+    moves: Sequence[Json],
+    *,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> None:
+    """Return once all have moved; CliError names those that stay, NotConverged those that are not done in time."""
+    display = display_for(session)
+    left, staying = {move["containerId"]: move for move in moves}, list[Json]()
+    started = moved = clock()
+    try:
+        while True:
+            rows = {row["id"]: row for row in session.list("container")}
+            for each in list(left):
+                row = rows.get(each)
+                if row is None or row["state"] in (*GONE, "removing", "stopping"):
+                    del left[each]
+                    moved = clock()
+                elif row.get("movesToHostId") is None:
+                    staying.append(left.pop(each))
+            done = len(moves) - len(left) - len(staying)
+            display.show([f"{done} of {count(len(moves), 'container')} moved"])
+            if not left:
+                break
+            if clock() - moved >= session.settings.wait_timeout:
+                what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
+                raise NotConverged(what, _names(left.values()), "it continues: see `node container ls`")
+            sleep(POLL_SECONDS if clock() - started < SLOW_AFTER else SLOW_POLL_SECONDS)
+    except KeyboardInterrupt:
+        raise Interrupted("stopped waiting; the containers continue to move", try_="`node container ls`") from None
+    finally:
+        display.end()
+    if staying:
+        what = f"{count(len(staying), 'container')} could not move: {_names(staying)}"
+        raise CliError(what, "the new host cannot have it any more", "run `node rebalance` again")
+
+
+def _names(moves: Any) -> str:
+    return ", ".join(clean(each["name"]) for each in moves)

@@ -1,0 +1,342 @@
+"""`service restart`, `service upgrade`, `service replace`, and what follows an upgrade of a service or a whole stack:
+finish, rollback, cancel, continue."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace as replace_fields
+from typing import Any, TypeVar
+
+import click
+
+from node.cli.commands.launch_history import history, pick_version, versions_of
+from node.cli.completing import complete_names
+from node.cli.confirming import confirm, yes_option
+from node.cli.errors import CliError
+from node.cli.inputs import launch_config, launch_options
+from node.cli.lazy import Command
+from node.cli.names import Candidate
+from node.cli.options import reach_options, wait_options
+from node.cli.output import message_of, parse_span
+from node.cli.session import Session, pass_session
+from node.cli.waiting import Goal, outcome, wait_for
+
+Json = dict[str, Any]
+F = TypeVar("F", bound=Callable[..., Any])
+
+CONFLICT = 409
+
+_MERGED = ("environment", "labels")
+"""Fields in which an upgrade changes the named entries and keeps the others."""
+
+
+def pace_options(func: F) -> F:
+    """How fast containers are replaced or restarted."""
+    size = click.option(
+        "--batch-size", type=click.IntRange(min=1), default=1, show_default=True, help="Containers at a time."
+    )
+    pause = click.option(
+        "--interval", type=click.FloatRange(min=0.1), default=2.0, show_default=True, help="Seconds between batches."
+    )
+    return size(pause(func))
+
+
+_IN_WORDS = {
+    "finishupgrade": "finish the upgrade of",
+    "rollback": "roll back",
+    "cancelupgrade": "cancel the upgrade of",
+    "continueupgrade": "continue the upgrade of",
+}
+_UNFINISHED = {
+    "upgrading": "`node {1} rollback {0}` takes that upgrade back, `node {1} cancel {0}` stops it half way",
+    "upgraded": "`node {1} finish {0}` removes the old containers, `node {1} rollback {0}` brings them back",
+    "canceled-upgrade": "`node {1} continue {0}`, `node {1} rollback {0}` or `node {1} finish {0}`",
+}
+"""What is possible while a service has containers of two kinds."""
+
+
+def act(session: Session, found: Candidate, action: str, body: Json | None = None, noun: str = "service") -> None:
+    """Call an action of a service or a stack; if its state does not allow it, say what is possible instead."""
+    from node.cli.client import ApiFailure
+
+    try:
+        session.act(noun, found.id, action, body)
+    except ApiFailure as failure:
+        if failure.status != CONFLICT or action in (found.row.get("actions") or {}):
+            raise
+        name, state = found.names[0], found.row["state"]
+        why, try_ = f"it is {state}", _UNFINISHED.get(state, "see `node service ls`, and try again when it is active")
+        if state == "active":
+            service = name if noun == "service" else f"{name}/SERVICE"
+            why = "it is active, and no upgrade is under way"
+            try_ = f"`node service upgrade {service} IMAGE` starts one"
+        raise CliError(f"cannot {_IN_WORDS.get(action, action)} {name} now", why, try_.format(name, noun)) from None
+
+
+def changed_launch(old: Json, changes: Json) -> Json:
+    """Return a service's launchConfig with the changes of an upgrade."""
+    merged = {name: {**(old.get(name) or {}), **changes[name]} for name in _MERGED if name in changes}
+    return {**old, **changes, **merged}
+
+
+@click.command(
+    "upgrade",
+    cls=Command,
+    examples=(
+        "node service upgrade web/nginx nginx:1.9-alpine",
+        "node service upgrade web/nginx --env MODE=fast --batch-size 2 --start-first",
+        "node service upgrade web/nginx nginx:1.9-alpine --finish",
+        "node service upgrade web/nginx nginx:1.9-alpine --auto-rollback 2m --finish",
+    ),
+)
+@click.argument("service", shell_complete=complete_names("service"))
+@click.argument("image", required=False)
+@pace_options
+@click.option("--start-first", is_flag=True, help="Start each new container before the old one stops.")
+@click.option("--finish", is_flag=True, help="Remove the old containers when all new ones run.")
+@click.option(
+    "--auto-rollback",
+    "patience",
+    metavar="TIME",
+    callback=lambda ctx, param, value: None if value is None else parse_span(value),
+    help="Roll back by itself if new containers do not run, or are not healthy, after so long, such as 90s or 5m.",
+)
+@launch_options(starts=False)
+@wait_options()
+@reach_options(env=False)
+@pass_session
+def upgrade(
+    session: Session,
+    /,
+    service: str,
+    image: str | None,
+    batch_size: int,
+    interval: float,
+    start_first: bool,
+    finish: bool,
+    patience: float | None,
+    **launch: Any,
+) -> None:
+    """Replace a service's containers by new ones, batch by batch.
+
+    --env and --label change the named entries; --port, --volume, --secret and --command replace what there was.  The
+    old containers are stopped and kept until `service finish`, so that `service rollback` can bring them back.
+    """
+    found = session.find("service", service)
+    old = found.row.get("launchConfig") or {}
+    changes = launch_config(image or str(old.get("imageUuid")), **launch)
+    if changed_launch(old, changes) == old:
+        raise click.UsageError("nothing to change: give an image, or an option such as --env")
+    strategy = {
+        "launchConfig": changed_launch(old, changes),
+        "batchSize": batch_size,
+        "intervalMillis": round(interval * 1000),
+        "startFirst": start_first,
+    }
+    if patience is not None:
+        strategy["rollbackAfterMillis"] = round(patience * 1000)
+    name = found.names[0]
+    act(session, found, "upgrade", {"inServiceStrategy": strategy})
+    wait_for(session, [replace_fields(_goal(found), undoes_itself=patience is not None)])
+    if patience is not None and session.settings.wait:
+        _fail_if_rolled_back(session, found)
+    if finish and session.settings.wait:
+        act(session, found, "finishupgrade")
+        wait_for(session, [_goal(found)])
+    else:
+        _name_next_steps(session, name)
+    session.printer.one(found.row, f"{outcome(session, 'upgraded')} {name}")
+
+
+def _fail_if_rolled_back(session: Session, found: Candidate) -> None:
+    row = session.client.get(session.path("service", found.id))
+    if row["state"] == "active":
+        name = found.names[0]
+        try_ = f"`node service history {name}` shows what was tried; mend it and upgrade again"
+        raise CliError(f"{name} runs its old containers again", message_of(row) or "the upgrade was rolled back", try_)
+
+
+def _name_next_steps(session: Session, name: str) -> None:
+    if session.settings.wait:
+        session.note(f"next: `node service finish {name}` removes the old containers")
+        session.note(f"  or: `node service rollback {name}` brings them back")
+
+
+@click.command(
+    "replace",
+    cls=Command,
+    examples=("node service replace web/nginx web/nginx-v2", "node service replace web/nginx web/nginx-v2 --scale 5"),
+)
+@click.argument("old", shell_complete=complete_names("service"))
+@click.argument("new", shell_complete=complete_names("service"))
+@click.option("--scale", type=click.IntRange(min=1), help="Containers of NEW in the end; default: as many as OLD has.")
+@click.option("--links/--no-links", default=True, help="Whether services that are linked to OLD find NEW, too.")
+@pace_options
+@wait_options()
+@reach_options()
+@pass_session
+def replace(
+    session: Session, /, old: str, new: str, scale: int | None, links: bool, batch_size: int, interval: float
+) -> None:
+    """Let service NEW take over from OLD: NEW grows while OLD shrinks, step by step.
+
+    OLD stays without containers, until `service finish` and `service rm`.  `service rollback OLD` goes back.
+    """
+    found, successor = session.find("service", old), session.find("service", new)
+    strategy = {
+        "toServiceId": successor.id,
+        "finalScale": scale or found.row.get("scale") or 1,
+        "updateLinks": links,
+        "batchSize": batch_size,
+        "intervalMillis": round(interval * 1000),
+    }
+    act(session, found, "upgrade", {"toServiceStrategy": strategy})
+    wait_for(session, [_goal(found), _goal(successor)])
+    if session.settings.wait:
+        name = found.names[0]
+        session.note(f"next: `node service finish {name}`, then `node service rm {name}` removes the old service")
+        session.note(f"  or: `node service rollback {name}` goes back to it")
+    session.printer.one(found.row, f"{successor.names[0]} {outcome(session, 'has replaced')} {found.names[0]}")
+
+
+@click.command(
+    "restart",
+    cls=Command,
+    examples=("node service restart web/nginx", "node service restart web/nginx --batch-size 5 --interval 10"),
+)
+@click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
+@pace_options
+@wait_options()
+@reach_options()
+@pass_session
+def restart(session: Session, services: Sequence[str], batch_size: int, interval: float) -> None:
+    """Restart the containers of services, batch by batch."""
+    found = [session.find("service", each) for each in services]
+    strategy = {"batchSize": batch_size, "intervalMillis": round(interval * 1000)}
+    for each in found:
+        act(session, each, "restart", {"rollingRestartStrategy": strategy})
+    wait_for(session, [_goal(each) for each in found])
+    for each in found:
+        session.printer.one(each.row, f"{outcome(session, 'restarted')} {each.names[0]}")
+
+
+def _goal(found: Candidate) -> Goal:
+    return Goal("service", found.names[0], found.id)
+
+
+def _goals_of(noun: str, found: Candidate) -> list[Goal]:
+    """Return the services that a step changes: those of a stack with an upgrade under way."""
+    if noun == "service":
+        return [_goal(found)]
+    rows = [row for row in found.row.get("services") or () if row.get("upgrade") is not None]
+    return [Goal("service", f"{found.names[0]}/{row['name']}", str(row["id"])) for row in rows]
+
+
+_STEPS = {
+    "finish": ("finishupgrade", "finished the upgrade of", "Finish upgrades{}: remove the old containers."),
+    "rollback": ("rollback", "rolled back", "Roll upgrades{} back: the old containers run again."),
+    "cancel": ("cancelupgrade", "canceled the upgrade of", "Cancel running upgrades{}: replace no more containers."),
+    "continue": ("continueupgrade", "upgraded", "Continue canceled upgrades{}."),
+}
+"""Command → the API's action, what is said in the end, and the help."""
+
+
+def _take_step(session: Session, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
+    """Take the next step of upgrades, and wait for it."""
+    action, done, _ = _STEPS[name]
+    found = session.find_all(noun, names, **({} if noun == "service" else {"include": "services"}))
+    confirm(session, "changes the upgrade of", noun, found, names, yes=yes, only_short=True)
+    for each in found:
+        act(session, each, action, noun=noun)
+    wait_for(session, [goal for each in found for goal in _goals_of(noun, each)])
+    for each in found:
+        session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
+
+
+def _step(noun: str, name: str) -> click.Command:
+    """Make a command that takes the next step of upgrades."""
+    help_ = _STEPS[name][2].format("" if noun == "service" else " of all services of a stack")
+    one, two = ("web/nginx", "shop/redis") if noun == "service" else ("web", "shop")
+
+    @click.command(
+        name, cls=Command, help=help_, examples=(f"node {noun} {name} {one}", f"node {noun} {name} {one} {two}")
+    )
+    @click.argument("names", metavar=f"{noun.upper()}...", nargs=-1, required=True, shell_complete=complete_names(noun))
+    @yes_option()
+    @wait_options()
+    @reach_options()
+    @pass_session
+    def command(session: Session, names: Sequence[str], yes: bool) -> None:
+        _take_step(session, noun, name, names, yes=yes)
+
+    return command
+
+
+@click.command(
+    "rollback",
+    cls=Command,
+    examples=(
+        "node service rollback web/nginx",
+        "node service rollback web/nginx shop/redis",
+        "node service rollback web/nginx --to 3",
+        "node service rollback web/nginx --to 3 --batch-size 5",
+    ),
+)
+@click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
+@click.option("--to", "number", type=int, metavar="N", help="To this version of `node service history`.")
+@click.option("--batch-size", type=click.IntRange(min=1), help="With --to: containers at a time; default: 1.")
+@click.option("--interval", type=click.FloatRange(min=0.1), help="With --to: seconds between batches; default: 2.")
+@yes_option()
+@wait_options()
+@reach_options()
+@pass_session
+def rollback(
+    session: Session,
+    services: Sequence[str],
+    number: int | None,
+    batch_size: int | None,
+    interval: float | None,
+    yes: bool,
+) -> None:
+    """Roll upgrades back: the old containers run again.
+
+    After `service finish` the old containers are gone.  Then --to upgrades the service to what it ran before.
+    """
+    if number is None:
+        if batch_size is not None or interval is not None:
+            raise click.UsageError("--batch-size and --interval need --to: the upgrade that is taken back has its own")
+        _take_step(session, "service", "rollback", services, yes=yes)
+        return
+    if len(services) > 1:
+        raise click.UsageError("--to takes one service: each has its own versions")
+    found = session.find_all("service", services)[0]
+    confirm(session, "replaces the containers of", "service", [found], services, yes=yes, only_short=True)
+    version = pick_version(found, versions_of(session, found), number)
+    name, launch = found.names[0], version["launchConfig"]
+    if version["until"] is None:
+        raise CliError(f"{name} has version {number} already", "", f"see `node service history {name}`")
+    undone = (found.row.get("upgrade") or {}).get("inServiceStrategy") or {}
+    if undone.get("previousLaunchConfig") == launch:
+        _take_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
+        return
+    strategy = {
+        "launchConfig": launch,
+        "secondaryLaunchConfigs": version["secondaryLaunchConfigs"],
+        "batchSize": batch_size or 1,
+        "intervalMillis": round((interval or 2.0) * 1000),
+    }
+    act(session, found, "upgrade", {"inServiceStrategy": strategy})
+    wait_for(session, [_goal(found)])
+    _name_next_steps(session, name)
+    session.printer.one(found.row, f"{outcome(session, 'upgraded')} {name} to version {number}")
+
+
+COMMANDS = (
+    restart,
+    upgrade,
+    _step("service", "finish"),
+    rollback,
+    _step("service", "cancel"),
+    replace,
+    _step("service", "continue"),
+    history,
+)
+FOR_STACKS = tuple(_step("stack", name) for name in _STEPS)

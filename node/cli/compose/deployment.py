@@ -1,0 +1,304 @@
+"""Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose (API.md 4.5)."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import msgspec
+
+from node.cli.commands.pulls import check_pulled, watch
+from node.cli.compose.jobs import Job, about, run_jobs
+from node.cli.compose.plan import STOPPED, Planned, UpOptions, plan_up
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack, launch_bodies, service_body
+from node.cli.errors import CliError, Interrupted
+from node.cli.output import clean, message_of
+from node.cli.waiting import is_global
+from node.compose.diff import upgraded
+from node.compose.document import suggest
+from node.compose.project import Project
+from node.state.affinity import HOST_LABEL
+from node.state.units import launches_of
+
+Json = dict[str, Any]
+
+
+def choose_services(project: Project, texts: Sequence[str], *, with_needed: bool = False) -> list[str]:
+    """Return the services that the user has named, or all; `with_needed` adds those that they link to or depend on."""
+    known = project.names
+    for text in texts:
+        if text not in known:
+            raise CliError(
+                clean(f"No such service: {text}{suggest(text, known)}"), try_="`config --services` lists them"
+            )
+    names = list(dict.fromkeys(known[text] for text in texts)) or [*project.services, *project.placeholders]
+    for name in names if with_needed and texts else ():
+        names += sorted(_needed(project, name) - set(names))
+    return names
+
+
+def _needed(project: Project, name: str, *, only_links: bool = False) -> set[str]:
+    service = project.services.get(name)
+    if service is None:
+        return set()
+    found = {link.target for link in service.links} | {
+        project.names[each] for each in service.config.depends_on if not only_links
+    }
+    return found & project.services.keys() - {name}
+
+
+@dataclass(slots=True)
+class Deployment:
+    """A project and its stack."""
+
+    project: Project
+    stack: RemoteStack
+    report: Report
+    _done: int = 0
+
+    def plan(self, texts: Sequence[str], options: UpOptions) -> list[Planned]:
+        """Return the steps of `up`.  What the named services need is made and started, but not upgraded."""
+        named = choose_services(self.project, texts)
+        needed = choose_services(self.project, texts, with_needed=True)[len(named) :]
+        for name in named:
+            self.report.debug(f"Finding service {name}")
+            if self.stack.find(name) is not None:
+                self.report.debug(f"Found service {name}")
+        return plan_up(self.project, self.stack, named, needed, options)
+
+    def up(self, plan: Sequence[Planned], options: UpOptions) -> None:
+        """Carry out a plan."""
+        services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
+        for each in plan:
+            if each.warning:
+                self.report.warn(each.warning)
+        if any(each.warning for each in plan):
+            self.report.warn("`diff` shows the changes, and `up --upgrade` applies them")
+        if options.pull:
+            self.pull([each.name for each in services], cached=False)
+        self._create(plan, self.report.debug if options.start else self.report.info)
+        if not options.start:
+            return
+        self.report.info(f"Project [{self.stack.name}]: Starting project")
+        # Before the others start: a service that was renamed still has its ports.
+        self._run([self._removal(each.name) for each in plan if "remove" in each.steps])
+        # The cluster itself keeps the order of depends_on at a start, but not in upgrades.
+        only_links = not any("upgrade" in each.steps for each in services)
+        self._run([self._starting(each, options, only_links=only_links) for each in services])
+        self.report.info(f"Project [{self.stack.name}]: Project started")
+
+    def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
+        """Make the secrets and services that are missing, and then all links: those may form a cycle."""
+        say(f"Project [{self.stack.name}]: Creating project")
+        try:
+            for each in plan:
+                with about(each.kind, each.name):
+                    if each.kind == "secret" and each.steps:
+                        self.stack.put_secret(each.name, self.project.secrets[each.name] or b"")
+                    elif each.kind == "service" and "remove" not in each.steps:
+                        say(self._event(each.name, "Creating"))
+                        if "create" in each.steps:
+                            self.stack.create(self.project.services[each.name].config)
+                        say(self._event(each.name, "Created"))
+            for each in plan:
+                wanted = self.project.services.get(each.name) if each.kind == "service" else None
+                if wanted is not None and "create" in each.steps and wanted.links:
+                    with about(each.kind, each.name):
+                        self.stack.set_links(each.name, wanted.links)
+        except KeyboardInterrupt:
+            raise Interrupted("some services may be created, and are not started", try_="run this again") from None
+        say(f"Project [{self.stack.name}]: Project created")
+
+    def _starting(self, planned: Planned, options: UpOptions, *, only_links: bool) -> Job:
+        name, wanted = planned.name, self.project.services.get(planned.name)
+        undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
+        steps = self._announced(name, "Starting", "Started", self._up_steps(planned, options))
+        after = () if options.rollback else _needed(self.project, name, only_links=only_links)
+        return Job(name, steps, after, may_end=undoes_itself)
+
+    def _up_steps(self, planned: Planned, options: UpOptions) -> Iterator[None]:
+        name, steps, stack = planned.name, planned.steps, self.stack
+        if "link" in steps:
+            stack.set_links(name, self.project.services[name].links)
+        if "update" in steps:
+            self.report.info(f"Updating {name}")
+            stack.update(name, service_body(self.project.services[name].config))
+        if "upgrade" in steps:
+            self.report.info(f"Upgrading {name}")
+            stack.act(name, "upgrade", {"inServiceStrategy": self._strategy(name, options)})
+        if "rollback" in steps:
+            stack.act(name, "rollback")
+        if "scale" in steps:
+            self._set_scale(name, self.project.services[name].config.scale)
+        if stack.require(name)["transitioning"] == "yes" or "scale" in steps:
+            yield
+        if "upgrade" in steps and stack.require(name)["state"] == "active":
+            raise CliError("the upgrade was rolled back", clean(message_of(stack.require(name))))
+        if "confirm" in steps:
+            yield from self._acting(name, "finishupgrade")
+        if "start" in steps:
+            yield from self._acting(name, "activate")
+
+    def _strategy(self, name: str, options: UpOptions) -> Json:
+        wanted = self.project.services[name]
+        return {
+            "batchSize": options.batch_size or wanted.strategy.batch_size,
+            "intervalMillis": interval(wanted.strategy.interval_ms if options.interval is None else options.interval),
+            "startFirst": wanted.strategy.start_first,
+            "rollbackAfterMillis": wanted.strategy.roll_back_after_ms,
+            **launch_bodies(upgraded(self.stack.current(self.stack.require(name)).config, wanted.config)),
+        }
+
+    def start(self, names: Sequence[str]) -> None:
+        """Start services that exist."""
+        plan = [Planned("service", name, ["start"] if self._is_stopped(name) else []) for name in names]
+        self.up(plan, UpOptions())
+
+    def _is_stopped(self, name: str) -> bool:
+        return self.stack.require(name)["state"] in STOPPED
+
+    def stop(self, names: Sequence[str]) -> None:
+        """Stop services, each after those that need it."""
+        jobs = []
+        for name in self.existing(names):
+            steps = (
+                self._settling()
+                if self._is_stopped(name)
+                else self._acting(self._able(name, "deactivate"), "deactivate")
+            )
+            users = [other for other in names if name in _needed(self.project, other)]
+            jobs.append(Job(name, self._announced(name, "Stopping", "Stopped", steps), users, may_end=True))
+        self._run_project("Stopping", "stopped", jobs)
+
+    def restart(self, names: Sequence[str], batch_size: int, interval_ms: int) -> None:
+        """Restart services in batches, each after those that it needs."""
+        body = {"rollingRestartStrategy": {"batchSize": batch_size, "intervalMillis": interval(interval_ms)}}
+        jobs = []
+        for name in (name for name in names if self.stack.require(name)["kind"] == "service"):
+            action = "activate" if self._is_stopped(name) else "restart"
+            steps = self._acting(self._able(name, action), action, body)
+            jobs.append(Job(name, self._announced(name, "Restarting", "Restarted", steps), _needed(self.project, name)))
+        self._run_project("Restarting", "restarted", jobs)
+
+    def _able(self, name: str, action: str) -> str:
+        """Return the name if the state of the service allows the action."""
+        if self.stack.offers(name, "update") and not self.stack.offers(name, action):
+            ending = "end its upgrade with `up -d --confirm-upgrade` or `up -d --rollback`"
+            why = f"service {name} is {self.stack.require(name)['state']}"
+            raise CliError(
+                f"Action [{action}] not available", why, ending if self.stack.offers(name, "rollback") else None
+            )
+        return name
+
+    def existing(self, names: Sequence[str]) -> list[str]:
+        """Return those of the services that the stack has."""
+        if self.stack.row is None:
+            self.report.warn(f"There is no stack {self.stack.name}{self.stack.session.where}: name it with -p")
+        return [name for name in names if self.stack.find(name) is not None]
+
+    def remove(self, names: Sequence[str]) -> None:
+        """Remove services that exist; their stack, volumes and secrets stay."""
+        self._run_project("Deleting", "deleted", [self._removal(name) for name in names])
+
+    def _removal(self, name: str) -> Job:
+        def steps() -> Iterator[None]:
+            if self.stack.find(name) is not None:
+                self.stack.remove(name)
+                yield
+
+        return Job(name, self._announced(name, "Deleting", "Deleted", steps()), is_removal=True)
+
+    def scale(self, scales: Mapping[str, int]) -> None:
+        """Set the number of containers of services."""
+        for name in scales:
+            self._check_scalable(name)
+        for name, scale in scales.items():
+            with about("service", name):
+                self._set_scale(name, scale)
+        self._run([Job(name, self._settling()) for name in scales])
+
+    def _check_scalable(self, name: str) -> None:
+        row = self.stack.require(name)
+        if row["kind"] != "service" or is_global(row):
+            raise CliError(
+                f"service {name} has no scale", "it runs on every host" if is_global(row) else "it is an alias"
+            )
+
+    def _set_scale(self, name: str, scale: int) -> None:
+        self.report.info(f"Setting scale {name}={scale}...")
+        self.stack.update(name, {"scale": scale})
+
+    def pull(self, names: Sequence[str], *, cached: bool) -> None:
+        """Pull the images of services on the hosts where they may run."""
+        session = self.stack.session
+        configs = [self.project.services[name].config for name in names if name in self.project.services]
+        wishes = {
+            (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None
+            for config in configs
+            for launch in launches_of(config.launch, config.sidekicks)
+            if config.kind == "service"
+        }
+        for image, labels in wishes:
+            self.report.info(f"Pulling {image}")
+            body = {"image": image, "mode": "cached" if cached else "all", "labels": dict(labels)}
+            task = watch(session, session.client.post(f"{session.scope}/pulltasks", body))
+            check_pulled(task)
+            if message_of(task):
+                self.report.warn(message_of(task))
+            self.report.info(f"Finished pulling {image}")
+
+    def begin_replacing(self, old: str, new: str, strategy: Json) -> None:
+        """Have `new`, which is made without containers if it is missing, take over from `old`."""
+        self._check_scalable(self._able(old, "upgrade"))
+        scale = strategy["finalScale"] or self.stack.require(old)["scale"]
+        if not scale:
+            raise CliError(f"service {old} has the scale 0", try_=f"say with --scale how many containers {new} gets")
+        if self.stack.find(new) is None and new in self.project.services:
+            wanted = self.project.services[new]
+            empty = replace(wanted, config=msgspec.structs.replace(wanted.config, scale=0))
+            self.project = replace(self.project, services={**self.project.services, new: empty})
+            self._create(plan_up(self.project, self.stack, [new], (), UpOptions()), self.report.debug)
+        self._check_scalable(new)
+        if self._is_stopped(new):
+            self._run([Job(new, self._acting(new, "activate"))])
+        self.report.info(f"Upgrading {old} to {new}, scale={scale}")
+        strategy = {**strategy, "finalScale": scale, "toServiceId": self.stack.require(new)["id"]}
+        self.stack.act(old, "upgrade", {"toServiceStrategy": strategy})
+
+    def finish_replacing(self, old: str, new: str, *, cleanup: bool) -> None:
+        """Wait until `new` has taken over, and remove `old` if asked."""
+        self._run([Job(old, self._settling(), may_end=True), Job(new, self._settling())])
+        if cleanup and self.stack.require(old)["scale"] == 0:
+            self._run([self._removal(old)])
+
+    def _acting(self, name: str, action: str, body: Json | None = None) -> Iterator[None]:
+        self.stack.act(name, action, body)
+        yield
+
+    def _settling(self) -> Iterator[None]:
+        yield
+
+    def _announced(self, name: str, doing: str, done: str, steps: Iterator[None]) -> Iterator[None]:
+        self.report.debug(f"Launching action for {name}")
+        self.report.info(self._event(name, doing))
+        yield from steps
+        self._done += done == "Started"
+        self.report.info(self._event(name, done))
+
+    def _event(self, name: str, what: str) -> str:
+        """The numbers are the services that have started, and all."""
+        return f"[{self._done}/{len(self.project.services) + len(self.project.placeholders)}] [{name}]: {what}"
+
+    def _run_project(self, doing: str, done: str, jobs: Sequence[Job]) -> None:
+        self.report.info(f"Project [{self.stack.name}]: {doing} project")
+        self._run(jobs)
+        self.report.info(f"Project [{self.stack.name}]: Project {done}")
+
+    def _run(self, jobs: Sequence[Job]) -> None:
+        if jobs:
+            run_jobs(self.stack, self.report, jobs)
+
+
+def interval(milliseconds: int) -> int:
+    """Return a pause between batches that the API takes."""
+    return max(milliseconds, 100)

@@ -1,0 +1,82 @@
+"""Finds and reads the files of a project on this machine."""
+
+import os
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from node.cli.compose.report import Report
+from node.cli.errors import CliError
+from node.cli.output import clean
+from node.compose.document import MAX_FILE_BYTES, ComposeError
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project
+from node.compose.read import ComposeFile, ComposeInput, read_project
+
+USUAL_FILES = (DOCKER_FILE, "docker-compose.yaml", "compose.yaml", "compose.yml")
+
+
+@dataclass(frozen=True, slots=True)
+class FileOptions:
+    """The options that come before the command."""
+
+    files: Sequence[str]
+    rancher_file: str | None
+    env_files: Sequence[str]
+    project_name: str | None
+    profiles: Sequence[str]
+    verbose: bool
+
+
+def load_project(
+    options: FileOptions, named: Sequence[str], report: Report, stack_variables: Callable[[str], Mapping[str, str]]
+) -> Project:
+    """Read the project, with the `named` services whatever their profiles.  Raises CliError."""
+    paths = options.files or [each for each in os.environ.get("COMPOSE_FILE", "").split(":") if each] or _usual(report)
+    folder = os.path.dirname(paths[0]) if os.path.isfile(paths[0]) and not paths[0].startswith("/dev/") else ""
+    rancher = options.rancher_file or os.path.join(folder, RANCHER_FILE)
+    for path in paths:
+        report.debug(f"Opening compose file: {path}")
+    report.debug(f"Opening rancher-compose file: {os.path.abspath(rancher)}")
+    given = ComposeInput(
+        files=[_open(path) for path in paths],
+        rancher_file=_open(rancher) if options.rancher_file or os.path.exists(rancher) else None,
+        name=options.project_name,
+        folder=os.path.abspath(folder),
+        read_file=read_file,
+        variables=os.environ,
+        env_files=[os.path.abspath(path) for path in options.env_files],
+        stack_variables=stack_variables,
+        profiles=options.profiles,
+        named=named,
+    )
+    try:
+        return read_project(given)
+    except ComposeError as error:
+        raise CliError(clean(str(error))) from None
+
+
+def _usual(report: Report) -> list[str]:
+    """Return the compose file of this folder, and its override file if it has one."""
+    found = [name for name in USUAL_FILES if os.path.exists(name)]
+    if not found:
+        why = f"{os.getcwd()} has none of {', '.join(USUAL_FILES)}"
+        raise CliError("there is no compose file", why, "name one with -f, or write one with `node stack export STACK`")
+    if len(found) > 1:
+        report.warn(f"Using {found[0]}, not {' or '.join(found[1:])}: name another with -f")
+    overrides = (f"{found[0].partition('.')[0]}.override.{suffix}" for suffix in ("yml", "yaml"))
+    return [found[0], *filter(os.path.exists, overrides)][:2]
+
+
+def _open(path: str) -> ComposeFile:
+    if path == "-":
+        return ComposeFile("<stdin>", sys.stdin.buffer.read(MAX_FILE_BYTES + 1))
+    try:
+        return ComposeFile(path, read_file(path))
+    except OSError as error:
+        raise CliError(f"cannot read {clean(path)}", error.strerror) from None
+
+
+def read_file(path: str) -> bytes:
+    """Return a file, or enough of it to see that it is too long."""
+    with open(path, "rb") as file:
+        return file.read(MAX_FILE_BYTES + 1)

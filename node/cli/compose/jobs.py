@@ -1,0 +1,182 @@
+"""Changes many services at the same time, each in steps, and waits for them with one request for each look.
+
+A job is a generator that sends a request and yields; it goes on when its service has settled.
+"""
+
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack
+from node.cli.crashes import Watch, last_lines, tell_end
+from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.output import clean, message_of
+from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, Seen, progress_of
+
+Json = dict[str, Any]
+
+STEADY = 1.0
+"""Seconds that started containers must keep running."""
+ERROR_PATIENCE = 8.0
+"""Seconds that a container may be in error: its host tries again, and a registry may have been away."""
+LOOKING_SHARE = 0.15
+"""Of the time, at most so much is spent on asking."""
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """The steps for one service."""
+
+    name: str
+    steps: Iterator[None]
+    after: Collection[str] = ()
+    """Services whose jobs end first."""
+    is_removal: bool = False
+    may_end: bool = False
+    """Whether ended containers are no failure, or one that the cluster deals with."""
+    is_begun: bool = False
+    is_done: bool = False
+    seen: Seen = field(default_factory=lambda: Seen(False, "asked"))
+    watch: Watch = field(default_factory=Watch)
+    errors_since: dict[str, float] = field(default_factory=dict)
+    """By the ids of containers."""
+
+
+@contextmanager
+def about(noun: str, name: str) -> Iterator[None]:
+    """Name the subject in the errors of requests."""
+    try:
+        yield
+    except CliError as error:
+        raise CliError(f"{noun} {name}: {error.message}", error.why, error.try_) from None
+
+
+def run_jobs(
+    stack: RemoteStack,
+    report: Report,
+    jobs: Sequence[Job],
+    *,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> None:
+    """Return when all jobs are done, and what they started keeps running.
+
+    Raises CliError if a service fails, NotConverged if nothing has moved for --wait-timeout, Interrupted at Ctrl-C.
+    """
+    settings = stack.session.settings
+    steady = STEADY if settings.steady is None else settings.steady
+    moved_at, known = clock(), set[object]()
+    try:
+        while True:
+            asked_at = clock()
+            stack.refresh(with_containers=True)
+            now = clock()
+            for job in jobs:
+                _look(stack, job, now)
+            _raise_failure(stack, jobs, now)
+            _advance(jobs)
+            waiting = [job for job in jobs if not job.is_done or not job.watch.is_steady(now, steady)]
+            if not waiting:
+                return
+            report.progress({job.name: _status(job) for job in waiting if job.is_begun and not job.is_done})
+            if not known.issuperset(marks := set(_marks(jobs))):
+                moved_at, known = now, known | marks
+            if now - moved_at >= settings.wait_timeout:
+                raise _stuck(stack, jobs, waiting)
+            sleep(
+                max(
+                    POLL_SECONDS if now - moved_at < SLOW_AFTER else SLOW_POLL_SECONDS, (now - asked_at) / LOOKING_SHARE
+                )
+            )
+    except KeyboardInterrupt:
+        what = f"stopped waiting; what was begun goes on in the cluster{_not_begun(jobs)}"
+        raise Interrupted(what, try_=f"watch with `node service ls --stack {stack.name}`, or run this again") from None
+    finally:
+        report.progress({})
+
+
+def _look(stack: RemoteStack, job: Job, now: float) -> None:
+    job.seen = progress_of(Goal("service", job.name, "", job.is_removal, may_end=job.may_end), stack.find(job.name))
+    job.watch.note(job.seen.containers, now)
+    broken = (str(row["id"]) for row in job.seen.containers if row["state"] == "error")
+    job.errors_since = {each: job.errors_since.get(each, now) for each in broken}
+
+
+def _advance(jobs: Sequence[Job]) -> None:
+    """Take the next step of each job that may; if only jobs are left that wait for each other, one of them begins."""
+    due = [job for job in jobs if job.is_begun and not job.is_done and job.seen.is_done and job.watch.crashed is None]
+    while True:
+        for job in due:
+            job.is_begun = True
+            with about("service", job.name):
+                job.is_done = next(job.steps, True) is True
+        open_ = {job.name for job in jobs if not job.is_done}
+        new = [job for job in jobs if not job.is_begun]
+        due = [job for job in new if open_.isdisjoint(job.after)] or (new if len(new) == len(open_) else [])
+        if not due:
+            return
+
+
+def _marks(jobs: Sequence[Job]) -> Iterator[object]:
+    """Yield what shows progress when it is new.  A container that is replaced again and again shows none."""
+    for job in jobs:
+        yield job.name, job.is_begun, _status(job), len(job.seen.containers)
+        yield from ((row["name"], row["state"], message_of(row)) for row in job.seen.containers)
+
+
+def _status(job: Job) -> str:
+    return job.seen.text + job.seen.reason
+
+
+def _culprit(job: Job, now: float) -> Json | None:
+    if job.watch.has_crashed(now):
+        return job.watch.crashed
+    return next(
+        (row for row in job.seen.containers if now - job.errors_since.get(row["id"], now) >= ERROR_PATIENCE), None
+    )
+
+
+def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
+    """A container may crash while others start: many end until their database answers."""
+    begun = [job for job in jobs if job.is_begun]
+    for job in begun:
+        if job.seen.error is not None and not job.is_done:
+            raise CliError(f"service {job.name} failed", clean(job.seen.error), _advice(stack, job, jobs))
+    troubled = [job for job in begun if job.watch.ended_at or job.errors_since]
+    if any(not job.is_done and job not in troubled and "waits for" not in job.seen.reason for job in begun):
+        return
+    for job in troubled:
+        if (row := _culprit(job, now)) is not None:
+            is_error = row["state"] == "error"
+            what = f"service {job.name} {'cannot start' if is_error else 'does not keep running'}"
+            why = clean(f"{row['name']}: {message_of(row)}") if is_error else tell_end(row)
+            hint = '; a job that may end needs `restart: "no"`' if message_of(row).endswith("code 0") else ""
+            raise CliError(what, why, _advice(stack, job, jobs) + hint, log=last_lines(stack.session, row))
+
+
+def _advice(stack: RemoteStack, job: Job, jobs: Sequence[Job]) -> str:
+    is_upgrade = "rollback" in (stack.find(job.name) or {}).get("actions", ())
+    way = "take the upgrade back with `up -d --rollback`" if is_upgrade else "mend the file and run `up -d --upgrade`"
+    return f"see `node history {stack.name}/{job.name}`; {way}{_not_begun(jobs)}"
+
+
+def _not_begun(jobs: Sequence[Job]) -> str:
+    names = [job.name for job in jobs if not job.is_begun]
+    return f" (not begun: {', '.join(names)})" if names else ""
+
+
+def _stuck(stack: RemoteStack, jobs: Sequence[Job], waiting: Sequence[Job]) -> NotConverged:
+    late = [job for job in waiting if job.is_begun]
+    ill = (
+        row for job in jobs for row in job.seen.containers if row.get("healthState") in ("unhealthy", "initializing")
+    )
+    culprit = next((job.watch.crashed for job in late if job.watch.crashed is not None), next(ill, None))
+    return NotConverged(
+        f"accepted, but nothing has moved for {stack.session.settings.wait_timeout:g} s",
+        "; ".join(f"service {job.name} is {_status(job)}" for job in late),
+        f"it continues: {_advice(stack, late[0], jobs)}",
+        log=() if culprit is None else last_lines(stack.session, culprit),
+    )

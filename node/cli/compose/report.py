@@ -1,0 +1,68 @@
+"""The output of `node compose` on standard error: lines as rancher-compose wrote them, and progress below them.
+
+Without a terminal, progress is printed only for what has been stuck for some seconds, so that logs of CI stay short.
+"""
+
+import sys
+import time
+from collections.abc import Callable, Mapping
+
+import click
+
+from node.cli.errors import typed
+from node.cli.output import clean
+from node.cli.session import Session, is_coloured
+from node.cli.waiting import NoDisplay, TerminalDisplay, display_for
+
+STUCK_AFTER = 10.0
+"""Seconds."""
+MAX_PROGRESS_LINES = 10
+"""More might not fit the terminal, and could not be redrawn."""
+_COLOURS = {"DEBU": "white", "INFO": "blue", "WARN": "yellow"}
+
+
+class Report:
+    """Prints what happens, with the seconds since the start."""
+
+    def __init__(self, session: Session, *, verbose: bool, clock: Callable[[], float] = time.monotonic) -> None:
+        self._verbose, self._clock, self._started = verbose, clock, clock()
+        self._colour = is_coloured(sys.stderr, session.settings, session.variables)
+        self._display = display_for(session)
+        self._since: dict[str, tuple[str, float | None]] = {}
+        """The progress of each service, and since when; None: it was printed."""
+
+    def debug(self, text: str) -> None:
+        """Say what --verbose asks for."""
+        if self._verbose:
+            self._line("DEBU", text)
+
+    def info(self, text: str) -> None:
+        """Say what is being done."""
+        self._line("INFO", text)
+
+    def warn(self, text: str) -> None:
+        """Say what is not as the user may expect."""
+        self._line("WARN", text)
+
+    def progress(self, texts: Mapping[str, str]) -> None:
+        """Show how far the services are that are waited for."""
+        if isinstance(self._display, TerminalDisplay):
+            lines = [f"  {name}: {text}" for name, text in texts.items()]
+            more = len(lines) - MAX_PROGRESS_LINES
+            self._display.show(lines[:MAX_PROGRESS_LINES] + ([f"  and {more} more"] if more > 0 else []))
+        elif not isinstance(self._display, NoDisplay):
+            for name, text in texts.items():
+                self._tell_if_stuck(name, text)
+
+    def _tell_if_stuck(self, name: str, text: str) -> None:
+        before, since = self._since.get(name, ("", None))
+        if before != text:
+            self._since[name] = text, self._clock()
+        elif since is not None and self._clock() - since >= STUCK_AFTER:
+            self._since[name] = text, None
+            self.info(f"[{name}]: {text}")
+
+    def _line(self, level: str, text: str) -> None:
+        self.progress({})
+        head = click.style(level, fg=_COLOURS[level]) if self._colour else level
+        click.echo(f"{head}[{int(self._clock() - self._started):04d}] {clean(typed(text))}", err=True, color=True)

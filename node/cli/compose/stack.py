@@ -1,0 +1,201 @@
+"""A project's stack in the cluster: its services in the API's format and in that of node.compose, and requests."""
+
+import base64
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import Any
+
+import msgspec
+
+from node.api.calls.ids import parse_id
+from node.cli.compose.report import Report
+from node.cli.errors import CliError
+from node.cli.inputs import read_restart
+from node.cli.names import LEAVING
+from node.cli.session import Session
+from node.compose.project import ComposeService, NamedLink
+from node.model import LaunchConfig, ServiceConfig, Sidekick
+from node.state.service_kinds import NO_LAUNCH
+
+Json = dict[str, Any]
+
+_LAUNCH_FIELDS = frozenset(each.encode_name for each in msgspec.structs.fields(LaunchConfig))
+_REFERENCES = {"requestedHostId": "1h", "registryCredentialId": "1c"}
+
+
+class RemoteStack:
+    """One stack, which need not exist.  Names of services count without case."""
+
+    def __init__(self, session: Session, report: Report, name: str) -> None:
+        self.session, self.name, self._report = session, name, report
+        report.debug(f"Looking for stack {name}")
+        self.row = next(iter(session.list("stack", name=name)), None)
+        if self.row is not None:
+            report.debug(f"Found stack: {self.row['name']}({self.row['id']})")
+        self.services: dict[str, Json] = {}
+        self.refresh()
+
+    def refresh(self, *, with_containers: bool = False) -> None:
+        """Read all services again, in one request."""
+        if self.row is not None:
+            more = {"include": "instances"} if with_containers else {}
+            rows = self.session.list("service", environmentId=self.row["id"], removed_null="", **more)
+            self.services = {row["name"].lower(): row for row in rows}
+
+    def find(self, name: str) -> Json | None:
+        """Return a service as it was last seen."""
+        return self.services.get(name.lower())
+
+    def require(self, name: str) -> Json:
+        """Return a service that must exist."""
+        row = self.find(name)
+        if row is None:
+            why = f"stack {self.name} has no such service" if self.row else f"there is no stack {self.name}"
+            raise CliError(
+                f"Failed to find {name}", why + self.session.where, "name the stack with -p, or run `up` first"
+            )
+        return row
+
+    def current(self, row: Json) -> ComposeService:
+        """Return a service as files would describe it."""
+        sidekicks = (
+            Sidekick(name=each["name"], launch=_launch(each)) for each in row.get("secondaryLaunchConfigs") or ()
+        )
+        config = ServiceConfig(
+            kind=row["kind"],
+            name=row["name"],
+            description=row.get("description"),
+            scale=row.get("scale") or 0,
+            launch=_launch(row["launchConfig"]) if row.get("launchConfig") else NO_LAUNCH,
+            sidekicks=tuple(sidekicks),
+            metadata=row.get("metadata") or {},
+            retain_ip=bool(row.get("retainIp")),
+            depends_on=row.get("dependsOn") or {},
+        )
+        return ComposeService(config, tuple(self._links.get(row["id"], ())))
+
+    @cached_property
+    def _links(self) -> dict[str, list[NamedLink]]:
+        names = {row["id"]: row["name"] for row in self.services.values()}
+        found: dict[str, list[NamedLink]] = {identity: [] for identity in names}
+        for link in self.session.client.list(f"{self.session.scope}/serviceconsumemaps", removed_null=""):
+            if link["serviceId"] in found:
+                target = names.get(link["consumedServiceId"]) or self._everywhere.get(link["consumedServiceId"])
+                if target is not None:
+                    found[link["serviceId"]].append(NamedLink(target, link.get("name") or target.rpartition("/")[2]))
+        return found
+
+    @cached_property
+    def _everywhere(self) -> dict[str, str]:
+        """`STACK/SERVICE` by id, for the whole environment."""
+        services = self.session.candidates("service")
+        return {each.id: each.names[0] for each in services if each.row["state"] not in LEAVING}
+
+    def link_target(self, target: str) -> str:
+        """Return the id of the service that a link leads to."""
+        if "/" not in target and (row := self.find(target)) is not None:
+            return str(row["id"])
+        for identity, name in self._everywhere.items():
+            if name.lower() == target.lower():
+                return identity
+        try_ = "create it first; a service of another stack is written STACK/SERVICE, as in `node service ls`"
+        raise CliError(f"Failed to find service to link to: {target}", try_=try_)
+
+    def create(self, config: ServiceConfig) -> None:
+        """Create a service, which stays inactive, and the stack if that is missing."""
+        if self.row is None:
+            self._report.info(f"Creating stack {self.name}")
+            self.row = self.session.client.post(self.session.path("stack"), {"name": self.name})
+        self._report.info(f"Creating service {config.name}")
+        body = {"environmentId": self.row["id"], "name": config.name, **service_body(config)}
+        if config.kind == "service":
+            body |= {"scale": config.scale, "retainIp": config.retain_ip, **launch_bodies(config)}
+        self._note(
+            self.session.client.post(self.session.path("service" if config.kind == "service" else "alias"), body)
+        )
+
+    def update(self, name: str, body: Json) -> None:
+        """Change fields of a service."""
+        self._note(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
+
+    def offers(self, name: str, action: str) -> bool:
+        """Whether a service has an action now."""
+        return action in self.require(name)["actions"]
+
+    def act(self, name: str, action: str, body: Json | None = None) -> None:
+        """Call an action of a service."""
+        self._note(self.session.act("service", self.require(name)["id"], action, body))
+
+    def set_links(self, name: str, links: Iterable[NamedLink]) -> None:
+        """Replace the links of a service."""
+        wanted = [{"serviceId": self.link_target(each.target), "name": each.alias} for each in links]
+        self.act(name, "setservicelinks", {"serviceLinks": wanted})
+
+    def remove(self, name: str) -> None:
+        """Begin to remove a service."""
+        self._note(self.session.client.delete(self.session.path("service", self.require(name)["id"])))
+
+    def _note(self, row: Json) -> None:
+        self.services[row["name"].lower()] = row
+
+    @cached_property
+    def secrets(self) -> dict[str, Json]:
+        """Those of the environment, by name."""
+        return {row["name"]: row for row in self.session.list("secret")}
+
+    def has_value(self, secret: str, value: bytes) -> bool:
+        """Whether a secret that exists has this value."""
+        return bool(self.session.act("secret", self.secrets[secret]["id"], "compare", _value(value))["equal"])
+
+    def put_secret(self, name: str, value: bytes) -> None:
+        """Create a secret, or give it another value."""
+        if name in self.secrets:
+            self._report.info(f"Updating secret {name}")
+            self.session.client.put(self.session.path("secret", self.secrets[name]["id"]), _value(value))
+        else:
+            self._report.info(f"Creating secret {name}")
+            self.session.client.post(self.session.path("secret"), {"name": name, **_value(value)})
+
+    def rows(self, names: Sequence[str]) -> list[Json]:
+        """Return those of the services that exist."""
+        return [row for name in names if (row := self.find(name)) is not None]
+
+
+def _value(value: bytes) -> Json:
+    return {"value": base64.b64encode(value).decode()}
+
+
+def service_body(config: ServiceConfig) -> Json:
+    """Return the fields of a service that can change without new containers."""
+    described = {"description": config.description} if config.description else {}
+    return {"metadata": config.metadata, "dependsOn": config.depends_on, **described}
+
+
+def launch_bodies(config: ServiceConfig) -> Json:
+    """Return the launch configs of a service, for a new one or an upgrade."""
+    sidekicks = [{**_launch_body(each.launch), "name": each.name} for each in config.sidekicks]
+    return {"launchConfig": _launch_body(config.launch), "secondaryLaunchConfigs": sidekicks}
+
+
+def _launch_body(launch: LaunchConfig) -> Json:
+    body: Json = msgspec.to_builtins(launch)
+    body["logConfig"] = {"driver": body.pop("logDriver", None), "config": body.pop("logOptions", {})}
+    body["restartPolicy"] = launch.restart_policy and read_restart(launch.restart_policy)
+    return body | {name: f"{prefix}{body[name]}" for name, prefix in _REFERENCES.items() if name in body}
+
+
+def _launch(body: Mapping[str, Any]) -> LaunchConfig:
+    said = {name: value for name, value in body.items() if name in _LAUNCH_FIELDS and value is not None}
+    log, restart = body.get("logConfig") or {}, body.get("restartPolicy") or {}
+    said |= {"logDriver": log.get("driver"), "logOptions": log.get("config") or {}}
+    parts = (restart.get("name"), restart.get("maximumRetryCount"))
+    said["restartPolicy"] = ":".join(str(each) for each in parts if each is not None) or None
+    said |= {name: parse_id(said[name]) for name in _REFERENCES if name in said}
+    if "healthCheck" in said:
+        said["healthCheck"] = _record(said["healthCheck"])
+    return msgspec.convert(said, LaunchConfig)
+
+
+def _record(body: Mapping[str, Any]) -> Json:
+    kept = {name: value for name, value in body.items() if name != "type" and value is not None}
+    return {name: _record(value) if isinstance(value, dict) else value for name, value in kept.items()}

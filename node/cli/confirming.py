@@ -1,0 +1,60 @@
+"""Asks before something is removed or stopped, and shows by its full name what that is.
+
+Without a terminal there is no question: then only full names and ids count, because a script that names the beginning
+of a name may mean another resource tomorrow.
+"""
+
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from node.cli.errors import CliError
+from node.cli.names import Candidate, pick
+from node.cli.output import clean
+from node.cli.session import Session
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def yes_option(*more: str) -> Callable[[F], F]:
+    """The option that answers the question in advance; `more` are other spellings of it."""
+    help_ = "Do not ask. Without a terminal nothing is asked, and only full names and ids are accepted."
+    return click.option("--yes", "-y", *more, "yes", is_flag=True, help=help_)
+
+
+def confirm(
+    session: Session,
+    verb: str,
+    noun: str,
+    found: Sequence[Candidate],
+    texts: Sequence[str],
+    *,
+    yes: bool,
+    only_short: bool = False,
+    note: str = "",
+    detail: Callable[[Candidate], str] = lambda each: "",
+) -> None:
+    """Return if the user agrees; `only_short` asks only if a name was not written in full."""
+    short = [text for text in texts if not any(each.is_full(text) for each in found)]
+    if yes or (only_short and not short):
+        return
+    if not sys.stdin.isatty():
+        if short:
+            name = clean(pick(found, short[0], noun).names[0])
+            what = f"{clean(short[0])!r} is not the full name of {noun} {name}"
+            raise CliError(what, "there is no terminal to ask on", f"write {name}, or add --yes")
+        return
+    place = "" if session.target.socket is not None else f" at {session.target.place}"
+    session.note(f"{session.where.strip().replace('in', 'In', 1)}{place}, this {verb}:")
+    for each in found:
+        more = detail(each)
+        session.note(f"  {noun} {clean(each.names[0])} ({each.id}){f': {more}' if more else ''}")
+    if not click.confirm(f"{note} Continue?".strip(), err=True):
+        raise CliError("nothing was done")
+
+
+def count(number: int, noun: str) -> str:
+    """Return a number with its noun."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -1,0 +1,130 @@
+"""Notices containers that end soon after their start, and reads the last lines of their logs.
+
+A container of a service starts again after it has ended, so a crash loop looks like a service that runs most of the
+time.  The state and the number of starts tell them apart.
+"""
+
+import re
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import inf
+from typing import Any
+
+from node.cli.errors import CliError
+from node.cli.output import clean
+from node.cli.session import Session
+
+Json = dict[str, Any]
+
+PATIENCE = 4.0
+"""Seconds after the first end: a container may need another try until the one that it depends on is ready."""
+START_PATIENCE = 30.0
+"""The same for one that was stopped: a busy host takes its time to start it."""
+MAX_RESTARTS = 3
+LAST_LINES = 10
+READ_TIMEOUT = 5.0
+_CODE = re.compile(r"exited(?: with code (\d+))?", re.IGNORECASE)
+_NO_PROGRAM = 'exec: "'
+"""How Docker's reason begins if the image has no such program, or it cannot be run: no later attempt helps."""
+
+
+def is_ended(row: Json) -> bool:
+    """Whether a container that should run has ended by itself, and not as a job that is done, or never can run."""
+    if cannot_run(row):
+        return True
+    found = _CODE.match(str(row.get("transitioningMessage") or ""))
+    if found is None or row.get("state") not in ("starting", "restarting", "stopped"):
+        return False
+    return row.get("state") != "stopped" or found[1] != "0"
+
+
+def cannot_run(row: Json) -> bool:
+    """Whether the image of a container has no program to run."""
+    return row.get("state") == "error" and str(row.get("transitioningMessage")).startswith(_NO_PROGRAM)
+
+
+@dataclass(slots=True)
+class Watch:
+    """What is known about the containers of one goal; times are those of the caller's clock."""
+
+    starts: dict[str, int] | None = None
+    """How often each had started at the last look; None before the first."""
+    is_new: bool = False
+    """Whether none of them had started before the change."""
+    changed_at: float = -inf
+    """When a container was last seen to start or to have ended."""
+    ended_at: dict[str, float] = field(default_factory=dict)
+    """When each was first seen to have ended."""
+    restarts: Counter[str] = field(default_factory=Counter)
+    """How often each was seen to have started again; a restart of a service starts all of them once."""
+    crashed: Json | None = None
+    """A container that had ended at the last look, or has started again since the one before."""
+
+    at_rest: set[tuple[str, int]] = field(default_factory=set)
+    """Id and starts of those that were first seen at rest: until they start, they show how they once ended."""
+
+    def note(self, rows: Sequence[Json], now: float) -> None:
+        """Take in how the containers are now."""
+        new = (row for row in rows if str(row.get("id")) not in (self.starts or ()))
+        self.at_rest.update(_run_of(row) for row in new if row.get("state") != "running" and not self.is_new)
+        starts = {str(row.get("id")): int(row.get("startCount") or 0) for row in rows}
+        before = starts if self.starts is None else self.starts
+        again = [row for row in rows if 0 < before.get(str(row.get("id")), 0) < starts[str(row.get("id"))]]
+        crashed = [*filter(is_ended, rows), *again]
+        self.restarts.update(str(row.get("id")) for row in again)
+        for row in crashed:
+            self.ended_at.setdefault(str(row.get("id")), now)
+        self.crashed = next(iter(sorted(crashed, key=lambda row: not self._is_over(row, now))), None)
+        if crashed or any(count > before.get(each, 0) for each, count in starts.items()):
+            self.changed_at = now
+        self.starts = starts
+
+    def is_steady(self, now: float, steady: float) -> bool:
+        """Whether nothing has started or ended for so long."""
+        return now - self.changed_at >= steady and (self.crashed is None or not is_ended(self.crashed))
+
+    def has_crashed(self, now: float) -> bool:
+        """Whether a container has ended for good, or ends again and again."""
+        return self.crashed is not None and self._is_over(self.crashed, now)
+
+    def _is_over(self, row: Json, now: float) -> bool:
+        each = str(row.get("id"))
+        patience = START_PATIENCE if _run_of(row) in self.at_rest and row["state"] == "starting" else PATIENCE
+        has_ended = is_ended(row) and (row["state"] == "stopped" or now - self.ended_at[each] >= patience)
+        return has_ended or self.restarts[each] >= MAX_RESTARTS
+
+
+def _run_of(row: Json) -> tuple[str, int]:
+    return str(row.get("id")), int(row.get("startCount") or 0)
+
+
+def tell_end(row: Json) -> str:
+    """Return how a container has ended, such as `web_nginx_1 exited with code 3, after 4 starts`."""
+    if cannot_run(row):
+        return clean(f"{row.get('name')}: {row['transitioningMessage']}")
+    how = str(row["transitioningMessage"]) if is_ended(row) else "has ended by itself"
+    starts = int(row.get("startCount") or 0)
+    return f"{clean(str(row.get('name')))} {clean(how)}" + (f", after {starts} starts" if starts > 1 else "")
+
+
+def last_lines(session: Session, row: Json, count: int = LAST_LINES) -> tuple[str, ...]:
+    """Return the last lines of a container's log; none if it cannot be read."""
+    from node.cli.sockets import SocketEnded, connect_with
+
+    try:
+        access = session.act("container", str(row["id"]), "logs", {"follow": False, "lines": count})
+        socket = connect_with(session.target, access)
+    except CliError:
+        return ()
+    lines: list[str] = []
+    give_up_at = time.monotonic() + READ_TIMEOUT
+    try:
+        while True:
+            text = str(socket.receive(timeout=max(0.0, give_up_at - time.monotonic())))
+            lines.append(clean(text.split(" ", 2)[-1]))
+    except (SocketEnded, TimeoutError):
+        return tuple(lines[-count:])
+    finally:
+        socket.close()

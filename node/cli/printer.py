@@ -1,0 +1,85 @@
+"""Prints results to standard output: tables for people; JSON, YAML, ids and templates for scripts."""
+
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import click
+
+from node.cli.errors import CliError
+from node.cli.fields import check_filters, matches, render_template, template_columns
+from node.cli.output import Column, render_table
+
+Json = dict[str, Any]
+
+TABLE = "table "
+"""A template that begins with this is a table with a header, as in Docker."""
+
+
+@dataclass(frozen=True, slots=True)
+class Printer:
+    """Prints results in the requested format."""
+
+    json: bool = False
+    yaml: bool = False
+    quiet: bool = False
+    template: str | None = None
+    filters: tuple[tuple[str, str | None], ...] = ()
+    wide: bool = False
+    """Whether tables have their extra columns."""
+    width: int | None = None
+    """Of the terminal, if tables should fit it."""
+    colour: bool = False
+
+    def rows(self, columns: Sequence[Column], rows: Sequence[Json]) -> None:
+        """Print a list."""
+        check_filters(self.filters, rows, columns)
+        chosen = [row for row in rows if matches(row, self.filters, columns)]
+        if self.json:
+            click.echo(json.dumps(chosen, indent=2))
+        elif self.yaml:
+            click.echo("---\n".join(map(_yaml, chosen)), nl=False)
+        elif self.quiet:
+            self._lines(str(row["id"]) for row in chosen)
+        elif self.template is not None and self.template.startswith(TABLE):
+            self.table(template_columns(self.template.removeprefix(TABLE), columns), chosen)
+        elif self.template is not None:
+            template = self.template
+            self._lines(render_template(template, row, columns) for row in chosen)
+        else:
+            self.table(columns, chosen)
+
+    def table(self, columns: Sequence[Column], rows: Sequence[Json]) -> None:
+        """Print a table."""
+        columns = [each for each in columns if self.wide or not each.is_extra]
+        click.echo(render_table(columns, rows, colour=self.colour, width=self.width), color=True)
+
+    def one(self, row: Json, text: str | None = None) -> None:
+        """Print one resource, as JSON unless there is a text for people."""
+        if self.template is not None:
+            self._fill(self.template, row, text)
+        elif self.yaml:
+            click.echo(_yaml(row), nl=False)
+        elif self.json or text is None:
+            click.echo(json.dumps(row, indent=2))
+        else:
+            click.echo(row["id"] if self.quiet else text, color=True)
+
+    def _fill(self, template: str, row: Json, text: str | None) -> None:
+        try:
+            click.echo(render_template(template.removeprefix(TABLE), row))
+        except CliError:
+            if text is not None:
+                click.echo(text)  # It was created, and may have a secret that is shown only once.
+            raise
+
+    def _lines(self, lines: Iterable[str]) -> None:
+        for line in lines:
+            click.echo(line)
+
+
+def _yaml(row: Json) -> str:
+    from node.compose.syntax import render_yaml
+
+    return render_yaml(row)

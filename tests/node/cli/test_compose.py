@@ -1,0 +1,270 @@
+"""`node compose` by typing, against the real API on a replica in memory."""
+
+import io
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from node.cli.compose.jobs import Job, run_jobs
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack
+from node.cli.errors import Interrupted
+from node.cli.options import Settings
+from node.cli.session import Session
+from node.model import Service
+from tests.clients.rancher_compose import RancherCompose, Wanted
+from tests.clients.wire import Wire
+from tests.node.cli.conftest import Result, Typed
+from tests.node.cli.served import Served
+from tests.node.compose.projects import VARIABLES, files_of
+from tests.node.compose.test_round_trip import ACCEPTED
+
+SHOP = "web: {image: 'web:1', links: [my_db], ports: [80]}\nmy_db: {image: 'db:1'}\n"
+
+Compose = Callable[[str], Result]
+
+
+def write(text: str) -> None:
+    for name, content in files_of(text).items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(content)
+
+
+@pytest.fixture
+def compose(typed: Typed, served: Served, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compose:
+    """Types `node compose …` in the folder shop, which has the file SHOP."""
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setattr("node.cli.compose.jobs.POLL_SECONDS", 0.0)
+    served.replica.round_ms = 1000
+    write(SHOP)
+    return lambda line: typed("compose", "--steady", "0", "--wait-timeout", "20", *line.split())
+
+
+def lines(result: Result) -> list[str]:
+    assert result.code == 0, result.err
+    return re.sub(r"\[\d{4}\]", "", result.err).splitlines()
+
+
+def services(served: Served) -> dict[str, Service]:
+    return {row.name: row for row in served.replica.state.services.values() if row.removed is None}
+
+
+def states(served: Served) -> dict[str, str]:
+    return {name: row.state for name, row in services(served).items()}
+
+
+def running(served: Served) -> set[int]:
+    return {row.id for row in served.replica.state.containers.values() if row.desired == "running"}
+
+
+def test_up_starts_services_in_the_order_of_their_links_and_a_second_changes_nothing(
+    compose: Compose, served: Served
+) -> None:
+    starting = [
+        "INFO Project [shop]: Starting project",
+        "INFO [0/2] [my-db]: Starting",
+        "INFO [1/2] [my-db]: Started",
+        "INFO [1/2] [web]: Starting",
+        "INFO [2/2] [web]: Started",
+        "INFO Project [shop]: Project started",
+    ]
+    creating = ["INFO Creating stack shop", "INFO Creating service web", "INFO Creating service my-db"]
+    assert lines(compose("up -d")) == creating + starting
+    before = services(served)
+    assert states(served) == {"web": "active", "my-db": "active"}
+    assert lines(compose("up -d --upgrade")) == starting
+    assert services(served) == before
+
+
+NEEDS_MORE = ("v1-only-a-name", "v1-links", "v3-secrets", "v3-configs")
+"""Cases that need something in the cluster."""
+
+
+@pytest.mark.parametrize("case", [each for each in ACCEPTED if each.stem not in NEEDS_MORE], ids=lambda path: path.stem)
+def test_cluster_has_and_exports_what_the_files_say(
+    compose: Compose, typed: Typed, case: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in VARIABLES.items():
+        monkeypatch.setenv(name, value)
+    write(case.read_text())
+    lines(compose("-p shop create"))
+    assert compose("-p shop diff --json").json == []
+    typed("stack", "export", "shop", "-o", "exported")
+    assert compose("-p shop -f exported/docker-compose.yml diff --json").json == []
+
+
+def test_changed_file_is_shown_and_applied_only_by_an_upgrade_that_can_be_taken_back(
+    compose: Compose, served: Served
+) -> None:
+    compose("up -d")
+    old = running(served)
+    write(SHOP.replace("web:1", "web:2"))
+    shown = compose("diff")
+    assert (shown.code, shown.out) == (1, '~ service web\n    image: "web:1" → "web:2"\n')
+    assert compose("up --upgrade --plan").out.startswith("~ service web: upgrade\n")
+    assert "WARN Service web is out of sync with local configuration file" in lines(compose("up -d"))
+    assert running(served) == old
+    assert "INFO Upgrading web" in lines(compose("up -d --upgrade"))
+    assert (states(served), compose("diff").code) == ({"web": "upgraded", "my-db": "active"}, 0)
+    assert (
+        "must be state=active or inactive to upgrade, currently: state=upgraded" in compose("up -d --force-upgrade").err
+    )
+    assert "--confirm-upgrade" in compose("stop").err
+    lines(compose("up -d --rollback"))
+    assert running(served) == old
+    assert "Action [rollback] not available" in compose("up -d --rollback").err
+    lines(compose("up -d --upgrade --confirm-upgrade"))
+    assert (states(served)["web"], services(served)["web"].launch.image) == ("active", "web:2")
+
+
+def test_named_service_brings_what_it_needs_and_upgrades_only_itself(compose: Compose, served: Served) -> None:
+    write(SHOP + "other: {image: a}")
+    lines(compose("up -d web"))
+    lines(compose("up -d --force-upgrade web"))
+    assert states(served) == {"web": "upgraded", "my-db": "active"}
+
+
+def test_services_are_stopped_started_restarted_scaled_and_removed(compose: Compose, served: Served) -> None:
+    compose("create")
+    assert set(states(served).values()) == {"inactive"}
+    assert [each["state"] for each in compose("start --json").json] == ["active", "active"]
+    assert lines(compose("scale my_db=2")) == ["INFO Setting scale my-db=2..."]
+    assert len(compose("ps my_db -q").out.split()) == 2
+    assert "INFO [0/2] [web]: Restarted" in lines(compose("restart web"))
+    assert lines(compose("down"))[1:3] == ["INFO [0/2] [web]: Stopping", "INFO [0/2] [web]: Stopped"]
+    assert not running(served)
+    assert (compose("rm").code, len(states(served))) == (1, 2)
+    assert (compose("rm --force").code, states(served)) == (0, {})
+
+
+def test_up_sets_replicas_but_keeps_a_scale_that_is_only_in_the_file_for_rancher(
+    compose: Compose, served: Served
+) -> None:
+    write("a: {image: a, deploy: {replicas: 2}}\nb: {image: a}\n# file: rancher-compose.yml\nb: {scale: 2}")
+    for line in ("up -d", "scale a=3 b=3", "up -d"):
+        lines(compose(line))
+    assert [row.scale for row in services(served).values()] == [2, 3]
+
+
+def test_prune_spares_services_of_other_profiles(compose: Compose, served: Served) -> None:
+    write(SHOP + "debug: {image: a, profiles: [debug]}")
+    compose("--profile debug up -d")
+    write("web: {image: 'web:1', ports: [80]}\ndebug: {image: a, profiles: [debug]}")
+    assert "- service my-db: remove" in compose("diff").out
+    lines(compose("up -d"))
+    assert (len(states(served)), services(served)["web"].links) == (3, ())
+    lines(compose("up -d --prune"))
+    assert list(states(served)) == ["web", "debug"]
+
+
+def test_other_service_takes_over_with_the_links(compose: Compose, served: Served) -> None:
+    compose("up -d")
+    write("my_db:\nnext: {image: 'db:2'}")
+    said = lines(compose("upgrade my_db next --scale 2 --cleanup"))
+    assert said[:2] == ["INFO Creating service next", "INFO Upgrading my-db to next, scale=2"]
+    found = services(served)
+    assert {name: row.scale for name, row in found.items()} == {"web": 1, "next": 2}
+    assert (found["next"].id, "my_db") in [(link.service_id, link.name) for link in found["web"].links]
+
+
+def test_links_may_form_a_cycle_and_lead_to_other_stacks(compose: Compose, served: Served) -> None:
+    compose("-p other up -d")
+    write("a: {image: a, links: [b], external_links: [other/web]}\nb: {image: a, links: [a]}")
+    lines(compose("up -d"))
+    assert (compose("diff").code, set(states(served).values())) == (0, {"active"})
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "code", "message"),
+    [
+        ("z: {imag: a}", "up -d", 1, "compose.yaml:3:5: unknown key 'imag'"),
+        ("z: {imag: a}", "diff", 2, "compose.yaml:3:5"),
+        ("z: {image: a, external_links: [no/db]}", "up -d", 1, "Failed to find service to link to: no/db"),
+        ("z:", "up -d", 1, "Failed to find z"),
+        ("", "up -d wep", 1, "No such service: wep: did you mean web?"),
+        ("", "-f missing.yml up", 1, "cannot read missing.yml"),
+        ("", "-f /dev/zero up", 1, "more than 4 MiB"),
+        ("", "scale web=many", 2, "expected SERVICE=N"),
+        ("", "start", 1, "there is no stack shop"),
+    ],
+)
+def test_mistake_changes_nothing(
+    compose: Compose, served: Served, text: str, line: str, code: int, message: str
+) -> None:
+    write(SHOP + text)
+    result = compose(line)
+    assert (result.code, served.replica.state.stacks) == (code, {})
+    assert message in result.err
+
+
+def test_files_come_from_standard_input_and_need_no_cluster(
+    away: Typed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    write("a: {image: a}\n# file: compose.override.yml\na: {tty: true}\n# file: vars\nWHO=ann")
+    assert away("compose", "config", "--json").json["services"] == {"a": {"image": "a", "tty": True}}
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"a: {user: $WHO}")))
+    said = away("compose", "-p", "X_1", "-e", "vars", "-f", "compose.yaml", "-f", "-", "config").out
+    assert said == "name: x-1\nservices:\n  a:\n    image: a\n    user: ann\n"
+
+
+def test_wait_that_is_over_says_why_and_what_was_not_begun(compose: Compose) -> None:
+    write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
+    result = compose("up -d --wait-timeout 0.01")
+    assert result.code == 3
+    assert "disk=ssd" in result.err
+    assert "not begun: web" in result.err
+
+
+def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compose, served: Served) -> None:
+    def interrupt(seconds: float) -> None:
+        raise KeyboardInterrupt
+
+    compose("create")
+    session = Session(Settings(socket=str(served.socket)), {})
+    report = Report(session, verbose=False)
+    with pytest.raises(Interrupted, match="goes on in the cluster") as raised:
+        run_jobs(RemoteStack(session, report, "shop"), report, [Job("web", iter([None]))], sleep=interrupt)
+    session.close()
+    assert "`node service ls --stack shop`" in str(raised.value.try_)
+
+
+@pytest.mark.parametrize("is_ours_first", [True, False])
+def test_rancher_compose_and_this_one_take_turns(
+    compose: Compose, typed: Typed, served: Served, is_ours_first: bool
+) -> None:
+    key = typed("apikey", "create", "ci", "--env", "Default", "--json").json
+    write(
+        "web: {image: web, ports: [443, '81:80'], command: a b, environment: [A=1], links: [db], restart: always,\n"
+        "  labels: {io.rancher.sidekicks: data}, volumes_from: [data]}\ndata: {image: data}\ndb: {image: db}\n"
+        "# file: rancher-compose.yml\nweb: {metadata: {a: [1, true]}}\n"
+        "db: {scale: 0, health_check: {port: 1, healthy_threshold: 2}}"
+    )
+    unit: dict[str, Any] = {
+        "sidekicks": {"data": Wanted("data")},
+        "volumes_from": ("data",),
+        "metadata": {"a": [1, True]},
+    }
+    wanted = {
+        "web": Wanted("web", {"443/tcp": "", "80/tcp": "81"}, ("a", "b"), ("A=1",), ("db",), **unit),
+        "db": Wanted("db", health_check={"port": 1, "healthyThreshold": 2}),
+    }
+
+    async def theirs() -> None:
+        program = await RancherCompose.start(
+            Wire(), served.url, (key["publicValue"], key["secretValue"]), "shop", wanted
+        )
+        await program.create()
+        assert not [name for name in wanted if await program.is_outdated(name, await program.found(name))]
+
+    if is_ours_first:
+        lines(compose("create"))
+    trio.run(theirs)
+    assert [(each["steps"], each["differences"]) for each in compose("up -u --plan --json").json] == [
+        (["start"], [])
+    ] * 2

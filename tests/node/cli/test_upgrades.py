@@ -1,0 +1,119 @@
+"""Upgrades of services by typing, against the real API on a replica in memory."""
+
+import json
+
+import msgspec
+import pytest
+
+from node.api.definitions.launch import NEWER_FIELDS
+from node.model import VolumeOptions
+from tests.fakes.states import launch
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+from tests.node.engine.given import VALUES
+
+QUICK = ("--steady", "0", "--interval", "0.1", "--wait-timeout", "10")
+
+
+def test_upgrade_and_replace_name_the_next_steps(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    upgraded = typed("service", "upgrade", "web/nginx", "nginx:1.9", *QUICK)
+    assert typed("service", "finish", "web/nginx").code == 0
+    typed("service", "create", "web/v2", "nginx:1.10", "--scale", "0")
+    replaced = typed("service", "replace", "web/nginx", "web/v2", *QUICK)
+    for result in (upgraded, replaced):
+        assert result.code == 0
+        assert "`node service finish web/nginx`" in result.err
+        assert "`node service rollback web/nginx`" in result.err
+
+
+@pytest.mark.parametrize("action", ["finish", "rollback", "cancel", "continue"])
+def test_step_of_an_upgrade_that_is_not_there_says_so(typed: Typed, action: str) -> None:
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    result = typed("service", action, "web/nginx")
+    assert result.code == 1
+    assert "it is active, and no upgrade is under way" in result.err
+    assert "`node service upgrade web/nginx IMAGE`" in result.err
+
+
+@pytest.mark.parametrize("words", [("upgrade", "web/nginx", "nginx:1.10"), ("restart", "web/nginx")])
+def test_upgraded_service_must_be_finished_or_rolled_back_first(typed: Typed, words: tuple[str, ...]) -> None:
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    typed("service", "upgrade", "web/nginx", "nginx:1.9", *QUICK)
+    result = typed("service", *words)
+    assert result.code == 1
+    assert f"cannot {words[0]} web/nginx now" in result.err
+    assert "it is upgraded" in result.err
+    assert "`node service finish web/nginx`" in result.err
+    assert "`node service rollback web/nginx`" in result.err
+
+
+def test_stack_is_finished_or_rolled_back_with_all_its_services(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    for name in ("web/nginx", "web/api"):
+        typed("service", "create", name, "nginx:1.8", "--create-stack")
+    assert "`node service upgrade web/SERVICE IMAGE`" in typed("stack", "rollback", "web").err
+    for step in ("finish", "rollback"):
+        for name in ("web/nginx", "web/api"):
+            typed("service", "upgrade", name, f"nginx:1.9-{step}", *QUICK)
+        assert "upgraded" in typed("stack", "ls").out
+        result = typed("stack", step, "web")
+        assert result.code == 0
+        assert all(f"service {name}: active" in result.err for name in ("web/nginx", "web/api"))
+    images = typed("service", "ls", "--format", "{{.launchConfig.imageUuid}}").out.split()
+    assert images == ["docker:nginx:1.9-finish"] * 2
+
+
+def test_history_shows_what_ran_before_and_leads_back_to_it(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack", "--env", "PASS=old")
+    assert typed("service", "upgrade", "web/nginx", "nginx:1.9", "--env", "PASS=new", *QUICK).code == 0
+    typed("service", "finish", "web/nginx")
+    lines = [line.split() for line in typed("service", "history", "web/nginx").out.splitlines()]
+    assert [line[:2] for line in lines] == [["VERSION", "IMAGE"], ["1", "nginx:1.8"], ["2", "nginx:1.9"]]
+    assert lines[2][-2:] == ["environment.PASS,", "image"]
+    told = typed("service", "history", "web/nginx", "--diff", "1", "2")
+    assert ["image", "nginx:1.8", "nginx:1.9"] in [line.split() for line in told.out.splitlines()]
+    assert "new" not in told.out
+    assert "--values shows" in told.err
+    assert "new" in typed("service", "history", "web/nginx", "--diff", "1", "2", "--values").out
+    assert typed("service", "rollback", "web/nginx", "--to", "1", *QUICK).code == 0
+    now = [line.split()[2] == "runs" for line in typed("service", "history", "web/nginx").out.splitlines()[1:]]
+    assert now == [True, False]
+    assert "there are: 1, 2" in typed("service", "rollback", "web/nginx", "--to", "7").err
+    assert "has version 1 already" in typed("service", "rollback", "web/nginx", "--to", "1").err
+
+
+def test_rollback_to_the_version_before_an_upgrade_brings_back_its_containers(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    typed("service", "upgrade", "web/nginx", "nginx:1.9", *QUICK)
+    assert typed("service", "rollback", "web/nginx", "--to", "1").code == 0
+    (row,) = served.replica.state.services.values()
+    assert (row.state, row.launch_number) == ("active", 1)
+    assert [each.id for each in served.replica.state.containers.values() if each.removed is None] == [1]
+
+
+def test_upgrade_that_has_rolled_back_by_itself_fails_and_says_why(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    nowhere = ("--label", "io.rancher.scheduler.affinity:host_label=ssd=true")
+    result = typed("service", "upgrade", "web/nginx", "nginx:1.9", *nowhere, "--auto-rollback", "4s", *QUICK)
+    assert result.code == 1
+    assert "web/nginx runs its old containers again" in result.err
+    assert "rolled back after 4 s: no host fits" in result.err
+    assert "rolled back after 4 s" in typed("service", "ls").out
+
+
+def test_upgrade_keeps_the_fields_that_it_has_no_option_for(typed: Typed, served: Served) -> None:
+    volumes = {"db": VolumeOptions(driver="local", options={"o": "pass=hunter2"}), "plain": VolumeOptions()}
+    config = msgspec.to_builtins(launch(**VALUES, volume_options=volumes, net_alias=("my_db",), memory_swappiness=0))
+    given = {name: value for name, value in config.items() if name in ("imageUuid", *NEWER_FIELDS)}
+    body = {"name": "db", "environmentId": "1e1", "launchConfig": given, "dependsOn": {"other": "healthy"}}
+    typed("stack", "create", "web")
+    assert typed("api", "POST", "services", "-d", json.dumps(body)).code == 0
+    assert typed("service", "upgrade", "web/db", "nginx:1.9", "--no-wait").code == 0
+    service = served.replica.state.services[1]
+    assert msgspec.to_builtins(service.launch) == given | {"imageUuid": "docker:nginx:1.9"}
+    assert service.depends_on == body["dependsOn"]
