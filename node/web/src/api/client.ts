@@ -1,0 +1,101 @@
+/** Requests to the API of the node that served this page. */
+import { signal } from "@preact/signals";
+
+/** Why a request failed; `status` 0 means that this node did not answer. */
+export class ApiError extends Error {
+  readonly status: number;
+  readonly code: string;
+  /** The name of the field that is wrong, as in the request. */
+  readonly field: string | null;
+  readonly retryAfter: number | null;
+
+  constructor(
+    status: number,
+    code: string,
+    detail: string,
+    field: string | null = null,
+    retryAfter: number | null = null,
+  ) {
+    super(detail);
+    this.status = status;
+    this.code = code;
+    this.field = field;
+    this.retryAfter = retryAfter;
+  }
+}
+
+/** Whether the API wants a login now.  Requests wait for it and then go on, so that no form is lost. */
+export const isSignedOut = signal(false);
+let waiting: (() => void)[] = [];
+
+/** Repeat what was refused for want of a login. */
+export function continueSignedIn(): void {
+  isSignedOut.value = false;
+  const waited = waiting;
+  waiting = [];
+  for (const go of waited) go();
+}
+
+export interface Answer<T> {
+  readonly body: T;
+  /** The Raft log index of the state that the answer shows; 0 if the node did not say. */
+  readonly index: number;
+}
+
+type Method = "GET" | "POST" | "PUT" | "DELETE";
+
+/**
+ * Send a request; `path` may be a link or an action of a resource.  Throws ApiError.
+ * With `isLogin`, a refusal is an error, and not a reason to ask for a login; `key` is `ACCESS:SECRET` of an API key.
+ */
+export async function request<T>(
+  method: Method,
+  path: string,
+  body?: unknown,
+  isLogin = false,
+  key?: string,
+): Promise<Answer<T>> {
+  for (;;) {
+    const response = await send(method, localPath(path), body, key);
+    if (response.status === 401 && !isLogin) {
+      isSignedOut.value = true;
+      await new Promise<void>((resolve) => waiting.push(resolve));
+      continue;
+    }
+    const content: unknown = await response.json().catch(() => null);
+    if (!response.ok) throw errorOf(response, content);
+    return { body: content as T, index: Number(response.headers.get("X-Corral-Index") ?? 0) };
+  }
+}
+
+export const get = async <T>(path: string): Promise<T> => (await request<T>("GET", path)).body;
+export const post = async <T>(path: string, body: unknown = {}): Promise<T> =>
+  (await request<T>("POST", path, body)).body;
+export const put = async <T>(path: string, body: unknown): Promise<T> => (await request<T>("PUT", path, body)).body;
+export const remove = async <T>(path: string): Promise<T> => (await request<T>("DELETE", path)).body;
+
+/** Links are absolute, with a name by which this browser may not know the node: keep the path only. */
+export function localPath(link: string): string {
+  const url = new URL(link, location.origin);
+  return url.pathname + url.search;
+}
+
+async function send(method: Method, path: string, body: unknown, key?: string): Promise<Response> {
+  const headers: Record<string, string> = { Accept: "application/json", "X-API-No-Challenge": "true" };
+  if (body !== undefined) headers["Content-Type"] = "application/json";
+  if (key) headers["Authorization"] = `Basic ${btoa(key)}`;
+  const cookie = /(?:^|; )CSRF=([^;]*)/.exec(document.cookie)?.[1];
+  if (cookie) headers["X-API-CSRF"] = cookie;
+  try {
+    return await fetch(path, { method, headers, body: body === undefined ? null : JSON.stringify(body) });
+  } catch {
+    throw new ApiError(0, "Unreachable", `${location.host} does not answer`);
+  }
+}
+
+function errorOf(response: Response, content: unknown): ApiError {
+  const said = (content ?? {}) as { code?: string; detail?: string; message?: string; fieldName?: string };
+  const wait = Number(response.headers.get("Retry-After")) || null;
+  const detail = said.detail || said.message || response.statusText || `HTTP ${response.status}`;
+  return new ApiError(response.status, said.code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
+}

@@ -1,0 +1,1785 @@
+// The resources of the API.  Generated from its definitions by scripts/docs: do not change it by hand.
+
+export interface Resource {
+  readonly id: string;
+  readonly type: string;
+  readonly links: Readonly<Record<string, string>>;
+  readonly actions: Readonly<Record<string, string>>;
+}
+
+export interface Account extends Resource {
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly externalId: string | null;
+  readonly externalIdType: string | null;
+  readonly identity: string;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ActiveSetting extends Resource {
+  readonly activeValue: unknown;
+  readonly inDb: boolean;
+  readonly name: string;
+  readonly source: string;
+  readonly value: string;
+}
+
+export interface AddOutputsInput extends Resource {
+  readonly outputs: Readonly<Record<string, string>>;
+}
+
+export interface AddRemoveLoadBalancerServiceLinkInput extends Resource {
+  readonly serviceLink: LoadBalancerServiceLink;
+}
+
+export interface AddRemoveServiceLinkInput extends Resource {
+  readonly serviceLink: ServiceLink;
+}
+
+export interface Agent extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly managedConfig: boolean;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "reconnecting" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uri: string | null;
+  readonly uuid: string | null;
+}
+
+export interface ApiKey extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly publicValue: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly secretValue: string | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface AuditLog extends Resource {
+  readonly accountId: string | null;
+  readonly authType: "AdminAuth" | "BasicAuth" | "RegistrationToken" | "TokenAccount" | "TokenAuth" | null;
+  readonly authenticatedAsAccountId: string | null;
+  readonly authenticatedAsIdentityId: string | null;
+  readonly clientIp: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly eventType: string | null;
+  readonly hostId: string | null;
+  readonly kind: string | null;
+  readonly previousObject: string;
+  readonly requestObject: string;
+  readonly resourceId: number | null;
+  readonly resourceType: string | null;
+  readonly responseCode: string;
+  readonly responseObject: string;
+}
+
+export interface Balance extends Resource {
+  readonly moves: readonly unknown[];
+}
+
+export interface Certificate extends Resource {
+  readonly CN: string;
+  readonly accountId: string | null;
+  readonly algorithm: string;
+  readonly cert: string;
+  readonly certChain: string | null;
+  readonly certFingerprint: string;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly expiresAt: string;
+  readonly issuedAt: string;
+  readonly issuer: string;
+  readonly key: string;
+  readonly keySize: number;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly serialNumber: string;
+  readonly state: "activating" | "active" | "removed" | "removing" | "requested" | "updating-active";
+  readonly subjectAlternativeNames: readonly string[];
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly version: string;
+}
+
+export interface ChangeMemberInput extends Resource {
+  readonly externalId: string;
+  readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | null;
+  readonly role: "member" | "owner" | "readonly" | "restricted" | null;
+}
+
+export interface ChangeSecretInput extends Resource {
+  readonly newSecret: string;
+  readonly oldSecret: string;
+}
+
+export interface Cluster extends Resource {
+  readonly accessControl: "open" | "closed";
+  readonly alarms: readonly string[];
+  readonly appliedIndex: number;
+  readonly caDigest: string;
+  readonly commitIndex: number;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly featureLevel: number;
+  readonly isolatedSince: string | null;
+  readonly isolatedSinceTS: number | null;
+  readonly kind: string | null;
+  readonly leader: string | null;
+  readonly learners: readonly string[];
+  readonly members: readonly ClusterMember[];
+  readonly nodeId: string;
+  readonly overlay: Readonly<Record<string, string>>;
+  readonly plainHttp: "anywhere" | "loopback";
+  readonly refused: Readonly<Record<string, number>>;
+  readonly role: string;
+  readonly snapshotIndex: number;
+  readonly snapshotted: string | null;
+  readonly snapshottedTS: number | null;
+  readonly staleSince: string | null;
+  readonly staleSinceTS: number | null;
+  readonly state: "active";
+  readonly term: number;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly voters: readonly string[];
+}
+
+export interface ClusterMember extends Resource {
+  readonly address: string | null;
+  readonly featureLevel: number | null;
+  readonly heardAgo: number | null;
+  readonly hostId: string | null;
+  readonly hostName: string | null;
+  readonly lag: number | null;
+  readonly nodeId: string;
+  readonly replication: "probe" | "replicate" | "snapshot" | null;
+  readonly role: "voter" | "learner" | null;
+  readonly status: "alive" | "suspect" | "dead" | "left" | null;
+  readonly version: string | null;
+}
+
+export interface ComposeConfig extends Resource {
+  readonly dockerComposeConfig: string;
+  readonly rancherComposeConfig: string;
+}
+
+export interface ComposeConfigInput extends Resource {
+  readonly serviceIds: readonly string[] | null;
+}
+
+export interface ComposeProject extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly externalId: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly previousEnvironment: Readonly<Record<string, string>> | null;
+  readonly previousExternalId: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "error" | "erroring" | "finishing-upgrade" | "removed" | "removing" | "requested" | "rolling-back" | "updating-active" | "upgraded" | "upgrading";
+  readonly templates: Readonly<Record<string, string>>;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ComposeService extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly environmentId: string;
+  readonly externalId: string | null;
+  readonly fqdn: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly launchConfig: LaunchConfig | null;
+  readonly name: string | null;
+  readonly publicEndpoints: readonly PublicEndpoint[] | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly scale: number;
+  readonly selectorContainer: string | null;
+  readonly selectorLink: string | null;
+  readonly startOnCreate: boolean | null;
+  readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly vip: string | null;
+}
+
+export interface Container extends Resource {
+  readonly accountId: string | null;
+  readonly build: DockerBuild | null;
+  readonly capAdd: readonly string[] | null;
+  readonly capDrop: readonly string[] | null;
+  readonly cgroupParent: string | null;
+  readonly command: readonly string[] | null;
+  readonly count: number | null;
+  readonly cpuPeriod: number | null;
+  readonly cpuQuota: number | null;
+  readonly cpuSet: string | null;
+  readonly cpuShares: number | null;
+  readonly createIndex: number | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly dataVolumeMounts: Readonly<Record<string, string>> | null;
+  readonly dataVolumes: readonly string[] | null;
+  readonly dataVolumesFrom: readonly string[] | null;
+  readonly deploymentUnitUuid: string | null;
+  readonly description: string | null;
+  readonly deviceCgroupRules: readonly string[] | null;
+  readonly devices: readonly string[] | null;
+  readonly dns: readonly string[] | null;
+  readonly dnsOpt: readonly string[] | null;
+  readonly dnsSearch: readonly string[] | null;
+  readonly domainName: string | null;
+  readonly entryPoint: readonly string[] | null;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly environmentId: string | null;
+  readonly exitCode: number | null;
+  readonly exitReason: string | null;
+  readonly expose: readonly string[] | null;
+  readonly externalId: string | null;
+  readonly extraHosts: readonly string[] | null;
+  readonly finishedAt: string | null;
+  readonly finishedAtTS: number | null;
+  readonly firstRunning: string | null;
+  readonly firstRunningTS: number | null;
+  readonly groupAdd: readonly string[] | null;
+  readonly healthCheck: InstanceHealthCheck | null;
+  readonly healthCmd: readonly string[] | null;
+  readonly healthIntervalMillis: number | null;
+  readonly healthRetries: number | null;
+  readonly healthStartPeriodMillis: number | null;
+  readonly healthState: "healthy" | "unhealthy" | "updating-healthy" | "updating-unhealthy" | "initializing" | null;
+  readonly healthTimeoutMillis: number | null;
+  readonly hostId: string | null;
+  readonly hostPrivileges: readonly string[];
+  readonly hostname: string | null;
+  readonly imageUuid: string | null;
+  readonly instanceLinks: Readonly<Record<string, string>> | null;
+  readonly ipcMode: "host" | "private" | "shareable" | "none" | null;
+  readonly kind: string | null;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly logConfig: LogConfig | null;
+  readonly lxcConf: Readonly<Record<string, string>> | null;
+  readonly memory: number | null;
+  readonly memoryReservation: number | null;
+  readonly memorySwap: number | null;
+  readonly memorySwappiness: number | null;
+  readonly milliCpuReservation: number | null;
+  readonly movesToHostId: string | null;
+  readonly name: string | null;
+  readonly nativeContainer: boolean;
+  readonly netAlias: readonly string[] | null;
+  readonly networkContainerId: string | null;
+  readonly networkIds: readonly string[] | null;
+  readonly networkMode: "none" | "bridge" | "host" | "managed" | "container" | null;
+  readonly oomKillDisable: boolean | null;
+  readonly oomScoreAdj: number | null;
+  readonly pidMode: "host" | null;
+  readonly pidsLimit: number | null;
+  readonly platform: string | null;
+  readonly ports: readonly string[] | null;
+  readonly primaryIpAddress: string;
+  readonly privileged: boolean;
+  readonly publishAllPorts: boolean;
+  readonly readOnly: boolean;
+  readonly registryCredentialId: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly requestedHostId: string | null;
+  readonly restartPolicy: RestartPolicy | null;
+  readonly runInit: boolean | null;
+  readonly runtime: string | null;
+  readonly secrets: readonly SecretMount[] | null;
+  readonly securityOpt: readonly string[] | null;
+  readonly serviceId: string | null;
+  readonly shmSize: number | null;
+  readonly startCount: number | null;
+  readonly startOnCreate: boolean;
+  readonly startedAt: string | null;
+  readonly startedAtTS: number | null;
+  readonly state: "creating" | "error" | "erroring" | "migrating" | "paused" | "purged" | "purging" | "removed" | "removing" | "requested" | "restarting" | "restoring" | "running" | "starting" | "stopped" | "stopping" | "updating-running" | "updating-stopped";
+  readonly stdinOpen: boolean;
+  readonly stopSignal: string | null;
+  readonly stopTimeout: number | null;
+  readonly storageOpt: Readonly<Record<string, string>> | null;
+  readonly sysctls: Readonly<Record<string, string>> | null;
+  readonly systemContainer: "NetworkAgent" | "LoadBalancerAgent" | null;
+  readonly tmpfs: Readonly<Record<string, string>> | null;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly tty: boolean;
+  readonly ulimits: readonly Ulimit[] | null;
+  readonly user: string | null;
+  readonly usernsMode: "host" | null;
+  readonly uts: "host" | null;
+  readonly uuid: string | null;
+  readonly version: string;
+  readonly volumeDriver: string | null;
+  readonly volumeOptions: Readonly<Record<string, VolumeOptions>> | null;
+  readonly workingDir: string | null;
+}
+
+export interface ContainerEvent extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly dockerInspect: unknown;
+  readonly externalFrom: string | null;
+  readonly externalId: string | null;
+  readonly externalStatus: string | null;
+  readonly externalTimestamp: number | null;
+  readonly hostId: string | null;
+  readonly kind: string | null;
+  readonly reportedHostUuid: string | null;
+  readonly state: "created" | "creating" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+}
+
+export interface ContainerExec extends Resource {
+  readonly attachStdin: boolean;
+  readonly attachStdout: boolean;
+  readonly command: readonly string[];
+  readonly tty: boolean;
+}
+
+export interface ContainerLogs extends Resource {
+  readonly after: Readonly<Record<string, string>> | null;
+  readonly follow: boolean;
+  readonly lines: number | null;
+  readonly since: string | null;
+  readonly timestamps: boolean;
+}
+
+export interface ContainerMigration extends Resource {
+  readonly hostId: string | null;
+}
+
+export interface ContainerProxy extends Resource {
+  readonly port: number | null;
+  readonly scheme: "http" | "https";
+}
+
+export interface DnsLookup extends Resource {
+  readonly forwardsTo: readonly string[];
+  readonly resolvConf: string;
+  readonly tries: readonly unknown[];
+}
+
+export interface DnsLookupInput extends Resource {
+  readonly query: string;
+}
+
+export interface DnsService extends Resource {
+  readonly accountId: string | null;
+  readonly assignServiceIpAddress: boolean;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly environmentId: string;
+  readonly externalId: string | null;
+  readonly fqdn: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly launchConfig: LaunchConfig | null;
+  readonly metadata: Readonly<Record<string, unknown>> | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly retainIp: boolean | null;
+  readonly selectorLink: string | null;
+  readonly startOnCreate: boolean | null;
+  readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly upgrade: ServiceUpgrade | null;
+  readonly uuid: string | null;
+}
+
+export interface DockerBuild extends Resource {
+  readonly context: string | null;
+  readonly dockerfile: string | null;
+  readonly forcerm: boolean;
+  readonly nocache: boolean;
+  readonly remote: string | null;
+  readonly rm: boolean;
+}
+
+export interface DoctorReport extends Resource {
+  readonly findings: readonly unknown[];
+}
+
+export interface Environment extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly dockerCompose: string;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly externalId: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly outputs: Readonly<Record<string, string>> | null;
+  readonly previousEnvironment: Readonly<Record<string, string>> | null;
+  readonly previousExternalId: string | null;
+  readonly rancherCompose: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly startOnCreate: boolean | null;
+  readonly state: "activating" | "active" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "error" | "erroring" | "finishing-upgrade" | "removed" | "removing" | "requested" | "rolling-back" | "updating-active" | "upgraded" | "upgrading";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly warnings: readonly string[];
+}
+
+export interface EnvironmentUpgrade extends Resource {
+  readonly dockerCompose: string;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly externalId: string;
+  readonly rancherCompose: string;
+}
+
+export interface ExternalEvent extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly eventType: string | null;
+  readonly externalId: string | null;
+  readonly kind: string | null;
+  readonly reportedAccountId: string | null;
+  readonly state: "created" | "creating" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ExternalHostEvent extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly deleteHost: boolean;
+  readonly eventType: string | null;
+  readonly externalId: string | null;
+  readonly hostId: string | null;
+  readonly hostLabel: string | null;
+  readonly kind: string | null;
+  readonly reportedAccountId: string | null;
+  readonly state: "created" | "creating" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ExternalService extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly environmentId: string;
+  readonly externalId: string | null;
+  readonly externalIpAddresses: readonly string[] | null;
+  readonly fqdn: string | null;
+  readonly healthCheck: InstanceHealthCheck | null;
+  readonly healthState: string | null;
+  readonly hostname: string | null;
+  readonly kind: string | null;
+  readonly launchConfig: LaunchConfig | null;
+  readonly metadata: Readonly<Record<string, unknown>> | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly startOnCreate: boolean | null;
+  readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly upgrade: ServiceUpgrade | null;
+  readonly uuid: string | null;
+}
+
+export interface HaproxyConfig extends Resource {
+  readonly defaults: string | null;
+  readonly global: string | null;
+}
+
+export interface HealthcheckInstanceHostMap extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly healthState: string | null;
+  readonly hostId: string | null;
+  readonly instanceId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface HistoryEvent extends Resource {
+  readonly accountId: string | null;
+  readonly containers: readonly string[];
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly endTime: string | null;
+  readonly endTimeTS: number | null;
+  readonly eventType: string | null;
+  readonly firstTime: string | null;
+  readonly firstTimeTS: number | null;
+  readonly outcome: string | null;
+  readonly reason: string | null;
+  readonly resourceId: number | null;
+  readonly resourceName: string | null;
+  readonly resourceType: string | null;
+  readonly times: number | null;
+  readonly transitioning: "yes" | "no";
+  readonly who: string | null;
+}
+
+export interface Host extends Resource {
+  readonly accountId: string | null;
+  readonly agentIpAddress: string | null;
+  readonly agentState: string | null;
+  readonly computeTotal: number | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly drain: unknown | null;
+  readonly hostname: string;
+  readonly info: unknown;
+  readonly kind: string | null;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly memory: number | null;
+  readonly memoryReserved: number;
+  readonly milliCpu: number | null;
+  readonly milliCpuReserved: number;
+  readonly name: string | null;
+  readonly nodeId: string;
+  readonly overlaySubnet: string | null;
+  readonly physicalHostId: string | null;
+  readonly publicEndpoints: readonly PublicEndpoint[] | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface HostAccess extends Resource {
+  readonly token: string;
+  readonly url: string;
+}
+
+export interface HostEvacuation extends Resource {
+  readonly deadlineMillis: number | null;
+}
+
+export interface Identity extends Resource {
+  readonly all: string | null;
+  readonly externalId: string;
+  readonly externalIdType: string;
+  readonly login: string | null;
+  readonly name: string | null;
+  readonly profilePicture: string | null;
+  readonly profileUrl: string | null;
+  readonly projectId: string | null;
+  readonly role: string | null;
+  readonly user: boolean;
+}
+
+export interface Image extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface InServiceUpgradeStrategy extends Resource {
+  readonly batchSize: number | null;
+  readonly intervalMillis: number | null;
+  readonly launchConfig: LaunchConfig | null;
+  readonly newAfterIndex: number | null;
+  readonly newUntilIndex: number | null;
+  readonly previousLaunchConfig: LaunchConfig | null;
+  readonly previousSecondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
+  readonly rollbackAfterMillis: number | null;
+  readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
+  readonly startFirst: boolean;
+}
+
+export interface Instance extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly environmentId: string | null;
+  readonly externalId: string | null;
+  readonly hostId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly serviceId: string | null;
+  readonly state: "creating" | "error" | "erroring" | "migrating" | "paused" | "purged" | "purging" | "removed" | "removing" | "requested" | "restarting" | "restoring" | "running" | "starting" | "stopped" | "stopping" | "updating-running" | "updating-stopped";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface InstanceConsole extends Resource {
+  readonly kind: string;
+  readonly password: string;
+  readonly url: string;
+}
+
+export interface InstanceHealthCheck extends Resource {
+  readonly healthyThreshold: number | null;
+  readonly initializingTimeout: number | null;
+  readonly interval: number | null;
+  readonly name: string | null;
+  readonly port: number | null;
+  readonly recreateOnQuorumStrategyConfig: RecreateOnQuorumStrategyConfig | null;
+  readonly reinitializingTimeout: number | null;
+  readonly requestLine: string | null;
+  readonly responseTimeout: number | null;
+  readonly strategy: "none" | "recreate" | "recreateOnQuorum" | null;
+  readonly unhealthyThreshold: number | null;
+}
+
+export interface InstanceLink extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly instanceId: string | null;
+  readonly kind: string | null;
+  readonly linkName: string | null;
+  readonly name: string | null;
+  readonly ports: readonly unknown[];
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly targetInstanceId: string | null;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface InstanceStop extends Resource {
+  readonly remove: boolean;
+  readonly timeout: number;
+}
+
+export interface IpAddress extends Resource {
+  readonly accountId: string | null;
+  readonly address: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly networkId: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "associated" | "associating" | "deactivating" | "disassociating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface IpAddressAssociateInput extends Resource {
+  readonly ipAddressId: string;
+}
+
+export interface KubernetesService extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly environmentId: string;
+  readonly externalId: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly selectorContainer: string | null;
+  readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
+  readonly template: unknown;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly vip: string | null;
+}
+
+export interface Label extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly key: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "created" | "creating" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly value: string | null;
+}
+
+export interface LaunchConfig extends Resource {
+  readonly build: DockerBuild | null;
+  readonly capAdd: readonly string[] | null;
+  readonly capDrop: readonly string[] | null;
+  readonly cgroupParent: string | null;
+  readonly command: readonly string[] | null;
+  readonly count: number | null;
+  readonly cpuPeriod: number | null;
+  readonly cpuQuota: number | null;
+  readonly cpuSet: string | null;
+  readonly cpuShares: number | null;
+  readonly dataVolumeMounts: Readonly<Record<string, string>> | null;
+  readonly dataVolumes: readonly string[] | null;
+  readonly dataVolumesFrom: readonly string[] | null;
+  readonly dataVolumesFromLaunchConfigs: readonly string[] | null;
+  readonly description: string | null;
+  readonly deviceCgroupRules: readonly string[] | null;
+  readonly devices: readonly string[] | null;
+  readonly disks: readonly VirtualMachineDisk[] | null;
+  readonly dns: readonly string[] | null;
+  readonly dnsOpt: readonly string[] | null;
+  readonly dnsSearch: readonly string[] | null;
+  readonly domainName: string | null;
+  readonly entryPoint: readonly string[] | null;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly expose: readonly string[] | null;
+  readonly extraHosts: readonly string[] | null;
+  readonly groupAdd: readonly string[] | null;
+  readonly healthCheck: InstanceHealthCheck | null;
+  readonly healthCmd: readonly string[] | null;
+  readonly healthIntervalMillis: number | null;
+  readonly healthRetries: number | null;
+  readonly healthStartPeriodMillis: number | null;
+  readonly healthTimeoutMillis: number | null;
+  readonly hostname: string | null;
+  readonly imageUuid: string | null;
+  readonly instanceLinks: Readonly<Record<string, string>> | null;
+  readonly ipcMode: "host" | "private" | "shareable" | "none" | null;
+  readonly kind: "container" | "virtualMachine" | null;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly logConfig: LogConfig | null;
+  readonly lxcConf: Readonly<Record<string, string>> | null;
+  readonly memory: number | null;
+  readonly memoryMb: number | null;
+  readonly memoryReservation: number | null;
+  readonly memorySwap: number | null;
+  readonly memorySwappiness: number | null;
+  readonly milliCpuReservation: number | null;
+  readonly netAlias: readonly string[] | null;
+  readonly networkContainerId: string | null;
+  readonly networkIds: readonly string[] | null;
+  readonly networkLaunchConfig: string | null;
+  readonly networkMode: "none" | "bridge" | "host" | "managed" | "container" | null;
+  readonly oomKillDisable: boolean | null;
+  readonly oomScoreAdj: number | null;
+  readonly pidMode: "host" | null;
+  readonly pidsLimit: number | null;
+  readonly platform: string | null;
+  readonly ports: readonly string[] | null;
+  readonly privileged: boolean;
+  readonly publishAllPorts: boolean;
+  readonly readOnly: boolean;
+  readonly registryCredentialId: string | null;
+  readonly requestedHostId: string | null;
+  readonly requestedIpAddress: string | null;
+  readonly restartPolicy: RestartPolicy | null;
+  readonly runInit: boolean | null;
+  readonly runtime: string | null;
+  readonly secrets: readonly SecretMount[] | null;
+  readonly securityOpt: readonly string[] | null;
+  readonly shmSize: number | null;
+  readonly startOnCreate: boolean;
+  readonly stdinOpen: boolean;
+  readonly stopSignal: string | null;
+  readonly stopTimeout: number | null;
+  readonly storageOpt: Readonly<Record<string, string>> | null;
+  readonly sysctls: Readonly<Record<string, string>> | null;
+  readonly tmpfs: Readonly<Record<string, string>> | null;
+  readonly tty: boolean;
+  readonly ulimits: readonly Ulimit[] | null;
+  readonly user: string | null;
+  readonly userdata: string | null;
+  readonly usernsMode: "host" | null;
+  readonly uts: "host" | null;
+  readonly vcpu: number | null;
+  readonly version: string;
+  readonly volumeDriver: string | null;
+  readonly volumeOptions: Readonly<Record<string, VolumeOptions>> | null;
+  readonly workingDir: string | null;
+}
+
+export interface LaunchVersion extends Resource {
+  readonly launchConfig: LaunchConfig;
+  readonly number: number;
+  readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
+  readonly until: string | null;
+  readonly untilTS: number | null;
+}
+
+export interface LeaveInput extends Resource {
+  readonly force: boolean;
+}
+
+export interface LoadBalancerAppCookieStickinessPolicy extends Resource {
+  readonly cookie: string;
+  readonly maxLength: number | null;
+  readonly mode: "path_parameters" | "query_string";
+  readonly name: string;
+  readonly prefix: boolean | null;
+  readonly requestLearn: boolean | null;
+  readonly timeout: number | null;
+}
+
+export interface LoadBalancerConfig extends Resource {
+  readonly haproxyConfig: HaproxyConfig | null;
+  readonly lbCookieStickinessPolicy: LoadBalancerCookieStickinessPolicy | null;
+}
+
+export interface LoadBalancerCookieStickinessPolicy extends Resource {
+  readonly cookie: string;
+  readonly domain: string;
+  readonly indirect: boolean | null;
+  readonly mode: "rewrite" | "insert" | "prefix";
+  readonly name: string;
+  readonly nocache: boolean | null;
+  readonly postonly: boolean | null;
+}
+
+export interface LoadBalancerService extends Resource {
+  readonly accountId: string | null;
+  readonly assignServiceIpAddress: boolean;
+  readonly certificateIds: readonly string[] | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly defaultCertificateId: string | null;
+  readonly description: string | null;
+  readonly environmentId: string;
+  readonly externalId: string | null;
+  readonly fqdn: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly launchConfig: LaunchConfig | null;
+  readonly loadBalancerConfig: LoadBalancerConfig | null;
+  readonly metadata: Readonly<Record<string, unknown>> | null;
+  readonly name: string | null;
+  readonly publicEndpoints: readonly PublicEndpoint[] | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly retainIp: boolean | null;
+  readonly scale: number;
+  readonly selectorLink: string | null;
+  readonly startOnCreate: boolean | null;
+  readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly upgrade: ServiceUpgrade | null;
+  readonly uuid: string | null;
+  readonly vip: string | null;
+}
+
+export interface LoadBalancerServiceLink extends Resource {
+  readonly ports: readonly string[] | null;
+  readonly serviceId: string;
+  readonly uuid: string;
+}
+
+export interface LocalAuthConfig extends Resource {
+  readonly accessMode: string | null;
+  readonly enabled: boolean | null;
+  readonly name: string | null;
+  readonly password: string | null;
+  readonly username: string | null;
+}
+
+export interface LogConfig extends Resource {
+  readonly config: Readonly<Record<string, string>> | null;
+  readonly driver: string | null;
+}
+
+export interface Machine extends Resource {
+  readonly accountId: string | null;
+  readonly authCertificateAuthority: string | null;
+  readonly authKey: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly dockerVersion: string | null;
+  readonly driver: string | null;
+  readonly engineEnv: Readonly<Record<string, string>> | null;
+  readonly engineInsecureRegistry: readonly string[] | null;
+  readonly engineInstallUrl: string | null;
+  readonly engineLabel: Readonly<Record<string, string>> | null;
+  readonly engineOpt: Readonly<Record<string, string>> | null;
+  readonly engineRegistryMirror: readonly string[] | null;
+  readonly engineStorageDriver: string | null;
+  readonly externalId: string | null;
+  readonly extractedConfig: string | null;
+  readonly kind: string | null;
+  readonly labels: Readonly<Record<string, string>> | null;
+  readonly name: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "active" | "bootstrapping" | "created" | "creating" | "error" | "erroring" | "removed" | "removing" | "requested" | "updating";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface Mount extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly instanceId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly path: string | null;
+  readonly permissions: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly volumeId: string | null;
+}
+
+export interface Network extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface Password extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly publicValue: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly secretValue: string | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface PhysicalHost extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly driver: string | null;
+  readonly externalId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "active" | "bootstrapping" | "created" | "creating" | "error" | "erroring" | "removed" | "removing" | "requested" | "updating";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface Port extends Resource {
+  readonly accountId: string | null;
+  readonly bindAddress: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly instanceId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly privateIpAddressId: string | null;
+  readonly privatePort: number | null;
+  readonly protocol: string | null;
+  readonly publicIpAddressId: string | null;
+  readonly publicPort: number | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ProcessInstance extends Resource {
+  readonly endTime: string | null;
+  readonly endTimeTS: number | null;
+  readonly exitReason: string | null;
+  readonly phase: string | null;
+  readonly priority: number | null;
+  readonly processName: string | null;
+  readonly resourceId: string | null;
+  readonly resourceType: string | null;
+  readonly result: string | null;
+  readonly runningProcessServerId: string | null;
+  readonly startProcessServerId: string | null;
+  readonly startTime: string | null;
+  readonly startTimeTS: number | null;
+}
+
+export interface Project extends Resource {
+  readonly allowSystemRole: boolean;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly kubernetes: boolean;
+  readonly members: readonly ProjectMember[] | null;
+  readonly name: string | null;
+  readonly publicDns: boolean;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly servicesPortRange: ServicesPortRange | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly swarm: boolean;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ProjectMember extends Resource {
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly externalId: string | null;
+  readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly projectId: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly role: "member" | "owner" | "readonly" | "restricted" | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface PublicEndpoint extends Resource {
+  readonly hostId: string;
+  readonly instanceId: string;
+  readonly ipAddress: string;
+  readonly port: number | null;
+  readonly serviceId: string;
+}
+
+export interface PullTask extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly image: string;
+  readonly kind: string | null;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly mode: "all" | "cached";
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly status: Readonly<Record<string, string>>;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface RecreateOnQuorumStrategyConfig extends Resource {
+  readonly quorum: number | null;
+}
+
+export interface Register extends Resource {
+  readonly accessKey: string;
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly key: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly secretKey: string;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface RegistrationToken extends Resource {
+  readonly accountId: string | null;
+  readonly command: string;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly expires: string | null;
+  readonly expiresTS: number | null;
+  readonly image: string;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly registrationUrl: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "updating-active" | "updating-inactive";
+  readonly token: string;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface Registry extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly driverName: string | null;
+  readonly externalId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly serverAddress: string;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface RegistryCredential extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly email: string;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly publicValue: string | null;
+  readonly registryId: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly secretValue: string | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface RestartPolicy extends Resource {
+  readonly maximumRetryCount: number;
+  readonly name: string;
+}
+
+export interface RollingRestartStrategy extends Resource {
+  readonly batchSize: number | null;
+  readonly intervalMillis: number | null;
+}
+
+export interface Schema extends Resource {
+  readonly collectionActions: Readonly<Record<string, unknown>>;
+  readonly collectionFields: Readonly<Record<string, unknown>>;
+  readonly collectionFilters: Readonly<Record<string, unknown>>;
+  readonly collectionMethods: readonly string[];
+  readonly includeableLinks: readonly string[];
+  readonly pluralName: string;
+  readonly resourceActions: Readonly<Record<string, unknown>>;
+  readonly resourceFields: Readonly<Record<string, unknown>>;
+  readonly resourceMethods: readonly string[];
+}
+
+export interface SecondaryLaunchConfig extends Resource {
+  readonly build: DockerBuild | null;
+  readonly capAdd: readonly string[] | null;
+  readonly capDrop: readonly string[] | null;
+  readonly cgroupParent: string | null;
+  readonly command: readonly string[] | null;
+  readonly count: number | null;
+  readonly cpuPeriod: number | null;
+  readonly cpuQuota: number | null;
+  readonly cpuSet: string | null;
+  readonly cpuShares: number | null;
+  readonly dataVolumeMounts: Readonly<Record<string, string>> | null;
+  readonly dataVolumes: readonly string[] | null;
+  readonly dataVolumesFrom: readonly string[] | null;
+  readonly dataVolumesFromLaunchConfigs: readonly string[] | null;
+  readonly description: string | null;
+  readonly deviceCgroupRules: readonly string[] | null;
+  readonly devices: readonly string[] | null;
+  readonly disks: readonly VirtualMachineDisk[] | null;
+  readonly dns: readonly string[] | null;
+  readonly dnsOpt: readonly string[] | null;
+  readonly dnsSearch: readonly string[] | null;
+  readonly domainName: string | null;
+  readonly entryPoint: readonly string[] | null;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly expose: readonly string[] | null;
+  readonly extraHosts: readonly string[] | null;
+  readonly groupAdd: readonly string[] | null;
+  readonly healthCheck: InstanceHealthCheck | null;
+  readonly healthCmd: readonly string[] | null;
+  readonly healthIntervalMillis: number | null;
+  readonly healthRetries: number | null;
+  readonly healthStartPeriodMillis: number | null;
+  readonly healthTimeoutMillis: number | null;
+  readonly hostname: string | null;
+  readonly imageUuid: string | null;
+  readonly instanceLinks: Readonly<Record<string, string>> | null;
+  readonly ipcMode: "host" | "private" | "shareable" | "none" | null;
+  readonly kind: "container" | "virtualMachine" | null;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly logConfig: LogConfig | null;
+  readonly lxcConf: Readonly<Record<string, string>> | null;
+  readonly memory: number | null;
+  readonly memoryMb: number | null;
+  readonly memoryReservation: number | null;
+  readonly memorySwap: number | null;
+  readonly memorySwappiness: number | null;
+  readonly milliCpuReservation: number | null;
+  readonly name: string;
+  readonly netAlias: readonly string[] | null;
+  readonly networkContainerId: string | null;
+  readonly networkIds: readonly string[] | null;
+  readonly networkLaunchConfig: string | null;
+  readonly networkMode: "none" | "bridge" | "host" | "managed" | "container" | null;
+  readonly oomKillDisable: boolean | null;
+  readonly oomScoreAdj: number | null;
+  readonly pidMode: "host" | null;
+  readonly pidsLimit: number | null;
+  readonly platform: string | null;
+  readonly ports: readonly string[] | null;
+  readonly privileged: boolean;
+  readonly publishAllPorts: boolean;
+  readonly readOnly: boolean;
+  readonly registryCredentialId: string | null;
+  readonly requestedHostId: string | null;
+  readonly requestedIpAddress: string | null;
+  readonly restartPolicy: RestartPolicy | null;
+  readonly runInit: boolean | null;
+  readonly runtime: string | null;
+  readonly secrets: readonly SecretMount[] | null;
+  readonly securityOpt: readonly string[] | null;
+  readonly shmSize: number | null;
+  readonly startOnCreate: boolean;
+  readonly stdinOpen: boolean;
+  readonly stopSignal: string | null;
+  readonly stopTimeout: number | null;
+  readonly storageOpt: Readonly<Record<string, string>> | null;
+  readonly sysctls: Readonly<Record<string, string>> | null;
+  readonly tmpfs: Readonly<Record<string, string>> | null;
+  readonly tty: boolean;
+  readonly ulimits: readonly Ulimit[] | null;
+  readonly user: string | null;
+  readonly userdata: string | null;
+  readonly usernsMode: "host" | null;
+  readonly uts: "host" | null;
+  readonly vcpu: number | null;
+  readonly version: string;
+  readonly volumeDriver: string | null;
+  readonly volumeOptions: Readonly<Record<string, VolumeOptions>> | null;
+  readonly workingDir: string | null;
+}
+
+export interface Secret extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "active" | "removed";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly value: string | null;
+  readonly version: number;
+}
+
+export interface SecretComparison extends Resource {
+  readonly equal: boolean;
+}
+
+export interface SecretComparisonInput extends Resource {
+  readonly value: string;
+}
+
+export interface SecretMount extends Resource {
+  readonly gid: number;
+  readonly mode: number;
+  readonly name: string;
+  readonly target: string;
+  readonly uid: number;
+}
+
+export interface Service extends Resource {
+  readonly accountId: string | null;
+  readonly assignServiceIpAddress: boolean;
+  readonly createIndex: number | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly currentScale: number | null;
+  readonly dependsOn: Readonly<Record<string, string>> | null;
+  readonly description: string | null;
+  readonly environmentId: string;
+  readonly externalId: string | null;
+  readonly fqdn: string | null;
+  readonly healthState: string | null;
+  readonly kind: string | null;
+  readonly launchConfig: LaunchConfig | null;
+  readonly metadata: Readonly<Record<string, unknown>> | null;
+  readonly name: string | null;
+  readonly publicEndpoints: readonly PublicEndpoint[] | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly retainIp: boolean | null;
+  readonly scale: number;
+  readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
+  readonly selectorContainer: string | null;
+  readonly selectorLink: string | null;
+  readonly startOnCreate: boolean | null;
+  readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly upgrade: ServiceUpgrade | null;
+  readonly uuid: string | null;
+  readonly vip: string | null;
+}
+
+export interface ServiceConsumeMap extends Resource {
+  readonly accountId: string | null;
+  readonly consumedServiceId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly ports: readonly string[] | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly serviceId: string | null;
+  readonly state: "activating" | "active" | "removed" | "removing" | "requested" | "updating-active";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ServiceEvent extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly externalTimestamp: number | null;
+  readonly healthcheckUuid: string | null;
+  readonly hostId: string | null;
+  readonly instanceId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly reportedHealth: string | null;
+  readonly state: "created" | "creating" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ServiceExposeMap extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly instanceId: string | null;
+  readonly ipAddress: string | null;
+  readonly kind: string | null;
+  readonly managed: boolean;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly serviceId: string | null;
+  readonly state: "activating" | "active" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface ServiceLink extends Resource {
+  readonly name: string | null;
+  readonly serviceId: string;
+  readonly uuid: string;
+}
+
+export interface ServicePlacement extends Resource {
+  readonly containers: readonly unknown[];
+  readonly count: number;
+  readonly hosts: readonly unknown[];
+  readonly nextHostId: string | null;
+  readonly why: string;
+}
+
+export interface ServiceProxy extends Resource {
+  readonly port: number | null;
+  readonly scheme: "http" | "https";
+  readonly service: string;
+  readonly token: string;
+  readonly url: string;
+}
+
+export interface ServiceRestart extends Resource {
+  readonly rollingRestartStrategy: RollingRestartStrategy;
+}
+
+export interface ServiceUpgrade extends Resource {
+  readonly inServiceStrategy: InServiceUpgradeStrategy | null;
+  readonly toServiceStrategy: ToServiceUpgradeStrategy | null;
+}
+
+export interface ServiceUpgradeStrategy extends Resource {
+  readonly batchSize: number | null;
+  readonly intervalMillis: number | null;
+}
+
+export interface ServicesPortRange extends Resource {
+  readonly endPort: number | null;
+  readonly startPort: number | null;
+}
+
+export interface SetLabelsInput extends Resource {
+  readonly labels: unknown;
+}
+
+export interface SetLoadBalancerServiceLinksInput extends Resource {
+  readonly serviceLinks: readonly LoadBalancerServiceLink[] | null;
+}
+
+export interface SetProjectMembersInput extends Resource {
+  readonly members: readonly ProjectMember[];
+}
+
+export interface SetServiceLinksInput extends Resource {
+  readonly serviceLinks: readonly ServiceLink[] | null;
+}
+
+export interface Setting extends Resource {
+  readonly activeValue: string;
+  readonly inDb: boolean;
+  readonly name: string | null;
+  readonly source: string;
+  readonly value: string | null;
+}
+
+export interface Snapshot extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly managedVolumeUUID: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "backed-up" | "backing-up" | "created" | "creating" | "removed" | "removing" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly volumeId: string;
+}
+
+export interface StatsAccess extends Resource {
+  readonly token: string;
+  readonly url: string;
+}
+
+export interface StoragePool extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly driverName: string | null;
+  readonly externalId: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
+export interface Subscribe extends Resource {
+  readonly eventNames: readonly string[];
+}
+
+export interface ToServiceUpgradeStrategy extends Resource {
+  readonly batchSize: number | null;
+  readonly finalScale: number | null;
+  readonly intervalMillis: number | null;
+  readonly toServiceId: string;
+  readonly updateLinks: boolean;
+}
+
+export interface TransferLeaderInput extends Resource {
+  readonly hostId: string | null;
+}
+
+export interface Ulimit extends Resource {
+  readonly hard: number;
+  readonly name: string;
+  readonly soft: number;
+}
+
+export interface UserPreference extends Resource {
+  readonly accountId: string;
+  readonly name: string;
+  readonly state: "active";
+  readonly value: string;
+}
+
+export interface VirtualMachine extends Resource {
+  readonly accountId: string | null;
+  readonly cgroupParent: string | null;
+  readonly command: readonly string[] | null;
+  readonly count: number | null;
+  readonly cpuPeriod: number | null;
+  readonly cpuQuota: number | null;
+  readonly cpuSet: string | null;
+  readonly cpuShares: number | null;
+  readonly createIndex: number | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly deploymentUnitUuid: string | null;
+  readonly description: string | null;
+  readonly deviceCgroupRules: readonly string[] | null;
+  readonly disks: readonly VirtualMachineDisk[] | null;
+  readonly dns: readonly string[] | null;
+  readonly dnsOpt: readonly string[] | null;
+  readonly dnsSearch: readonly string[] | null;
+  readonly domainName: string | null;
+  readonly expose: readonly string[] | null;
+  readonly externalId: string | null;
+  readonly extraHosts: readonly string[] | null;
+  readonly firstRunning: string | null;
+  readonly firstRunningTS: number | null;
+  readonly groupAdd: readonly string[] | null;
+  readonly healthCheck: InstanceHealthCheck | null;
+  readonly healthCmd: readonly string[] | null;
+  readonly healthIntervalMillis: number | null;
+  readonly healthRetries: number | null;
+  readonly healthStartPeriodMillis: number | null;
+  readonly healthState: "healthy" | "unhealthy" | "updating-healthy" | "updating-unhealthy" | "initializing" | null;
+  readonly healthTimeoutMillis: number | null;
+  readonly hostId: string | null;
+  readonly hostname: string | null;
+  readonly imageUuid: string | null;
+  readonly instanceLinks: Readonly<Record<string, string>> | null;
+  readonly ipcMode: "host" | "private" | "shareable" | "none" | null;
+  readonly kind: string | null;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly logConfig: LogConfig | null;
+  readonly memory: number | null;
+  readonly memoryMb: number | null;
+  readonly memoryReservation: number | null;
+  readonly memorySwap: number | null;
+  readonly memorySwappiness: number | null;
+  readonly milliCpuReservation: number | null;
+  readonly name: string | null;
+  readonly nativeContainer: boolean;
+  readonly netAlias: readonly string[] | null;
+  readonly networkIds: readonly string[] | null;
+  readonly networkMode: "none" | "bridge" | "host" | "managed" | "container" | null;
+  readonly oomKillDisable: boolean | null;
+  readonly oomScoreAdj: number | null;
+  readonly pidsLimit: number | null;
+  readonly platform: string | null;
+  readonly ports: readonly string[] | null;
+  readonly primaryIpAddress: string;
+  readonly registryCredentialId: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly requestedHostId: string | null;
+  readonly restartPolicy: RestartPolicy | null;
+  readonly runInit: boolean | null;
+  readonly runtime: string | null;
+  readonly secrets: readonly SecretMount[] | null;
+  readonly securityOpt: readonly string[] | null;
+  readonly shmSize: number | null;
+  readonly startCount: number | null;
+  readonly startOnCreate: boolean;
+  readonly state: "creating" | "error" | "erroring" | "migrating" | "paused" | "purged" | "purging" | "removed" | "removing" | "requested" | "restarting" | "restoring" | "running" | "starting" | "stopped" | "stopping" | "updating-running" | "updating-stopped";
+  readonly stopSignal: string | null;
+  readonly stopTimeout: number | null;
+  readonly storageOpt: Readonly<Record<string, string>> | null;
+  readonly sysctls: Readonly<Record<string, string>> | null;
+  readonly systemContainer: "NetworkAgent" | "LoadBalancerAgent" | null;
+  readonly tmpfs: Readonly<Record<string, string>> | null;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly ulimits: readonly Ulimit[] | null;
+  readonly userdata: string | null;
+  readonly usernsMode: "host" | null;
+  readonly uts: "host" | null;
+  readonly uuid: string | null;
+  readonly vcpu: number | null;
+  readonly version: string;
+  readonly volumeDriver: string | null;
+  readonly volumeOptions: Readonly<Record<string, VolumeOptions>> | null;
+}
+
+export interface VirtualMachineDisk extends Resource {
+  readonly driver: string;
+  readonly name: string | null;
+  readonly opts: Readonly<Record<string, string>>;
+  readonly root: boolean;
+  readonly size: string;
+}
+
+export interface Volume extends Resource {
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly driver: string;
+  readonly driverOpts: Readonly<Record<string, string>> | null;
+  readonly externalId: string | null;
+  readonly imageId: string | null;
+  readonly instanceId: string | null;
+  readonly isHostPath: boolean;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uri: string | null;
+  readonly uuid: string | null;
+}
+
+export interface VolumeOptions extends Resource {
+  readonly driver: string | null;
+  readonly options: Readonly<Record<string, string>> | null;
+}

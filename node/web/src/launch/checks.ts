@@ -1,0 +1,24 @@
+/** What a form can know of its wish before anybody is asked.  Pure. */
+import type { Config } from "./form.ts";
+import { splitPort } from "./names.ts";
+
+/** Return the ports of the hosts that a launchConfig wants: `10086`, `53/udp`. */
+export function hostPorts(config: Config): readonly string[] {
+  return ((config["ports"] ?? []) as string[]).map(splitPort).flatMap(({ host, protocol }) => {
+    const port = host.split(":").at(-1);
+    return port ? [protocol === "udp" ? `${port}/udp` : port] : [];
+  });
+}
+
+interface Other {
+  readonly name: string;
+  readonly config: Config;
+}
+
+/** Return the ports that other services want too, each with one of them: two such containers never share a host. */
+export function sharedPorts(config: Config, others: readonly Other[]): readonly (readonly [string, string])[] {
+  return hostPorts(config).flatMap((port) => {
+    const other = others.find((each) => hostPorts(each.config).includes(port));
+    return other ? [[port, other.name] as const] : [];
+  });
+}

@@ -1,0 +1,137 @@
+/** A window above the page.  Esc closes it, and the focus returns to where it was: the browser sees to both. */
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { isReadOnly } from "../context.ts";
+import { common } from "../words/common.ts";
+import { speak } from "../words/index.ts";
+import { actionWords, Problem, useAction } from "./action.tsx";
+
+interface DialogProps {
+  readonly title: string;
+  readonly onClose: () => void;
+  readonly children: ComponentChildren;
+  readonly isWide?: boolean;
+  /** It cannot be closed yet: something in it would be lost for good. */
+  readonly isHeld?: boolean;
+}
+
+export function Dialog({ title, onClose, children, isWide = false, isHeld = false }: DialogProps) {
+  const element = useRef<HTMLDialogElement>(null);
+  const isGone = useRef(false);
+  useEffect(() => {
+    const dialog = element.current;
+    dialog?.showModal();
+    // Browsers would begin with the cross.
+    dialog?.querySelector<HTMLElement>("input:not([type=checkbox]), select, textarea")?.focus();
+    return () => {
+      // The browser still tells of this, when another dialog may have taken the place.
+      isGone.current = true;
+      dialog?.close();
+    };
+  }, []);
+  const leave = () => {
+    if (isGone.current) return;
+    if (!isHeld) onClose();
+    // Browsers close it at the second Esc, whatever the page says.
+    else element.current?.showModal();
+  };
+  return (
+    <dialog
+      ref={element}
+      class={`dialog ${isWide ? "is-wide" : ""}`}
+      aria-label={title}
+      onCancel={(event) => isHeld && event.preventDefault()}
+      onClose={leave}
+    >
+      <header class="line">
+        <h2>{title}</h2>
+        {!isHeld && (
+          <button type="button" class="link push" aria-label={common.close} onClick={onClose}>
+            ✕
+          </button>
+        )}
+      </header>
+      {children}
+    </dialog>
+  );
+}
+
+interface AskProps {
+  readonly title: string;
+  readonly onClose: () => void;
+  /** What the button does, `Delete`. */
+  readonly verb: string;
+  readonly act: () => Promise<unknown>;
+  /** Inputs may show the error that names them. */
+  readonly children?: ComponentChildren | ((error: Error | null) => ComponentChildren);
+  readonly isBad?: boolean;
+  /** For what cannot be taken back: the name to type first. */
+  readonly name?: string;
+  /** What is missing in the form; the button waits for it. */
+  readonly why?: string | null;
+  readonly isWide?: boolean;
+}
+
+const words = speak(
+  {
+    typeName: (name: string) => (
+      <>
+        Type <b>{name}</b> to confirm
+      </>
+    ),
+  },
+  {
+    typeName: (name: string) => (
+      <>
+        输入 <b>{name}</b> 以确认
+      </>
+    ),
+  },
+);
+
+/** A question, or a short form, with one button that does it; closes when it is done. */
+export function Ask({
+  title,
+  onClose,
+  verb,
+  act,
+  children,
+  isBad = false,
+  name,
+  why = null,
+  isWide = false,
+}: AskProps) {
+  const [isAsked, error, run] = useAction(act);
+  const [typed, setTyped] = useState("");
+  const isReady = !isAsked && !isReadOnly.value && why === null && (name === undefined || typed === name);
+  const submit = async (event: Event) => {
+    event.preventDefault();
+    if (isReady && (await run())) onClose();
+  };
+  return (
+    <Dialog title={title} onClose={onClose} isWide={isWide}>
+      <form class="stack" onSubmit={(event) => void submit(event)}>
+        {typeof children === "function" ? children(error) : children}
+        {name !== undefined && (
+          <label class="field">
+            <span>{words.typeName(name)}</span>
+            <input value={typed} autocomplete="off" onInput={(event) => setTyped(event.currentTarget.value)} />
+          </label>
+        )}
+        <Problem error={error} />
+        <footer class="line">
+          <button type="button" class="button push" onClick={onClose}>
+            {common.cancel}
+          </button>
+          <button
+            class={`button ${isBad ? "is-bad" : "is-main"}`}
+            disabled={!isReady}
+            title={isReadOnly.value ? actionWords.noChanges : (why ?? "")}
+          >
+            {isAsked ? common.asked : verb}
+          </button>
+        </footer>
+      </form>
+    </Dialog>
+  );
+}

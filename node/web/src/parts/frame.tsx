@@ -1,0 +1,212 @@
+/** The frame of every page: the menus, the environment, and the lines that warn. */
+import type { ComponentChildren } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { remove } from "../api/client.ts";
+import { forgetAll, inEnvironment, me, projects, schemas, store } from "../context.ts";
+import { go, place } from "../router.ts";
+import { labelOf, type MenuEntry, type Section, sections } from "../routes.ts";
+import { language, setLanguage, speak } from "../words/index.ts";
+import { Menu } from "./menu.tsx";
+import { openPalette, Palette } from "./palette.tsx";
+import { ChangePassword } from "./password.tsx";
+import { OpenWarning, Standing } from "./standing.tsx";
+import { setTheme, theme } from "./theme.ts";
+
+const words = speak(
+  {
+    environment: "Environment",
+    find: "Find",
+    help: "Help",
+    main: "Main menu",
+    menu: "Menu",
+    skip: "Skip the menus",
+    view: "View",
+    system: "Colours of the system",
+    light: "Light",
+    dark: "Dark",
+    account: "Account",
+    changePassword: "Change password…",
+    logOut: "Log out",
+    isOpen: "access control is off",
+  },
+  {
+    environment: "环境",
+    find: "查找",
+    help: "帮助",
+    main: "主菜单",
+    menu: "菜单",
+    skip: "跳过菜单",
+    view: "显示",
+    system: "跟随系统配色",
+    light: "浅色",
+    dark: "深色",
+    account: "账号",
+    changePassword: "修改密码…",
+    logOut: "退出登录",
+    isOpen: "访问控制已关闭",
+  },
+);
+
+const addressOf = (entry: MenuEntry): string => (entry.path.startsWith("/") ? entry.path : inEnvironment(entry.path));
+const isVisible = (entry: MenuEntry): boolean => !entry.type || !schemas.value || schemas.value.has(entry.type);
+const isOpen = (entry: MenuEntry): boolean => `${place.value.path}/`.startsWith(`${addressOf(entry)}/`);
+
+export function Frame({ children }: { children: ComponentChildren }) {
+  const shown = sections
+    .map((section) => ({ ...section, entries: section.entries.filter(isVisible) }))
+    .filter((section) => section.entries.length > 0);
+  const open =
+    shown.find((section) => section.entries.some(isOpen)) ??
+    shown.find(({ folder }) => folder && place.value.path.startsWith(inEnvironment(`${folder}/`)));
+  return (
+    <>
+      <a class="skip" href="#main">
+        {words.skip}
+      </a>
+      <header class="bar">
+        <div class="bar-top">
+          <a class="brand" href="/" aria-label="Corral">
+            <Mark />
+            <b>Corral</b>
+          </a>
+          <Environments />
+          <Sections shown={shown} open={open} />
+          <div class="push">
+            <button type="button" class="bar-button" title="Ctrl K" onClick={openPalette}>
+              {words.find}
+            </button>
+            <a class="bar-button" href={inEnvironment("help")} aria-label={words.help} title={words.help}>
+              ?
+            </a>
+            <Account />
+            <View />
+          </div>
+        </div>
+        {open && open.entries.length > 1 && (
+          <nav class="bar-sub" aria-label={labelOf(open)}>
+            {open.entries.map((entry) => (
+              <a key={entry.path} href={addressOf(entry)} {...(isOpen(entry) && { "aria-current": "page" as const })}>
+                {labelOf(entry)}
+              </a>
+            ))}
+          </nav>
+        )}
+      </header>
+      <Standing />
+      <OpenWarning />
+      <main id="main" tabIndex={-1}>
+        {children}
+      </main>
+      <Palette />
+    </>
+  );
+}
+
+/** Three posts and two rails. */
+export function Mark() {
+  return (
+    <svg class="mark" viewBox="0 0 16 16" aria-hidden="true">
+      <path d="M2 3q1.3-2 2.6 0v11H2zM6.7 3q1.3-2 2.6 0v11H6.7zM11.4 3q1.3-2 2.6 0v11h-2.6zM0 5.2h16v1.5H0zM0 9.6h16v1.5H0z" />
+    </svg>
+  );
+}
+
+function Sections({ shown, open }: { shown: readonly Section[]; open: Section | undefined }) {
+  const [isUnfolded, setUnfolded] = useState(false);
+  useEffect(() => setUnfolded(false), [place.value.path]);
+  return (
+    <>
+      <button
+        type="button"
+        class="bar-button unfold"
+        aria-expanded={isUnfolded}
+        onClick={() => setUnfolded(!isUnfolded)}
+      >
+        {words.menu}
+      </button>
+      <nav class={`bar-main ${isUnfolded ? "is-unfolded" : ""}`} aria-label={words.main}>
+        {shown.map((section) => {
+          const first = section.entries[0];
+          return (
+            first && (
+              <a
+                key={section.label}
+                href={addressOf(first)}
+                {...(section === open && { "aria-current": true as const })}
+              >
+                {labelOf(section)}
+                {section.label === "admin" && me.value?.security === false && (
+                  <b class="alarm" title={words.isOpen}>
+                    !<span class="heard">{words.isOpen}</span>
+                  </b>
+                )}
+              </a>
+            )
+          );
+        })}
+      </nav>
+    </>
+  );
+}
+
+function Environments() {
+  const known = projects.value ?? [];
+  const current = known.find((project) => project.id === store.value?.projectId);
+  const name = current?.name || current?.id || "…";
+  const usable = known.filter((project) => project === current || project.state === "active");
+  const items = usable.map((project) => ({
+    label: project.name || project.id,
+    isChecked: project === current,
+    act: () => go(`/env/${project.id}/apps/stacks`),
+  }));
+  return (
+    <Menu label={`${words.environment}: ${name}`} items={items} class="bar-button">
+      {name} <span aria-hidden="true">▾</span>
+    </Menu>
+  );
+}
+
+function Account() {
+  const [isChanging, setChanging] = useState(false);
+  const known = me.value;
+  if (!known?.accountId) return null;
+  const logOut = async () => {
+    await remove("/v1/token").catch(() => {});
+    forgetAll();
+  };
+  const items = [
+    { label: words.changePassword, act: () => setChanging(true) },
+    { label: words.logOut, act: () => void logOut() },
+  ];
+  return (
+    <>
+      <Menu label={`${words.account}: ${known.user}`} items={items} class="bar-button">
+        {known.user} <span aria-hidden="true">▾</span>
+      </Menu>
+      {isChanging && <ChangePassword accountId={known.accountId} onClose={() => setChanging(false)} />}
+    </>
+  );
+}
+
+function View() {
+  const themes = (["system", "light", "dark"] as const).map((name) => ({
+    label: words[name],
+    isChecked: theme.value === name,
+    act: () => setTheme(name),
+  }));
+  const languages = (
+    [
+      ["en", "English"],
+      ["zh", "中文"],
+    ] as const
+  ).map(([name, label]) => ({
+    label,
+    isChecked: language.value === name,
+    act: () => setLanguage(name),
+  }));
+  return (
+    <Menu label={words.view} items={[...languages, ...themes]} class="bar-button">
+      {language.value === "zh" ? "文" : "Aa"}
+    </Menu>
+  );
+}

@@ -1,0 +1,170 @@
+/** What can be done with a host, for its row and for its own page: the entries of its menu, and their dialogs. */
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { get, post, put, remove } from "../api/client.ts";
+import { changedFields, withChanges } from "../api/edits.ts";
+import { drainOf, isAway, labelsOf, nameOf } from "../api/hosts.ts";
+import type { Host } from "../api/types.ts";
+import { store } from "../context.ts";
+import { common } from "../words/common.ts";
+import { count, speak } from "../words/index.ts";
+import { ActionButton, Problem } from "./action.tsx";
+import { Ask } from "./dialog.tsx";
+import { TextField } from "./form.tsx";
+import { type Pairs, PairsField } from "./inputs.tsx";
+import type { MenuItem } from "./menu.tsx";
+
+const words = speak(
+  {
+    activate: "Activate",
+    deactivate: "Deactivate",
+    drain: "Drain",
+    drainTitle: (name: string) => `Drain ${name}?`,
+    drainSays:
+      "Containers of services move to other hosts: each new one runs before the old one stops. Nothing new is placed here until you end the drain.",
+    drainStays: "Containers with data on this host, those of global services and stand-alone ones stay.",
+    deadline: "Stop what is left after … minutes",
+    deadlineHint: "Empty: never. What is stopped starts again when the drain ends.",
+    endDrain: "End the drain",
+    editTitle: (name: string) => `Edit ${name}`,
+    labelsHint: "Services can ask for hosts with a label.",
+    deleteTitle: (name: string) => `Delete ${name}?`,
+    deleteEmpty: "It has no containers.",
+    deleteServices: (n: number) =>
+      `${count(n, "container")} of services will start on other hosts, without data that is here.`,
+    deleteAlone: (n: number) => `${count(n, "stand-alone container")} will be gone, with all data.`,
+    deleteAway: "It does not answer: if it comes back, it has to join again.",
+  },
+  {
+    activate: "启用",
+    deactivate: "停用",
+    drain: "排空",
+    drainTitle: (name: string) => `排空 ${name}？`,
+    drainSays: "服务的容器会迁移到其他主机：新容器运行后，旧容器才停止。结束排空之前，不会在此主机上放置新容器。",
+    drainStays: "数据在此主机上的容器、全局服务的容器以及独立容器会留下。",
+    deadline: "多少分钟后停止剩余容器",
+    deadlineHint: "留空：从不停止。被停止的容器会在排空结束后重新启动。",
+    endDrain: "结束排空",
+    editTitle: (name: string) => `编辑 ${name}`,
+    labelsHint: "服务可以要求主机带有某个标签。",
+    deleteTitle: (name: string) => `删除 ${name}？`,
+    deleteEmpty: "它没有容器。",
+    deleteServices: (n: number) => `${n} 个服务容器将在其他主机上启动，但不包含此主机上的数据。`,
+    deleteAlone: (n: number) => `${n} 个独立容器及其全部数据将会丢失。`,
+    deleteAway: "它没有响应：如果它恢复，需要重新加入。",
+  },
+);
+
+type Kind = "edit" | "drain" | "delete";
+
+/** Return the entries of a host's menu, and what the page must show for them: a dialog, or what went wrong. */
+export function useHostActions(): readonly [(host: Host) => readonly (MenuItem | null)[], ComponentChildren] {
+  const [open, setOpen] = useState<{ kind: Kind; host: Host } | null>(null);
+  const [error, setError] = useState<Error | null>(null);
+  const ask = (link: string) => {
+    setError(null);
+    void post(link).catch(setError);
+  };
+  const items = (host: Host) => {
+    const { activate, deactivate, evacuate, update } = host.actions;
+    const isDrained = drainOf(host) !== null;
+    return [
+      update ? { label: `${common.edit}…`, act: () => setOpen({ kind: "edit", host }) } : null,
+      activate ? { label: isDrained ? words.endDrain : words.activate, act: () => ask(activate) } : null,
+      deactivate ? { label: words.deactivate, act: () => ask(deactivate) } : null,
+      evacuate && !isDrained ? { label: `${words.drain}…`, act: () => setOpen({ kind: "drain", host }) } : null,
+      mayDelete(host)
+        ? { label: `${common.delete}…`, act: () => setOpen({ kind: "delete", host }), isBad: true }
+        : null,
+    ];
+  };
+  const close = () => setOpen(null);
+  const shown = (
+    <>
+      <Problem error={error} />
+      {open?.kind === "edit" && <EditHost host={open.host} onClose={close} />}
+      {open?.kind === "drain" && <DrainHost host={open.host} onClose={close} />}
+      {open?.kind === "delete" && <DeleteHost host={open.host} onClose={close} />}
+    </>
+  );
+  return [items, shown];
+}
+
+/** A host that runs must be inactive first; one that is down is deactivated on the way. */
+const mayDelete = (host: Host): boolean => "remove" in host.actions || (isAway(host) && "deactivate" in host.actions);
+
+export function EndDrain({ host }: { host: Host }) {
+  const { activate } = host.actions;
+  if (!activate || !drainOf(host)) return null;
+  return (
+    <ActionButton kind="link" act={() => post(activate)} label={`${words.endDrain}: ${nameOf(host)}`}>
+      {words.endDrain}
+    </ActionButton>
+  );
+}
+
+function EditHost({ host, onClose }: { host: Host; onClose: () => void }) {
+  const [name, setName] = useState(nameOf(host));
+  const [description, setDescription] = useState(host.description ?? "");
+  const [labels, setLabels] = useState<Pairs>(labelsOf(host));
+  const [first] = useState({ names: { name, description }, labels });
+  const save = async () => {
+    const url = host.links["self"] ?? "";
+    const named = labels.filter(([key]) => key);
+    const merged = withChanges(first.labels, named, labelsOf(await get<Host>(url)), ([key]) => key);
+    await put(url, { ...changedFields(first.names, { name, description }), labels: Object.fromEntries(merged) });
+  };
+  return (
+    <Ask title={words.editTitle(nameOf(host))} verb={common.save} onClose={onClose} act={save}>
+      <TextField label={common.name} name="name" value={name} onChange={setName} isRequired />
+      <TextField label={common.description} name="description" value={description} onChange={setDescription} />
+      <PairsField label={common.labels} name="labels" value={labels} onChange={setLabels} hint={words.labelsHint} />
+    </Ask>
+  );
+}
+
+function DrainHost({ host, onClose }: { host: Host; onClose: () => void }) {
+  const [minutes, setMinutes] = useState("");
+  const drain = () =>
+    post(host.actions["evacuate"] ?? "", minutes === "" ? {} : { deadlineMillis: Number(minutes) * 60_000 });
+  return (
+    <Ask title={words.drainTitle(nameOf(host))} verb={words.drain} onClose={onClose} act={drain}>
+      <p>{words.drainSays}</p>
+      <p>{words.drainStays}</p>
+      <TextField
+        label={words.deadline}
+        name="deadlineMillis"
+        type="number"
+        value={minutes}
+        onChange={setMinutes}
+        hint={words.deadlineHint}
+      />
+    </Ask>
+  );
+}
+
+function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
+  const containers = store.value?.where("containers", "hostId", host.id) ?? [];
+  const alone = containers.filter((each) => each.serviceId === null).length;
+  const others = containers.length - alone;
+  const act = async () => {
+    const { deactivate } = host.actions;
+    if (!host.actions["remove"] && deactivate) await post(deactivate);
+    await remove(host.links["self"] ?? "");
+  };
+  return (
+    <Ask
+      title={words.deleteTitle(nameOf(host))}
+      verb={common.delete}
+      isBad
+      {...(alone > 0 && { name: nameOf(host) })}
+      onClose={onClose}
+      act={act}
+    >
+      {containers.length === 0 && <p>{words.deleteEmpty}</p>}
+      {others > 0 && <p>{words.deleteServices(others)}</p>}
+      {alone > 0 && <p>{words.deleteAlone(alone)}</p>}
+      {isAway(host) && <p>{words.deleteAway}</p>}
+    </Ask>
+  );
+}

@@ -1,0 +1,123 @@
+/**
+ * A button that opens a list of actions and links.  Arrows move in it; Esc and a click elsewhere close it.
+ * What the cluster refuses is said below the button.
+ */
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { common } from "../words/common.ts";
+import { Problem, useAction } from "./action.tsx";
+
+export interface MenuItem {
+  readonly label: ComponentChildren;
+  /** One of both. */
+  readonly href?: string;
+  /** A change of the cluster returns its promise. */
+  readonly act?: () => unknown;
+  readonly isBad?: boolean;
+  readonly isChecked?: boolean;
+}
+
+interface Props {
+  readonly label: string;
+  readonly items: readonly (MenuItem | null | false | undefined)[];
+  readonly children: ComponentChildren;
+  readonly class?: string;
+  /** For items that are asked for when the menu opens. */
+  readonly onOpen?: () => void;
+  /** Shown while there are no items; without it, there is no menu then. */
+  readonly instead?: string;
+}
+
+export function Menu({ label, items, children, class: name = "button is-small", onOpen, instead }: Props) {
+  const [isOpen, setOpen] = useState(false);
+  const [isAsked, error, run] = useAction((act: () => unknown) => act());
+  const frame = useRef<HTMLDivElement>(null);
+  const shown = items.filter((item): item is MenuItem => !!item);
+  useEffect(() => {
+    if (!isOpen) return;
+    frame.current?.querySelector<HTMLElement>("[role^=menuitem]")?.focus();
+    const close = (event: Event) => {
+      if (!(event.target instanceof Node && frame.current?.contains(event.target))) setOpen(false);
+    };
+    addEventListener("pointerdown", close);
+    return () => removeEventListener("pointerdown", close);
+  }, [isOpen, shown.length > 0]);
+  const leave = () => {
+    setOpen(false);
+    frame.current?.querySelector("button")?.focus();
+  };
+  const onKey = (event: KeyboardEvent) => {
+    if (!isOpen) return;
+    if (event.key === "Escape") {
+      event.stopPropagation();
+      leave();
+    }
+    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (!step) return;
+    event.preventDefault();
+    const all = [...(frame.current?.querySelectorAll<HTMLElement>("[role^=menuitem]") ?? [])];
+    const at = all.indexOf(document.activeElement as HTMLElement);
+    all[(at + step + all.length) % all.length]?.focus();
+  };
+  if (shown.length === 0 && !instead) return null;
+  return (
+    <div class="menu" ref={frame} onKeyDown={onKey}>
+      <button
+        type="button"
+        class={name}
+        aria-haspopup="menu"
+        aria-expanded={isOpen}
+        aria-label={label}
+        title={label}
+        onClick={() => {
+          if (!isOpen) onOpen?.();
+          setOpen(!isOpen);
+        }}
+      >
+        {isAsked ? common.asked : children}
+      </button>
+      <Problem error={error} />
+      {isOpen && (
+        <ul role="menu" aria-label={label} onClick={() => setOpen(false)}>
+          {shown.length === 0 && (
+            <li class="soft" role="none">
+              {instead}
+            </li>
+          )}
+          {shown.map((item, number) => (
+            <li key={number} role="none">
+              <Entry item={item} leave={leave} run={run} />
+            </li>
+          ))}
+        </ul>
+      )}
+    </div>
+  );
+}
+
+interface EntryProps {
+  readonly item: MenuItem;
+  readonly leave: () => void;
+  readonly run: (act: () => unknown) => Promise<boolean>;
+}
+
+function Entry({ item, leave, run }: EntryProps) {
+  const role = item.isChecked === undefined ? ("menuitem" as const) : ("menuitemradio" as const);
+  const state = item.isChecked === undefined ? {} : { "aria-checked": item.isChecked };
+  if (item.href !== undefined) {
+    return (
+      <a role={role} tabIndex={-1} href={item.href} {...state}>
+        {item.label}
+      </a>
+    );
+  }
+  const act = () => {
+    leave();
+    if (item.act) void run(item.act);
+  };
+  return (
+    <button type="button" role={role} tabIndex={-1} class={item.isBad ? "bad" : ""} onClick={act} {...state}>
+      {item.label}
+    </button>
+  );
+}

@@ -1,0 +1,148 @@
+/** How a thing is, in a word and a shape: nobody has to tell colours apart. */
+import type { ListName, Lists } from "../api/store.ts";
+import { localTimes, speak } from "../words/index.ts";
+
+export type Tone = "good" | "busy" | "bad" | "off";
+
+export interface Stateful {
+  readonly state: string;
+  readonly transitioning?: string;
+  readonly transitioningMessage?: string | null;
+  readonly healthState?: string | null;
+}
+
+const GOOD: ReadonlySet<string> = new Set([
+  "active",
+  "running",
+  "upgraded",
+  "started-once",
+  "done",
+  "canceled-upgrade",
+]);
+const OFF: ReadonlySet<string> = new Set(["inactive", "stopped", "removed", "purged", "created", "drained", "paused"]);
+const BAD: ReadonlySet<string> = new Set([
+  "error",
+  "unhealthy",
+  "degraded",
+  "reconnecting",
+  "disconnected",
+  "erroring",
+]);
+
+/** Return how good or bad a state is. */
+export function toneOf(row: Stateful): Tone {
+  if (row.transitioning === "error" || BAD.has(row.state)) return "bad";
+  if (GOOD.has(row.state) && BAD.has(row.healthState ?? "")) return "bad";
+  const isChecked = GOOD.has(row.state) && row.healthState === "initializing";
+  if (row.transitioning === "yes" || isChecked) return "busy";
+  if (GOOD.has(row.state)) return "good";
+  return OFF.has(row.state) ? "off" : "busy";
+}
+
+const words = speak(
+  {
+    activating: "starting",
+    active: "active",
+    "canceled-rollback": "rollback canceled",
+    "canceled-upgrade": "upgrade canceled",
+    "canceling-rollback": "canceling the rollback",
+    "canceling-upgrade": "canceling the upgrade",
+    creating: "being created",
+    deactivating: "stopping",
+    degraded: "degraded",
+    disconnected: "disconnected",
+    drained: "drained",
+    draining: "draining",
+    error: "error",
+    erroring: "in trouble",
+    "finishing-upgrade": "finishing the upgrade",
+    inactive: "inactive",
+    initializing: "getting ready",
+    migrating: "moving",
+    paused: "paused",
+    purged: "removed",
+    purging: "being removed",
+    reconnecting: "down",
+    registering: "being created",
+    removed: "removed",
+    removing: "being removed",
+    requested: "requested",
+    restarting: "restarting",
+    restoring: "coming back",
+    "rolling-back": "rolling back",
+    running: "running",
+    starting: "starting",
+    stopped: "stopped",
+    stopping: "stopping",
+    unhealthy: "unhealthy",
+    "updating-active": "changing",
+    "updating-inactive": "changing",
+    "updating-running": "changing",
+    "updating-stopped": "changing",
+    upgraded: "upgraded",
+    upgrading: "upgrading",
+  } satisfies Record<string, string> & Record<Lists[ListName]["state"], string>,
+  {
+    activating: "启动中",
+    active: "正常",
+    "canceled-rollback": "回滚已取消",
+    "canceled-upgrade": "升级已取消",
+    "canceling-rollback": "正在取消回滚",
+    "canceling-upgrade": "正在取消升级",
+    creating: "创建中",
+    deactivating: "停止中",
+    degraded: "降级",
+    disconnected: "已断开",
+    drained: "已排空",
+    draining: "排空中",
+    error: "错误",
+    erroring: "出错中",
+    "finishing-upgrade": "正在完成升级",
+    inactive: "已停用",
+    initializing: "准备中",
+    migrating: "迁移中",
+    paused: "已暂停",
+    purged: "已删除",
+    purging: "删除中",
+    reconnecting: "宕机",
+    registering: "创建中",
+    removed: "已删除",
+    removing: "删除中",
+    requested: "已请求",
+    restarting: "重启中",
+    restoring: "恢复中",
+    "rolling-back": "回滚中",
+    running: "运行中",
+    starting: "启动中",
+    stopped: "已停止",
+    stopping: "停止中",
+    unhealthy: "不健康",
+    "updating-active": "更新中",
+    "updating-inactive": "更新中",
+    "updating-running": "更新中",
+    "updating-stopped": "更新中",
+    upgraded: "已升级",
+    upgrading: "升级中",
+  },
+);
+
+/** Return a state in the user's language. */
+export const stateWord = (state: string): string => (words as Record<string, string>)[state] ?? state;
+
+/** What is worst about a row is the word: `unhealthy` before `running`. */
+function wordOf(row: Stateful): string {
+  const isIll = GOOD.has(row.state) && (BAD.has(row.healthState ?? "") || row.healthState === "initializing");
+  return stateWord(isIll ? (row.healthState ?? row.state) : row.state);
+}
+
+/** Show a row's state; what the cluster says of it is for those who point at it, or with `says` for all. */
+export function State({ row, says = false }: { row: Stateful; says?: boolean }) {
+  const message = row.transitioningMessage ? localTimes(row.transitioningMessage, Date.now()) : "";
+  return (
+    <span class={`state is-${toneOf(row)}`} title={says ? "" : message}>
+      <i class="post" aria-hidden="true" />
+      <span>{wordOf(row)}</span>
+      {says && message && <span class="state-says"> {message}</span>}
+    </span>
+  );
+}

@@ -1,0 +1,145 @@
+/** Every page with its address.  The addresses are those of Rancher 1.0's pages, so that old bookmarks work. */
+import type { Route } from "./router.ts";
+import { speak } from "./words/index.ts";
+
+export const routes: readonly Route[] = [
+  { path: "/env/:projectId/apps/stacks", load: () => import("./pages/stacks.tsx") },
+  { path: "/env/:projectId/infra/containers", load: () => import("./pages/containers.tsx") },
+  { path: "/env/:projectId/apps/add-service", load: () => import("./pages/add-service.tsx") },
+  { path: "/env/:projectId/apps/add-alias", load: () => import("./pages/add-alias.tsx") },
+  { path: "/env/:projectId/apps/stacks/add", load: () => import("./pages/add-stack.tsx") },
+  { path: "/env/:projectId/apps/stacks/:stackId/upgrade", load: () => import("./pages/upgrade-stack.tsx") },
+  {
+    path: "/env/:projectId/apps/stacks/:stackId/services/:serviceId/upgrade",
+    load: () => import("./pages/upgrade-service.tsx"),
+  },
+  { path: "/env/:projectId/infra/containers/add", load: () => import("./pages/add-container.tsx") },
+  { path: "/env/:projectId/infra/containers/:containerId", load: () => import("./pages/container.tsx") },
+  { path: "/env/:projectId/infra/container-log", load: () => import("./pages/logs.tsx") },
+  { path: "/env/:projectId/infra/console", load: () => import("./pages/console.tsx") },
+  { path: "/admin/access", load: () => import("./pages/access.tsx") },
+  { path: "/admin/access/local", load: () => import("./pages/access.tsx") },
+  { path: "/env/:projectId/infra/hosts", load: () => import("./pages/hosts.tsx") },
+  { path: "/env/:projectId/infra/hosts/add", load: () => import("./pages/add-host.tsx") },
+  { path: "/env/:projectId/infra/hosts/:hostId", load: () => import("./pages/host.tsx") },
+  { path: "/env/:projectId/map", load: () => import("./pages/map.tsx") },
+  { path: "/env/:projectId/infra/volumes", load: () => import("./pages/volumes.tsx") },
+  { path: "/env/:projectId/apps/stacks/:stackId", load: () => import("./pages/stack.tsx") },
+  { path: "/env/:projectId/apps/stacks/:stackId/services/:serviceId", load: () => import("./pages/service.tsx") },
+  { path: "/env/:projectId/infra/registries", load: () => import("./pages/registries.tsx") },
+  { path: "/env/:projectId/infra/certificates", load: () => import("./pages/certificates.tsx") },
+  { path: "/env/:projectId/infra/secrets", load: () => import("./pages/secrets.tsx") },
+  { path: "/admin/accounts", load: () => import("./pages/accounts.tsx") },
+  { path: "/settings/env", load: () => import("./pages/environments.tsx") },
+  { path: "/settings/env/add", load: () => import("./pages/environment.tsx") },
+  { path: "/settings/env/:id", load: () => import("./pages/environment.tsx") },
+  { path: "/admin/settings", load: () => import("./pages/settings.tsx") },
+  { path: "/admin/audit-logs", load: () => import("./pages/audit.tsx") },
+  { path: "/admin/processes", load: () => import("./pages/processes.tsx") },
+  { path: "/admin/cluster", load: () => import("./pages/cluster.tsx") },
+  { path: "/env/:projectId/timeline", load: () => import("./pages/timeline.tsx") },
+  { path: "/env/:projectId/help", load: () => import("./pages/help.tsx") },
+  { path: "/env/:projectId/apps/welcome", load: () => import("./pages/help.tsx") },
+  { path: "/env/:projectId/api", load: () => import("./pages/api-keys.tsx") },
+];
+
+const words = speak(
+  {
+    access: "Access control",
+    accounts: "Accounts",
+    admin: "Admin",
+    api: "API",
+    applications: "Applications",
+    audit: "Audit log",
+    certificates: "Certificates",
+    cluster: "Cluster",
+    containers: "Containers",
+    environments: "Environments",
+    hosts: "Hosts",
+    infrastructure: "Infrastructure",
+    processes: "Processes",
+    registries: "Registries",
+    secrets: "Secrets",
+    settings: "Settings",
+    map: "Map",
+    stacks: "Stacks",
+    timeline: "Timeline",
+    volumes: "Volumes",
+  },
+  {
+    access: "访问控制",
+    accounts: "账号",
+    admin: "系统管理",
+    api: "API",
+    applications: "应用",
+    audit: "审计日志",
+    certificates: "证书",
+    cluster: "集群",
+    containers: "容器",
+    environments: "环境",
+    hosts: "主机",
+    infrastructure: "基础架构",
+    processes: "进程",
+    registries: "镜像仓库",
+    secrets: "密文",
+    settings: "设置",
+    map: "地图",
+    stacks: "应用栈",
+    timeline: "时间线",
+    volumes: "卷",
+  },
+);
+type Word = keyof typeof words;
+
+export interface MenuEntry {
+  readonly label: Word;
+  /** Below the open environment, unless it begins with a slash. */
+  readonly path: string;
+  /** It is shown only to those who may see this type. */
+  readonly type?: string;
+}
+export interface Section {
+  readonly label: Word;
+  /** Where its other pages are, which have no entry. */
+  readonly folder?: string;
+  readonly entries: readonly MenuEntry[];
+}
+
+export const sections: readonly Section[] = [
+  {
+    label: "applications",
+    folder: "apps",
+    entries: [
+      { label: "stacks", path: "apps/stacks", type: "environment" },
+      { label: "timeline", path: "timeline", type: "historyEvent" },
+    ],
+  },
+  {
+    label: "infrastructure",
+    folder: "infra",
+    entries: [
+      { label: "hosts", path: "infra/hosts", type: "host" },
+      { label: "containers", path: "infra/containers", type: "container" },
+      { label: "volumes", path: "infra/volumes", type: "volume" },
+      { label: "registries", path: "infra/registries", type: "registry" },
+      { label: "certificates", path: "infra/certificates", type: "certificate" },
+      { label: "secrets", path: "infra/secrets", type: "secret" },
+      { label: "map", path: "map", type: "host" },
+    ],
+  },
+  {
+    label: "admin",
+    entries: [
+      { label: "access", path: "/admin/access", type: "localAuthConfig" },
+      { label: "accounts", path: "/admin/accounts", type: "localAuthConfig" },
+      { label: "environments", path: "/settings/env" },
+      { label: "settings", path: "/admin/settings", type: "localAuthConfig" },
+      { label: "audit", path: "/admin/audit-logs", type: "localAuthConfig" },
+      { label: "processes", path: "/admin/processes", type: "processInstance" },
+      { label: "cluster", path: "/admin/cluster", type: "localAuthConfig" },
+    ],
+  },
+  { label: "api", entries: [{ label: "api", path: "api", type: "apiKey" }] },
+];
+
+export const labelOf = (entry: MenuEntry | Section): string => words[entry.label];

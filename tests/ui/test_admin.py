@@ -1,0 +1,89 @@
+"""Pages for administrators, and what belongs to an environment beside its containers."""
+
+from playwright.sync_api import Page, expect
+
+from scripts.lightlib.cluster import LightCluster
+from tests.fakes.sealed import certificate
+from tests.ui.conftest import address_of
+
+
+def test_registry_is_added_with_a_login(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/infra/registries"))
+    page.get_by_role("button", name="Add registry").click()
+    form = page.get_by_role("dialog")
+    form.get_by_label("Address").fill("registry.test:5000")
+    form.get_by_label("Login").fill("ci")
+    form.get_by_label("Password").fill("a good password")
+    form.get_by_role("button", name="Add").click()
+    row = page.get_by_role("row", name="registry.test:5000")
+    expect(row.get_by_role("button", name="More: ci")).to_be_visible()
+    row.get_by_role("button", name="More: registry.test:5000").click()
+    page.get_by_role("menuitem", name="Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_text("No registries yet")).to_be_visible()
+
+
+def test_certificate_is_refused_with_the_wrong_key_and_taken_with_its_own(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/infra/certificates"))
+    right, wrong = certificate("www.test"), certificate("other.test")
+    page.get_by_role("button", name="Add certificate").click()
+    form = page.get_by_role("dialog")
+    form.get_by_label("Name").fill("shop")
+    form.get_by_label("Certificate", exact=True).fill(right.cert)
+    key = form.get_by_label("Private key", exact=True)
+    key.fill(wrong.key)
+    form.get_by_role("button", name="Add").click()
+    expect(key).to_have_attribute("aria-invalid", "true")
+    key.fill(right.key)
+    form.get_by_role("button", name="Add").click()
+    expect(page.get_by_role("row", name="shop")).to_contain_text("www.test")
+
+
+def test_secret_is_typed_replaced_by_a_binary_file_and_deleted(page: Page, cluster: LightCluster) -> None:
+    node, url = cluster.nodes[0], "/v1/projects/1a5/secrets/1sec1/?action=compare"
+    page.goto(address_of(node, "/env/1a5/infra/secrets"))
+    page.get_by_role("button", name="Add secret").click()
+    form, row = page.get_by_role("dialog"), page.get_by_role("row", name="db-password")
+    form.get_by_label("Name").fill("db-password")
+    form.get_by_label("Value", exact=True).fill("密码")
+    form.get_by_role("button", name="Add").click()
+    row.get_by_role("button", name="More").click()
+    assert node.ask("POST", url, {"value": "5a+G56CB"}).body["equal"]
+    page.get_by_role("menuitem", name="Edit").click()
+    expect(form.get_by_label("Value", exact=True)).to_be_empty()
+    form.get_by_label("Choose a file").set_input_files({"name": "key", "mimeType": "a/b", "buffer": b"\xff\0\r"})
+    form.get_by_role("button", name="Save").click()
+    expect(row.get_by_role("cell", name="2", exact=True)).to_be_visible()
+    assert node.ask("POST", url, {"value": "/wAN"}).body["equal"]
+    row.get_by_role("button", name="More").click()
+    page.get_by_role("menuitem", name="Delete").click()
+    form.get_by_role("button", name="Delete").click()
+    expect(page.get_by_text("No secrets yet")).to_be_visible()
+
+
+def test_setting_is_changed_and_gets_its_default_back(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/admin/settings"))
+    setting = page.get_by_role("form", name="Registration URL")
+    setting.get_by_role("textbox").fill("http://corral.test")
+    setting.get_by_role("button", name="Save").click()
+    expect(setting.get_by_text("Saved")).to_be_visible()
+    page.reload()
+    expect(setting.get_by_role("textbox")).to_have_value("http://corral.test")
+    setting.get_by_role("button", name="Use the default").click()
+    expect(setting.get_by_role("textbox")).to_have_value("")
+
+
+def test_audit_log_shows_who_did_what(page: Page, cluster: LightCluster) -> None:
+    made = cluster.nodes[1].ask("POST", "/v1/projects/1a5/environments", {"name": "traced"}).body
+    cluster.nodes[1].ask("DELETE", f"/v1/projects/1a5/environments/{made['id']}")
+    page.goto(address_of(cluster.nodes[0], "/admin/audit-logs?filter=stack.create"))
+    page.get_by_role("row", name="stack create").get_by_role("button", name="Details").click()
+    expect(page.get_by_role("dialog")).to_contain_text("traced")
+
+
+def test_cluster_page_tells_who_leads_and_checks_the_hosts(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/admin/cluster"))
+    expect(page.get_by_role("row", name="h1")).to_contain_text("leader")
+    expect(page.get_by_role("row", name="h2")).to_contain_text("alive")
+    page.get_by_role("button", name="Check now").click()
+    expect(page.get_by_text("checks passed")).to_be_visible(timeout=60_000)

@@ -1,0 +1,134 @@
+"""The pages of containers: what is there, what it may do to its host, and what can be done to it."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from scripts.lightlib.cluster import LightCluster
+from tests.ui.conftest import address_of
+
+CONTAINERS = "/v1/projects/1a5/containers"
+PAGE = "/env/1a5/infra/containers"
+
+
+@pytest.fixture
+def made(cluster: LightCluster) -> Iterator[list[Any]]:
+    """Two containers, one of which has power over its host."""
+    node = cluster.nodes[0]
+    bodies = (
+        {"name": "quiet", "imageUuid": "docker:redis:7"},
+        {"name": "monitor", "imageUuid": "docker:exporter", "pidMode": "host"},
+    )
+    made = [node.ask("POST", CONTAINERS, body).body for body in bodies]
+    yield made
+    for each in made:
+        node.ask("DELETE", f"{CONTAINERS}/{each['id']}")
+
+
+def test_list_tells_power_over_hosts_and_stops_a_container(page: Page, cluster: LightCluster, made: list[Any]) -> None:
+    page.goto(address_of(cluster.nodes[1], PAGE))
+    monitor, quiet = (page.get_by_role("row", name=name) for name in ("monitor", "quiet"))
+    expect(monitor).to_contain_text("host access")
+    expect(quiet).to_contain_text("running")
+    expect(quiet).not_to_contain_text("host access")
+    page.get_by_label("Filter: Containers").fill("redis")
+    expect(monitor).to_have_count(0)
+    page.get_by_role("button", name="More: quiet").click()
+    page.get_by_role("menuitem", name="Stop").click()
+    page.get_by_role("dialog").get_by_role("button", name="Stop").click()
+    expect(quiet).to_contain_text("stopped")
+
+
+def test_stand_alone_container_is_added_by_a_form(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], PAGE))
+    page.get_by_role("link", name="Add container").click()
+    page.get_by_label("Image").fill("redis:7")
+    expect(page.get_by_label("Name", exact=True)).to_have_value("redis")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_role("heading", name="redis")).to_be_visible()
+    expect(page.get_by_text("stand-alone")).to_be_visible()
+    page.get_by_role("button", name="More: redis").click()
+    page.get_by_role("menuitem", name="Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_text("This container is gone")).to_be_visible()
+
+
+def test_container_of_a_service_moves_to_another_host(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    stack = node.ask("POST", "/v1/projects/1a5/environments", {"name": "shop"}).body["id"]
+    launch = {"imageUuid": "docker:redis:7"}
+    body = {"name": "cache", "environmentId": stack, "scale": 1, "startOnCreate": True, "launchConfig": launch}
+    node.ask("POST", "/v1/projects/1a5/services", body)
+    page.goto(address_of(node, PAGE))
+    row = page.get_by_role("row", name="shop_cache_1")
+    expect(row).to_contain_text("running")
+    there = "h2" if row.get_by_role("link", name="h1", exact=True).count() else "h1"
+    row.get_by_role("link", name="shop_cache_1").click()
+    page.get_by_role("button", name="More: shop_cache_1").click()
+    expect(page.get_by_role("menuitem", name="Stop")).to_have_count(0)
+    page.get_by_role("menuitem", name="Move").click()
+    page.get_by_label("Host", exact=True).select_option(there)
+    page.get_by_role("dialog").get_by_role("button", name="Move").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    page.goto(address_of(node, PAGE))
+    expect(row).to_have_count(1)
+    expect(row.get_by_role("link", name=there, exact=True)).to_be_visible()
+    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
+
+
+def test_of_ten_thousand_containers_few_rows_are_in_the_page(page: Page, cluster: LightCluster) -> None:
+    data = [
+        {
+            "id": f"1i{number}",
+            "type": "container",
+            "accountId": "1a5",
+            "name": f"shop_web_{number}",
+            "state": "running",
+            "hostId": "1h1",
+            "imageUuid": "docker:nginx:1.8",
+            "primaryIpAddress": f"10.42.{number >> 8}.{number & 255}",
+            "ports": ["8080:80/tcp"],
+        }
+        for number in range(1, 10_001)
+    ]
+    page.route("**/containers?*", lambda route: route.fulfill(json={"data": data}))
+    page.goto(address_of(cluster.nodes[0], PAGE))
+    table = page.get_by_role("table")
+    expect(table).to_have_attribute("aria-rowcount", "10001")
+    assert table.get_by_role("row").count() < 100
+    page.mouse.wheel(0, 200_000)
+    expect(table.get_by_role("link", name="shop_web_5000", exact=True)).to_be_visible()
+    assert table.get_by_role("row").count() < 100
+    page.get_by_label("Filter: Containers").fill("10.42.39.15")
+    expect(table.get_by_role("row", name="shop_web_9999")).to_be_visible()
+
+
+def test_failed_container_tells_why_and_is_started_again(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    command = ["sh", "-c", "echo '<b>no</b> config' >&2; exit 3"]
+    body = {"name": "broken", "imageUuid": "docker:busybox", "command": command, "environment": {"KEY": "hunter2"}}
+    made = node.ask("POST", CONTAINERS, body).body
+    page.goto(address_of(cluster.nodes[1], f"{PAGE}/{made['id']}"))
+    last = page.get_by_role("region", name="Its last lines")
+    expect(last).to_contain_text("exit code 3")
+    expect(last).to_contain_text("<b>no</b> config")
+    page.get_by_role("tab", name="Variables").click()
+    expect(page.get_by_text("hunter2")).to_have_count(0)
+    page.get_by_role("button", name="Show the values").click()
+    expect(page.get_by_text("hunter2")).to_be_visible()
+    page.get_by_role("button", name="Start", exact=True).click()
+    page.get_by_role("tab", name="Overview").click()
+    expect(page.get_by_text("Starts").locator("..")).to_contain_text("2")
+    page.get_by_role("button", name="More: broken").click()
+    page.get_by_role("menuitem", name="Clone").click()
+    page.get_by_role("dialog").get_by_role("button", name="Create").click()
+    expect(page.get_by_role("heading", name="broken-2")).to_be_visible()
+    expect(last).to_contain_text("exit code 3")
+    for name in ("broken-2", "broken"):
+        page.goto(address_of(cluster.nodes[1], PAGE))
+        page.get_by_role("button", name=f"More: {name}", exact=True).click()
+        page.get_by_role("menuitem", name="Delete").click()
+        page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+        expect(page.get_by_role("link", name=name, exact=True)).to_have_count(0)

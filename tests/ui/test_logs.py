@@ -1,0 +1,87 @@
+"""Logs in the browser: long ones, those of several containers, and hostile ones."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from playwright.sync_api import Locator, Page, WebSocketRoute, expect
+
+from scripts.lightlib.cluster import LightCluster
+from tests.ui.conftest import address_of
+
+PROJECT = "/v1/projects/1a5"
+HOSTILE = "<img src=x onerror=alert(1)>"
+LONG = f"seq 100000; printf '\\033[31mred\\033[0m {HOSTILE}\\n'; echo oops >&2; sleep 1d"
+
+
+@pytest.fixture
+def talker(cluster: LightCluster) -> Iterator[Any]:
+    """A container that has written 100,002 lines."""
+    node = cluster.nodes[0]
+    body = {"name": "talker", "imageUuid": "docker:busybox", "command": ["sh", "-c", LONG]}
+    made = node.ask("POST", f"{PROJECT}/containers", body).body
+    yield made
+    node.ask("DELETE", f"{PROJECT}/containers/{made['id']}")
+
+
+def lines_in_page(log: Locator) -> int:
+    return log.locator(".log-line").count()
+
+
+def test_long_log_is_read_searched_and_taken_along(page: Page, cluster: LightCluster, talker: Any) -> None:
+    page.goto(address_of(cluster.nodes[1], f"/env/1a5/infra/container-log?instanceId={talker['id']}"))
+    log = page.get_by_role("log")
+    # Lines are still being written, the slower the busier the machine is: only a log that stands still is a fault.
+    while not log.get_by_text("oops").count():
+        shown = log.text_content() or ""
+        if "oops" not in shown:
+            expect(log).not_to_have_text(shown)
+    expect(log.get_by_text("oops")).to_be_in_viewport()
+    expect(log.get_by_text(HOSTILE)).to_be_visible()
+    expect(log.get_by_text("red", exact=True)).to_have_class("is-red")
+    expect(page.get_by_text("10,000 lines")).to_be_visible()
+    assert lines_in_page(log) < 100
+
+    log.hover()
+    page.mouse.wheel(0, -60_000)
+    expect(page.get_by_role("button", name="Newest lines")).to_be_visible()
+    assert lines_in_page(log) < 100
+    page.get_by_label("Find in the log").fill("95555")
+    expect(log.locator("mark")).to_have_text("95555")
+    page.get_by_role("button", name="in context").click()
+    expect(log.get_by_text("95560", exact=True)).to_be_in_viewport()
+    page.get_by_role("button", name="Newest lines").click()
+    expect(log.get_by_text("oops")).to_be_in_viewport()
+
+    page.get_by_label("Which output").select_option("Errors only")
+    expect(log.locator(".log-line")).to_have_text(["oops"])
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Download").click()
+    assert len(download.value.path().read_text().splitlines()) == 100_000
+
+
+def test_log_goes_on_after_a_break_without_doubles(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    stack = node.ask("POST", f"{PROJECT}/environments", {"name": "choir"}).body
+    launch = {"imageUuid": "docker:busybox", "command": ["sh", "-c", "echo first; echo second; sleep 1d"]}
+    body = {"name": "voice", "environmentId": stack["id"], "scale": 2, "launchConfig": launch, "startOnCreate": True}
+    service = node.ask("POST", f"{PROJECT}/services", body).body
+    connections: list[WebSocketRoute] = []
+
+    def connect(socket: WebSocketRoute) -> None:
+        socket.connect_to_server()
+        connections.append(socket)
+
+    page.route_web_socket("**/v1/logs/*", connect)
+    page.goto(address_of(cluster.nodes[1], f"/env/1a5/infra/container-log?serviceId={service['id']}"))
+    log = page.get_by_role("log")
+    expect(log.get_by_text("second")).to_have_count(2)
+    expect(log.get_by_text("choir_voice_1")).to_have_count(2)
+
+    connections[0].close()
+    container = node.ask("GET", f"{PROJECT}/containers?name=choir_voice_1").body["data"][0]
+    node.ask("POST", f"{PROJECT}/containers/{container['id']}/?action=restart", {})
+    expect(log.get_by_text("second")).to_have_count(3)
+    expect(log.get_by_text("first")).to_have_count(3)
+    assert len(connections) == 2
+    node.ask("DELETE", f"{PROJECT}/environments/{stack['id']}")

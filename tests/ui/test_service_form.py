@@ -1,0 +1,152 @@
+"""The forms that make and upgrade services, by mouse and by keyboard; and what becomes of the text in trouble."""
+
+import re
+import shlex
+
+from playwright.sync_api import Page, expect
+
+from scripts.lightlib.cluster import LightCluster, eventually, run_node
+from tests.ui.conftest import address_of
+
+SERVICES = "/v1/projects/1a5/services"
+STACKS = "/v1/projects/1a5/environments"
+ODD = {
+    "imageUuid": "docker:nginx:1.8",
+    "command": ["sh", "-c", "echo 'a b' \"$HOME\""],
+    "environment": {"MODE": "fast", "CERT": "line 1\nline 2"},
+    "labels": {"team": "it's <b>ours</b>", "io.rancher.scheduler.affinity:host_label_soft": "ssd=true,zone=a"},
+    "ports": ["8080"],
+    "restartPolicy": {"name": "on-failure", "maximumRetryCount": 3},
+    "healthCheck": {"port": 80, "reinitializingTimeout": 90000, "strategy": "none"},
+    "logConfig": {"driver": "syslog", "config": {"syslog-address": "udp://10.0.0.3"}},
+    "devices": ["/dev/fuse"],
+    "memory": 7000001,
+    "startOnCreate": False,
+}
+"""Settings that the form shows in other words, or not at all."""
+
+
+def add_service(cluster: LightCluster, name: str, launch: dict[str, object], *sidekicks: dict[str, object]) -> str:
+    """Make a service in the stack `web`, and return its id."""
+    node = cluster.nodes[0]
+    stack = node.ask("GET", f"{STACKS}?name=web").body["data"] or [node.ask("POST", STACKS, {"name": "web"}).body]
+    body = {"name": name, "environmentId": stack[0]["id"], "startOnCreate": True, "launchConfig": launch}
+    body["secondaryLaunchConfigs"] = sidekicks
+    made = node.ask("POST", SERVICES, body)
+    assert made.status == 201, made.body
+    return str(made.body["id"])
+
+
+def service_named(cluster: LightCluster, name: str) -> dict[str, object]:
+    rows = cluster.nodes[0].ask("GET", f"{SERVICES}?name={name}&removed_null=true").body["data"]
+    return rows[0] if rows else {}
+
+
+def test_service_is_added_by_keyboard_in_the_default_stack(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
+    page.get_by_label("Image").focus()
+    page.keyboard.type("nginx:1.8-alpine")
+    expect(page.get_by_label("Name", exact=True)).to_have_value("nginx")
+    for text in ("first", "Default", "1", "10086:80"):
+        page.keyboard.press("Tab")
+        page.keyboard.press("ControlOrMeta+a")
+        page.keyboard.type(text)
+    expect(page.get_by_role("complementary", name="What will happen")).to_contain_text("in the new stack Default")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("heading", name="first")).to_be_visible()
+    made = service_named(cluster, "first")
+    assert made["launchConfig"]["ports"] == ["10086:80"]  # type: ignore[index]
+
+
+def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page: Page, cluster: LightCluster) -> None:
+    service = add_service(cluster, "odd", ODD, {"name": "data", **ODD, "ports": []})
+    before = service_named(cluster, "odd")
+    page.goto(address_of(cluster.nodes[0], f"/env/1a5/apps/stacks/1e1/services/{service}/upgrade"))
+    expect(page.get_by_role("button", name="Upgrade")).to_be_disabled()
+    page.get_by_label("Image").focus()
+    page.keyboard.press("End")
+    page.keyboard.press("Backspace")
+    page.keyboard.type("9")
+    expect(page.get_by_role("table", name="What changes: 1 change")).to_contain_text("nginx:1.8")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("heading", name="odd", exact=True)).to_be_visible()
+    after = service_named(cluster, "odd")
+    assert after["launchConfig"] == {**before["launchConfig"], "imageUuid": "docker:nginx:1.9"}  # type: ignore[dict-item]
+    assert after["secondaryLaunchConfigs"] == before["secondaryLaunchConfigs"]
+
+
+def test_copy_and_command_make_the_same_service(page: Page, cluster: LightCluster) -> None:
+    launch = {name: ODD[name] for name in ("imageUuid", "command", "environment", "labels", "ports")}
+    service = add_service(cluster, "model", launch)
+    page.goto(address_of(cluster.nodes[0], f"/env/1a5/apps/add-service?from={service}"))
+    expect(page.get_by_label("Name", exact=True)).to_have_value("model-2")
+    page.get_by_role("button", name="Copy as command").click()
+    words = shlex.split(page.get_by_text("node service create").inner_text())
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_role("heading", name="model-2")).to_be_visible()
+    words[words.index("web/model-2")] = "web/model-3"
+    ran = run_node(*words[1:3], "--url", cluster.nodes[0].url, "--no-wait", *words[3:])
+    assert ran.code == 0, ran.err
+    configs = [service_named(cluster, name)["launchConfig"] for name in ("model", "model-2", "model-3")]
+    ports = [config.pop("ports") for config in configs]  # type: ignore[attr-defined]
+    assert all(re.fullmatch(r"\d+:8080/tcp", port) for (port,) in ports)
+    assert configs[0] == configs[1] == configs[2]
+
+
+def test_error_is_shown_at_its_field_in_a_group_that_opens(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
+    page.get_by_label("Image").fill("nginx")
+    page.get_by_role("button", name="Security and limits").click()
+    page.get_by_label("Memory at most").fill("lots")
+    page.get_by_role("button", name="Security and limits").click()
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_label("Memory at most")).to_be_focused()
+    expect(page.get_by_label("Memory at most")).to_have_accessible_description(re.compile("whole number"))
+
+
+def test_text_is_kept_while_the_cluster_has_no_leader_and_over_a_reload(page: Page, cluster: LightCluster) -> None:
+    first, second = cluster.nodes
+    page.goto(address_of(second, "/env/1a5/apps/add-service"))
+    page.get_by_label("Image").fill("redis:3")
+    create = page.get_by_role("button", name="Create")
+    expect(create).to_be_enabled()
+    cluster.stop(first)
+    expect(page.get_by_text("The cluster has no leader")).to_be_visible()
+    expect(create).to_be_disabled()
+    page.get_by_label("Image").fill("redis:3.2")
+    cluster.start(first)
+    expect(create).to_be_enabled()
+    page.reload()
+    expect(page.get_by_label("Image")).to_have_value("redis:3.2")
+    page.get_by_role("button", name="Create").click()
+    eventually(lambda: service_named(cluster, "redis"), "the service is there")
+
+
+def test_leaving_asks_before_text_is_lost_and_back_keeps_it(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/stacks"))
+    page.get_by_role("link", name="Add service").click()
+    page.get_by_label("Image").fill("redis")
+    page.go_back()
+    expect(page.get_by_role("heading", name="Stacks")).to_be_visible()
+    page.go_forward()
+    expect(page.get_by_label("Image")).to_have_value("redis")
+    page.once("dialog", lambda dialog: dialog.dismiss())
+    page.get_by_role("link", name="Applications").click()
+    expect(page.get_by_label("Image")).to_have_value("redis")
+    page.once("dialog", lambda dialog: dialog.accept())
+    page.get_by_role("link", name="Applications").click()
+    page.get_by_role("link", name="Add service").click()
+    expect(page.get_by_label("Image")).to_have_value("")
+
+
+def test_alias_leads_to_the_chosen_service(page: Page, cluster: LightCluster) -> None:
+    target = add_service(cluster, "mysql", {"imageUuid": "docker:mysql"})
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-alias"))
+    page.get_by_label("Name").fill("db")
+    page.get_by_label("Stack").fill("shop")
+    page.get_by_label("Service 1").select_option("web/mysql")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_role("heading", name="db")).to_be_visible()
+    alias = service_named(cluster, "db")
+    maps = cluster.nodes[0].ask("GET", f"/v1/projects/1a5/serviceconsumemaps?serviceId={alias['id']}").body["data"]
+    assert [each["consumedServiceId"] for each in maps] == [target]

@@ -1,0 +1,110 @@
+"""The page of all stacks: what is there, what is added and what goes, without loading it again."""
+
+import re
+
+from playwright.sync_api import Page, expect
+
+from scripts.lightlib.cluster import LightCluster, LightNode
+from tests.ui.conftest import address_of
+
+
+def test_first_visit_leads_to_the_stacks_of_the_first_environment(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0]))
+    expect(page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
+    assert page.url.endswith("/env/1a5/apps/stacks")
+    expect(page.get_by_text("No stacks yet")).to_be_visible()
+
+
+def test_stack_made_elsewhere_appears_and_goes_without_a_reload(page: Page, cluster: LightCluster) -> None:
+    first, second = cluster.nodes
+    page.goto(address_of(first, "/env/1a5/apps/stacks"))
+    expect(page.get_by_text("No stacks yet")).to_be_visible()
+    made = second.ask("POST", "/v1/projects/1a5/environments", {"name": "shop"})
+    expect(page.get_by_role("link", name="shop")).to_be_visible()
+    second.ask("DELETE", f"/v1/projects/1a5/environments/{made.body['id']}")
+    expect(page.get_by_role("link", name="shop")).to_have_count(0)
+
+
+def test_stack_is_added_and_deleted_by_hand(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[1], "/env/1a5/apps/stacks"))
+    page.get_by_role("link", name="Add stack").click()
+    page.get_by_label("Name").fill("shop")
+    page.get_by_role("button", name="Create").click()
+    expect(page).to_have_url(re.compile("/apps/stacks/1e"))
+    page.goto(address_of(cluster.nodes[1], "/env/1a5/apps/stacks"))
+    page.get_by_role("button", name="More: shop").click()
+    page.get_by_role("menuitem", name="Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_text("No stacks yet")).to_be_visible()
+
+
+COMPOSE = "services:\n  web:\n    image: nginx:$TAG\n    build: .\n"
+
+
+def test_stack_is_added_from_files_once_their_error_is_corrected(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    page.goto(address_of(node, "/env/1a5/apps/stacks/add"))
+    page.get_by_label("Name").fill("files")
+    text = page.get_by_label("docker-compose.yml", exact=True)
+    text.fill(f"{COMPOSE}    prots: [80]\n")
+    page.get_by_label("Name 1").fill("TAG")
+    page.get_by_label("Value 1").fill("1.8")
+    page.get_by_label("Start services").uncheck()
+    page.reload()
+    page.get_by_role("button", name="Create").click()
+    expect(text).to_be_focused()
+    assert text.evaluate("area => area.value.slice(area.selectionStart, area.selectionEnd)") == "    prots: [80]"
+    chooser = page.get_by_label("Choose a file: docker-compose.yml")
+    chooser.set_input_files({"name": "a.yml", "mimeType": "text/yaml", "buffer": COMPOSE.encode()})
+    expect(text).to_have_value(COMPOSE)
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_role("row", name="web")).to_contain_text("nginx:1.8")
+    expect(page.get_by_role("button", name="Start all")).to_be_visible()
+    expect(page.get_by_role("group").filter(has_text="without effect")).to_contain_text("build")
+    node.ask("DELETE", f"/v1/projects/1a5/environments/{page.url.rpartition('/')[2]}")
+    expect(page.get_by_text("There is no such stack")).to_be_visible()
+
+
+def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    wish = {"name": "again", "dockerCompose": COMPOSE, "environment": {"TAG": "1.8"}, "startOnCreate": True}
+    stack = node.ask("POST", "/v1/projects/1a5/environments", wish).body["id"]
+    page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
+    page.get_by_role("button", name="More: again").click()
+    page.get_by_role("menuitem", name="Upgrade from files").click()
+    expect(page.get_by_label("docker-compose.yml", exact=True)).to_have_value(COMPOSE)
+    page.get_by_label("Value 1").fill("1.9")
+    page.get_by_role("button", name="Upgrade", exact=True).click()
+    expect(page.get_by_role("row", name="web")).to_contain_text("nginx:1.9")
+    expect(page.get_by_role("button", name="Finish")).to_be_visible()
+    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
+    expect(page.get_by_text("There is no such stack")).to_be_visible()
+
+
+def test_environment_without_hosts_leads_to_its_first(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    made = node.ask("POST", "/v1/projects", {"name": "test"}).body
+    page.goto(address_of(node, f"/env/{made['id']}/apps/stacks"))
+    expect(page.get_by_text("This environment has no hosts yet")).to_be_visible()
+    page.get_by_role("link", name="Add host").click()
+    expect(page.get_by_text("Paste this line on the new host")).to_be_visible()
+    node.ask("DELETE", f"/v1/projects/{made['id']}")
+
+
+def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    for name in ("one", "two", "three"):
+        node.ask("POST", "/v1/projects/1a5/environments", {"name": name})
+    page.goto(address_of(node, "/env/1a5/apps/stacks"))
+    for name in ("one", "three"):
+        page.get_by_role("checkbox", name=f"Choose {name}").check()
+    page.get_by_role("toolbar", name="2 stacks chosen").get_by_role("button", name="Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_role("checkbox")).to_have_count(1)
+    expect(page.get_by_role("link", name="two")).to_be_visible()
+    node.ask("DELETE", f"/v1/projects/1a5/environments/{_id_of(node, 'two')}")
+
+
+def _id_of(node: LightNode, name: str) -> str:
+    rows = node.ask("GET", f"/v1/projects/1a5/environments?name={name}&state=active").body["data"]
+    return str(rows[0]["id"])

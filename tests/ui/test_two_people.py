@@ -1,0 +1,77 @@
+"""Two people change one thing: a form that was open meanwhile undoes nothing of the other's change."""
+
+from typing import Any
+
+from playwright.sync_api import Page, expect
+
+from scripts.lightlib.cluster import LightCluster
+from tests.ui.conftest import address_of
+
+PROJECT = "/v1/projects/1a5"
+
+
+def ask(cluster: LightCluster, method: str, path: str, body: object = None) -> Any:
+    answer = cluster.nodes[0].ask(method, path, body)
+    assert answer.status < 300, answer.body
+    return answer.body
+
+
+def add_service(cluster: LightCluster, name: str) -> tuple[str, str]:
+    """Return the path of a new service in the API, and the address of its page."""
+    stack = ask(cluster, "POST", f"{PROJECT}/environments", {"name": name})["id"]
+    wish = {"name": name, "environmentId": stack, "launchConfig": {"imageUuid": "docker:nginx:1.8"}}
+    path = f"services/{ask(cluster, 'POST', f'{PROJECT}/services', wish)['id']}"
+    return f"{PROJECT}/{path}", address_of(cluster.nodes[0], f"/env/1a5/apps/stacks/{stack}/{path}")
+
+
+def begin_to_edit(page: Page, address: str, name: str) -> None:
+    page.goto(address)
+    page.get_by_role("button", name=f"More: {name}").click()
+    page.get_by_role("menuitem", name="Edit").click()
+    page.get_by_role("dialog").get_by_label("Description").fill("mine")
+
+
+def save(page: Page) -> None:
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def test_description_of_a_service_leaves_its_new_name(page: Page, cluster: LightCluster) -> None:
+    path, address = add_service(cluster, "web")
+    begin_to_edit(page, address, "web")
+    ask(cluster, "PUT", path, {"name": "theirs"})
+    save(page)
+    assert {"name": "theirs", "description": "mine"}.items() <= ask(cluster, "GET", path).items()
+
+
+def test_description_of_a_host_leaves_its_new_label(page: Page, cluster: LightCluster) -> None:
+    begin_to_edit(page, address_of(cluster.nodes[0], "/env/1a5/infra/hosts/1h1"), "h1")
+    ask(cluster, "PUT", f"{PROJECT}/hosts/1h1", {"labels": {"zone": "a"}})
+    save(page)
+    host = ask(cluster, "GET", f"{PROJECT}/hosts/1h1")
+    assert (host["description"], host["labels"].get("zone")) == ("mine", "a")
+
+
+def test_upgrade_builds_on_the_one_that_came_between(page: Page, cluster: LightCluster) -> None:
+    path, address = add_service(cluster, "api")
+    page.goto(f"{address}/upgrade")
+    page.get_by_label("Image").fill("nginx:1.9")
+    theirs = {"imageUuid": "docker:nginx:1.8.1", "environment": {"MODE": "fast"}}
+    ask(cluster, "POST", f"{path}?action=upgrade", {"inServiceStrategy": {"launchConfig": theirs}})
+    expect(page.get_by_role("table", name="What changes: 1 change")).to_contain_text("nginx:1.8.1")
+    page.get_by_role("button", name="Upgrade").click()
+    expect(page).to_have_url(address)
+    assert (theirs | {"imageUuid": "docker:nginx:1.9"}).items() <= ask(cluster, "GET", path)["launchConfig"].items()
+
+
+def test_new_role_of_one_member_brings_no_removed_one_back(page: Page, cluster: LightCluster) -> None:
+    ids = [ask(cluster, "POST", "/v1/accounts", {"name": name, "kind": "user"})["id"] for name in ("ann", "bob", "eve")]
+    members = [{"externalId": each, "externalIdType": "rancher_id", "role": "owner"} for each in ids]
+    project = ask(cluster, "POST", "/v1/projects", {"name": "test", "members": members})["id"]
+    page.goto(address_of(cluster.nodes[0], f"/settings/env/{project}"))
+    page.get_by_label("Role of").nth(1).select_option("readonly")
+    ask(cluster, "POST", f"/v1/projects/{project}?action=setmembers", {"members": members[:2]})
+    page.get_by_role("button", name="Save members").click()
+    expect(page.get_by_label("Role of")).to_have_count(2)
+    rows = ask(cluster, "GET", f"/v1/projects/{project}/projectmembers")["data"]
+    assert {row["externalId"]: row["role"] for row in rows} == {ids[0]: "owner", ids[1]: "readonly"}
