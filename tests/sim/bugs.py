@@ -29,7 +29,7 @@ CORE, LEADERSHIP, LOG = "protocol.raft.core", "protocol.raft.leadership", "proto
 ELECTION = "protocol.raft.election"
 CLUSTER, GOSSIP, ENTRY = ("cluster",), ("gossip",), ("entry",)
 DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
-LIMITS, RELEASES = ("limits",), ("releases",)
+LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
 
 BUGS: tuple[Bug, ...] = (
     # Elections.
@@ -257,9 +257,9 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "address freed before the container is gone",
         "node.state.allocations",
-        "            self.addresses[host_id][container.address] = container\n",
+        "            self._hold_address(host_id, container.address, container)\n",
         "            if container.desired != 'removed':\n"
-        "                self.addresses[host_id][container.address] = container\n",
+        "                self._hold_address(host_id, container.address, container)\n",
         STATE,
     ),
     Bug(
@@ -272,8 +272,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "container run on every host",
         "node.plan.host.agent",
-        "rows = {row.uuid: row for row in state.containers.values() if row.host_id == host_id}",
-        "rows = {row.uuid: row for row in state.containers.values()}",
+        "for row in state.containers.values() if row.host_id == host_id}",
+        "for row in state.containers.values()}",
         STATE,
     ),
     Bug(
@@ -622,6 +622,85 @@ BUGS: tuple[Bug, ...] = (
         "return max(last, now)",
         LIES,
     ),
+    # Copies of a host.
+    Bug(
+        "copy of a host may follow any start",
+        "node.state.hosts",
+        'return row.start in ("", command.start, *command.known) or row.place == command.place',
+        "return True",
+        COPIES,
+    ),
+    Bug(
+        "copy votes before a leader knows of it",
+        "node.plan.host.claims",
+        'return "wait" if is_doubtful or (has_moved and has_others) else "run"',
+        'return "run"',
+        COPIES,
+    ),
+    Bug(
+        "earlier starts forgotten before the cluster has this one",
+        "node.plan.host.claims",
+        "return known if start in known else (*known[: MAX_KNOWN - 1], start)",
+        "return (start,)",
+        COPIES,
+    ),
+    # Upgrades of services.
+    Bug(
+        "rollback leaves new containers that were stopped",
+        "node.plan.leader.upgrades",
+        """(not slot.runs_other and service.state != "rolling-back")""",
+        "not slot.runs_other",
+        ONLY_STATE,
+    ),
+    Bug(
+        "old containers not kept for a rollback",
+        "node.plan.leader.upgrades",
+        """    if service.state == "rolling-back":\n        return removal(""",
+        """    if True:\n        return removal(""",
+        ONLY_STATE,
+    ),
+    Bug(
+        "rollback keeps the new launch config",
+        "node.state.upgrades",
+        "with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)",
+        "moved",
+        ONLY_STATE,
+    ),
+    Bug(
+        "stack finished while one of its services is upgraded",
+        "node.state.upgrades",
+        """command.move == "finishupgrade" and busy is not None""",
+        "False",
+        ONLY_STATE,
+    ),
+    Bug(
+        "upgrade rolls back by itself after people have canceled it",
+        "node.state.upgrades",
+        """row.state != "upgrading" or row.upgrade is None""",
+        "row.upgrade is None",
+        ONLY_STATE,
+    ),
+    Bug(
+        "address given on while the old container still uses it",
+        "node.state.containers",
+        "if not service.retain_ip or service.upgrade is None or service.upgrade.start_first:",
+        "if service.upgrade is None:",
+        ONLY_STATE,
+    ),
+    Bug(
+        "launch config of a service kept twice in its history",
+        "node.state.launch_history",
+        " for each in history if each is not known)",
+        " for each in history)",
+        ONLY_STATE,
+    ),
+    Bug(
+        "container leaves a dead host without its data",
+        "node.plan.leader.moving",
+        " or why_unit_stays(plan, row) is not None:",
+        ":",
+        ONLY_STATE,
+    ),
     # Two releases in one cluster.
     Bug(
         "what is new proposed before every host knows it",
@@ -692,6 +771,131 @@ BUGS: tuple[Bug, ...] = (
         "if (level := SINCE.get(kind, 1)) > self._feature_level():",
         "if (level := SINCE.get(kind, 1)) > 99:",
         RELEASES,
+    ),
+    # Placement and health.
+    Bug(
+        "placement ignores labels of hosts",
+        "node.plan.leader.placement_rules",
+        "return HostLabels(texts, are_wanted)",
+        "return None",
+        STATE,
+    ),
+    Bug(
+        "placement ignores neighbours",
+        "node.plan.leader.placement_rules",
+        "missing -= self._texts_of(row)",
+        "pass",
+        STATE,
+    ),
+    Bug(
+        "placement of a global service heeds its scale",
+        "node.plan.leader.global_services",
+        "return len(hosts), counting",
+        "return service.scale, counting",
+        STATE,
+    ),
+    Bug(
+        "replacement of unhealthy containers ignores the strategy",
+        "node.plan.leader.recovery",
+        "if _may_go(each, healthy)]",
+        "]",
+        STATE,
+    ),
+    Bug(
+        "replacement of containers that are still starting",
+        "node.plan.leader.recovery",
+        'is_unhealthy = "unhealthy" in',
+        'is_unhealthy = row.seen.health == "starting" or "unhealthy" in',
+        STATE,
+    ),
+    # What compose files ask for.
+    Bug(
+        "service starts before its dependency",
+        "node.plan.leader.services",
+        "    if waits is not None:\n",
+        "    if False:\n",
+        ONLY_STATE,
+    ),
+    Bug(
+        "container placed away from its volume",
+        "node.plan.leader.volume_homes",
+        "return None if host.id in self.hosts else",
+        "return None if self.hosts else",
+        ONLY_STATE,
+    ),
+    # Drained hosts.
+    Bug(
+        "drained container removed before its replacement runs",
+        "node.plan.leader.migration",
+        "return old if has_settled(plan, new) else None",
+        "return old",
+        STATE,
+    ),
+    Bug(
+        "drained host runs containers past its deadline",
+        "node.state.drains",
+        'replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row',
+        "replace(row)",
+        STATE,
+    ),
+    Bug(
+        "reservations not checked",
+        "node.state.containers",
+        "    _check_reservation(txn, host, launch, predecessors)\n",
+        "",
+        STATE,
+    ),
+    # Histories.
+    Bug(
+        "history told in the order of an index",
+        "node.state.history_events",
+        "        rows.sort(key=lambda pair: (pair[1].id, type(pair[1]).__name__))\n",
+        "        pass\n",
+        ONLY_STATE,
+    ),
+    Bug(
+        "changes made without a name in the history",
+        "node.state.history",
+        "            who=self.who,\n",
+        "",
+        ONLY_STATE,
+    ),
+    # Secrets in containers.
+    Bug(
+        "containers keep the old value of a secret",
+        "node.plan.leader.rotation",
+        "    if not waiting:\n",
+        "    if len(waiting) <= 1:\n",
+        ONLY_STATE,
+    ),
+    Bug(
+        "all containers restart at once for a secret",
+        "node.plan.leader.rotation",
+        "outdated[(following or waiting[0]).id]",
+        "sum(outdated.values(), [])",
+        ONLY_STATE,
+    ),
+    # Units.
+    Bug(
+        "sidekicks left when their container goes",
+        "node.state.containers",
+        "    for each in txn.allocations.unit_of(row):\n",
+        "    for each in (row,):\n",
+        STATE,
+    ),
+    Bug(
+        "container made before the one whose volumes it has",
+        "node.plan.host.bonds",
+        "is_complete=len(there) == len(others)",
+        "is_complete=True",
+        STATE,
+    ),
+    Bug(
+        "scale counted with sidekicks",
+        "node.plan.leader.service_steps",
+        "found = {row.deployment_unit or row.uuid: row for",
+        "found = {row.uuid: row for",
+        STATE,
     ),
 )
 

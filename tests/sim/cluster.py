@@ -25,6 +25,7 @@ from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
+from node.host.engine_health import EngineHealth
 from node.host.names import Names
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, State
 from node.peers.gossip import Gossip
@@ -131,6 +132,7 @@ class Life:
     leader_loop: LeaderLoop
     agent: Agent
     names: Names
+    engine_health: EngineHealth
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     ended: trio.Event = field(default_factory=trio.Event)
 
@@ -347,7 +349,8 @@ class Cluster:
             wakeup=Wakeup(),
             find_server=partial(_find, host.zones),
         )
-        life = Life(consensus, gossip, leader_loop, agent, names)
+        health = EngineHealth(host.node, consensus, host.engine, agent)
+        life = Life(consensus, gossip, leader_loop, agent, names, health)
         self._connect(host, life)
         return life
 
@@ -419,7 +422,7 @@ class Cluster:
                 await nursery.start(life.gossip.run, socket)
                 await nursery.start(life.consensus.run)
                 life.gossip.join([other.address for other in self.members() if other is not host])
-                for part in (life.leader_loop, life.agent, life.names):
+                for part in (life.leader_loop, life.agent, life.names, life.engine_health):
                     await nursery.start(part.run)
                 await trio.sleep_forever()
             finally:

@@ -18,7 +18,7 @@ from node.state import state_digest
 from node.state.service_states import STAGES
 from protocol.ids import Index, NodeId
 from protocol.raft.voters import wanted_voters
-from tests.fakes.invariants import check_invariants
+from tests.fakes.invariants import check_invariants, newest_of_slots
 from tests.fakes.planning import plan
 from tests.sim.cluster import Cluster, Life, SimHost, Watcher
 from tests.sim.cluster_watch import RaftWatch
@@ -115,9 +115,8 @@ class Checker(Watcher):
     def _check_taken(self, state: State) -> None:
         rows = [row for row in state.containers.values() if row.removed is None]
         self._check_once("address", ((r.host_id, r.address) for r in rows if r.address))
-        self._check_once("port", ((r.host_id, p.protocol, p.public) for r in rows for p in r.ports))
-        self._check_once("slot", ((r.service_id, r.number) for r in rows if r.service_id is not None))
-        self._check_once("name", ((r.environment_id, r.name.lower()) for r in rows))
+        newest = newest_of_slots(state)
+        self._check_once("port", ((r.host_id, p.protocol, p.public) for r in newest for p in r.ports))
         self._check_once("uuid", (r.uuid for r in state.containers.values()))
         self._check_once("subnet", (h.subnet for h in state.hosts.values() if h.removed is None))
         for row in rows:
@@ -268,7 +267,7 @@ def _not_running(zone: Zone, state: State) -> list[str]:
 
 
 def _lacks(service: Service, state: State) -> str | None:
-    rows = [row for row in state.containers.values() if row.service_id == service.id and row.removed is None]
+    rows = [row for row in state.containers.values() if row.service_id == service.id and row.desired == "running"]
     running = [row for row in rows if _runs(row)]
     is_full = "no host fits" in (service.message or "") and any(":" in port for port in service.launch.ports)
     wanted = len(rows) if is_full else service.scale

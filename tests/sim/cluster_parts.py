@@ -3,7 +3,7 @@
 They stand at the ports of the production drivers and outlive any one run of a daemon, as the real things do.
 """
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
@@ -17,7 +17,16 @@ from dns.zone import Zone
 from node.consensus.ports import Transport
 from node.engine.memory import MemoryEngine
 from node.peers.link import Caller, Handler, LinkDownError, RequestFailedError, Taker
-from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVersion, Login, NetworkSpec, Unavailable
+from node.ports import (
+    ContainerSpec,
+    EngineContainer,
+    EngineError,
+    EngineVersion,
+    Login,
+    NetworkSpec,
+    SecretFiles,
+    Unavailable,
+)
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
@@ -95,6 +104,12 @@ class SimEngine:
     async def version(self) -> EngineVersion:
         return await self.memory.version()
 
+    async def ping(self) -> None:
+        await self.memory.ping()
+
+    async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
+        return await self.memory.find_running(external_ids)
+
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         await self._wait()
         return await self.memory.list_containers()
@@ -102,8 +117,14 @@ class SimEngine:
     async def has_image(self, image: str) -> bool:
         return await self.memory.has_image(image)
 
-    async def pull(self, image: str, login: Login | None = None) -> None:
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         await self._call(lambda: self.memory.pull(image, login))
+
+    async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
+        await self.memory.write_secrets(uuid, secrets)
+
+    async def drop_secrets(self, besides: Collection[str]) -> None:
+        await self.memory.drop_secrets(besides)
 
     async def create(self, spec: ContainerSpec) -> str:
         return await self._call(lambda: self.memory.create(spec))

@@ -5,7 +5,7 @@ A record that decodes may hold any number and any text of its type, and what is 
 
 from collections.abc import Mapping, Sequence
 from random import Random
-from typing import Any, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin
 
 INTEGERS = (-(2**63), -1, 0, 1, 2**31, 2**53 + 1, 2**63 - 1, 2**64 - 1)
 TEXTS = (
@@ -37,6 +37,8 @@ def draw_extreme(rng: Random, hint: Any) -> Any:
     if (plain := _plain(hint)) in SIMPLE:
         return rng.choice(SIMPLE[plain])
     args = get_args(hint)
+    if get_origin(hint) is Literal:
+        return rng.choice(args)
     if get_origin(hint) is dict:
         return {draw_extreme(rng, args[0]): draw_extreme(rng, args[1]) for _ in range(rng.choice([0, 1, 3]))}
     if get_origin(hint) is tuple and args[-1] is ...:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from tests.sim.faults import Scenario
 
-SCENES = ("cluster", "group", "gossip", "disk", "state", "entry", "limits", "noise", "lies", "releases")
+SCENES = ("cluster", "group", "gossip", "disk", "state", "entry", "limits", "noise", "lies", "releases", "copies")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +35,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "noise": _play_noise,
         "lies": _play_lies,
         "releases": _play_releases,
+        "copies": _play_copies,
     }
     with quiet("corral", "trio"):
         return players[scenario.scene](scenario, show or (lambda line: None))
@@ -131,6 +132,14 @@ def _play_releases(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.releases_scene import ReleasesStory
 
     story = ReleasesStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_copies(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.copies_scene import CopiesStory
+
+    story = CopiesStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

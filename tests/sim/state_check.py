@@ -7,16 +7,22 @@ from collections.abc import Mapping, Sequence
 from dns.zone import NAMESERVER_ADDRESS, Aname
 from node.auth.sessions import Session, account_of
 from node.commands import Batch, EndSession, Proposal, SetAccountState, SetPassword, SingleCommand
-from node.model import Container, Done, Host, Result, State, host_of_node
+from node.model import Container, Done, Host, Result, Service, State, host_of_node
 from node.plan.host.agent_steps import AnyAction, Create, Remove, Restart, Stop
 from node.plan.host.logins import pull_login
-from node.plan.host.names import DOMAIN, MAX_LABEL, NameRenderer, render_names
+from node.plan.host.names import DOMAIN, MAX_LABEL, NameRenderer, is_preferred, render_names
 from node.state import apply_proposal, state_digest
 from node.state.clock import MAX_BACK_MS
+from node.state.drains import runs_nothing
+from node.state.units import uses_of
 from protocol.ids import NodeId
 from tests.fakes.invariants import check_invariants
+from tests.sim.state_history import HistoryChecker
 from tests.sim.state_parts import PRIVATE_IMAGE, Seat
-from tests.sim.state_secrets import SecretsChecker
+from tests.sim.state_placement import EVERYWHERE, why_not_everywhere, why_wrong_plan
+from tests.sim.state_plans import may_wait
+from tests.sim.state_secrets import SecretsChecker, lacks_value, rotates_several, why_not_rotated
+from tests.sim.state_upgrades import is_stuck, why_wrong_end, why_wrong_removal, why_wrong_rollback, why_wrong_stack
 
 
 class StateBroken(AssertionError):
@@ -51,8 +57,11 @@ class StateChecker:
         self._over: set[str] = set()
         """Ids of sessions that were ended before their time."""
         self.secrets = SecretsChecker()
+        self.history = HistoryChecker()
         self._renderers: dict[int, NameRenderer] = {}
         """Host → what follows its names from state to state, as its daemon does."""
+        self.confused: set[str] = set()
+        """Proposals of a leader that was out of its mind."""
         self.effective: Counter[str] = Counter()
         """Command → how often it took effect."""
 
@@ -63,6 +72,12 @@ class StateChecker:
     def require(self, holds: bool, what: str) -> None:
         if not holds:
             raise StateBroken(f"seed {self.seed}, entry {len(self.states)}: {what}")
+
+    def planned(self, commands: Sequence[SingleCommand], state: State) -> None:
+        """A leader has made a plan from this state."""
+        for command in commands:
+            wrong = why_wrong_plan(command, state)
+            self.require(wrong is None, str(wrong))
 
     def committed(self, proposal: Proposal, earliest: int) -> None:
         """Apply an entry by itself, and look at the state that it makes; `earliest` is what the slowest clock shows."""
@@ -81,14 +96,31 @@ class StateChecker:
             if isinstance(came, Done):
                 self.effective[type(command).__name__] += 1
                 self._end_sessions(command, before)
+                untold = self.history.find_untold(proposal, command, came, before, state)
+                self.require(untold is None, str(untold))
+                if before is not None and proposal.id not in self.confused:
+                    wrong = (
+                        why_wrong_removal(command, before)
+                        or why_wrong_stack(command, before, state)
+                        or why_wrong_rollback(command, before, state)
+                    )
+                    self.require(wrong is None, str(wrong))
             self.secrets.note(command, came)
+        odd = None if proposal.id in self.confused else why_wrong_end(before, state)
+        self.require(odd is None, str(odd))
+        self.require(
+            proposal.id in self.confused or not rotates_several(commands, state), "a rotation takes several at once"
+        )
         lost = self.secrets.find_lost(before, state)
         self.require(lost is None, str(lost))
         self._check_sessions(state, earliest)
         for row in state.containers.values():
-            if row.desired != "running" or row.removed is not None or row.restarts_wanted:
+            is_quiet = row.host_id is not None and runs_nothing(state.hosts[row.host_id])
+            if row.desired != "running" or row.removed is not None or row.restarts_wanted or is_quiet:
                 self._given_up.add(row.uuid)
             if row.host_id is not None and row.removed is None:
+                is_new = row.uuid not in self._places
+                self.require(not is_new or _has_room(row, state), f"{row.name} reserves more than its host has left")
                 place = (state.hosts[row.host_id].node, row.address)
                 self.require(self._places.setdefault(row.uuid, place) == place, f"{row.name} moved to {place}")
 
@@ -140,8 +172,9 @@ class StateChecker:
         self.require(is_same, f"{seat.name} followed the names, and they are not those of its state")
         alive = {each.id for each in state.hosts.values() if each.removed is None and each.node not in dead}
         inside = [row for row in state.containers.values() if row.environment_id == host.environment_id]
-        rows = [row for row in inside if _runs(row) and row.host_id in alive and row.address]
-        running = {row.address for row in rows}
+        places = {row.id: _place(row, state) for row in inside if _runs(row) and row.host_id in alive}
+        rows = [row for row in inside if places.get(row.id)]
+        running = {*places.values()} - {None}
         for name, record in table.names.items():
             if isinstance(record, Aname):
                 self.require(
@@ -152,7 +185,10 @@ class StateChecker:
             self.require(not wrong, f"{seat.name} answers {wrong} for {name}, where nothing runs")
         for row in rows:
             given = table.names.get(f"{row.name.lower()}.{DOMAIN}", ())
-            self.require(len(row.name) > MAX_LABEL or row.address in given, f"{seat.name} does not know {row.name}")
+            # Others of the same name may be healthy, or about to stay.
+            is_ill = bool(given) and not is_preferred(row)
+            is_known = not 0 < len(row.name) <= MAX_LABEL or places[row.id] in given
+            self.require(is_known or is_ill, f"{seat.name} does not know {row.name}")
 
     def acts(self, seat: Seat, action: AnyAction) -> None:
         """An agent is about to carry out a step."""
@@ -164,6 +200,10 @@ class StateChecker:
             if one is None or [each.uuid for each in held.values()].count(one.uuid) > 1:
                 return
             is_meant = one.uuid in self._given_up or (isinstance(action, Remove) and one.status != "running")
+            # What it shares is gone, or has started again.
+            is_meant |= not held.keys() >= {*one.uses.split()} or (isinstance(action, Restart) and bool(one.uses))
+            if isinstance(action, Restart) and action.secrets is not None:
+                is_meant |= one.secrets_version < action.secrets.version
             self.require(is_meant, f"{seat.name} ends {one.name}, which is to run: {action.why}")
 
     def saw_engines(self, seats: Sequence[Seat]) -> None:
@@ -175,10 +215,10 @@ class StateChecker:
         """Return what is not as the state wants it."""
         state = self.state
         for service in state.services.values():
-            rows = [r for r in state.containers.values() if r.service_id == service.id and r.removed is None]
-            is_wanted = service.state in ("active", "activating", "updating-active")
-            if is_wanted and len(rows) != service.scale and not _HAS_NO_PLACE.search(service.message or ""):
-                return f"{service.name} has {len(rows)} of {service.scale} containers"
+            if is_stuck(service):
+                return f"{service.name} is {service.state} for ever"
+            if (why := _why_not_at_scale(service, state)) and not may_wait(state, service):
+                return why
         for seat in seats:
             host = host_of_node(state, seat.node)
             if host is None:
@@ -188,13 +228,20 @@ class StateChecker:
             for uuid, row in wanted.items():
                 status = held.get(uuid, "absent")
                 may_have_ended = row.service_id is None and status == "exited"
-                may_lack = self._may_lack_image(row, host)
-                differs = (row.desired == "running") != (status == "running") and not may_have_ended and not may_lack
+                needed = [
+                    each
+                    for each in wanted.values()
+                    if each is row or (uses_of(row.launch) and each.deployment_unit == row.deployment_unit)
+                ]
+                may_lack = any(self._may_lack_image(each, host) for each in needed)
+                may_lack |= row.desired == "running" and any(lacks_value(state, each) for each in needed)
+                is_to_run = row.desired == "running" and not runs_nothing(host)
+                differs = is_to_run != (status == "running") and not may_have_ended and not may_lack
                 if row.desired == "removed" or differs:
                     return f"{row.name} on {seat.name} is {status}, not {row.desired}"
             if strays := held.keys() - wanted.keys():
                 return f"{seat.name} has strays: {sorted(strays)}"
-        return self.secrets.why_not_kept(state, seats)
+        return self.secrets.why_not_kept(state, seats) or why_not_rotated(state)
 
     def _may_lack_image(self, row: Container, host: Host) -> bool:
         """Whether nobody can say that this host has the password for a container's image."""
@@ -202,6 +249,40 @@ class StateChecker:
         if login is None or login.secret is None:
             return row.launch.image == PRIVATE_IMAGE
         return not self.secrets.is_real(self.state.registry_credentials[login.credential_id])
+
+
+def _why_not_at_scale(service: Service, state: State) -> str | None:
+    if service.state not in ("active", "activating", "updating-active") or _HAS_NO_PLACE.search(service.message or ""):
+        return None
+    rows = [row for row in state.containers.values() if row.service_id == service.id and row.removed is None]
+    if service.launch.labels == EVERYWHERE and state.feature_level >= 3:
+        return why_not_everywhere(service, rows, state)
+    expected = service.scale * (1 + len(service.sidekicks))
+    slots = {(row.number, row.sidekick) for row in rows}  # One that moves has two containers.
+    return None if len(slots) == expected else f"{service.name} has {len(rows)} of {expected} containers"
+
+
+def _has_room(new: Container, state: State) -> bool:
+    """Whether a host has the memory that a new container reserves, besides those that never run beside it."""
+    wanted = new.launch.memory_reservation
+    if not wanted:
+        return True
+    most: dict[object, int] = {}
+    for row in state.containers.values():
+        is_beside = row.number is None or (row.service_id, row.number) != (new.service_id, new.number)
+        if row.host_id == new.host_id and row.removed is None and row is not new and is_beside:
+            slot = row.uuid if row.number is None else (row.service_id, row.number, row.sidekick)
+            most[slot] = max(most.get(slot, 0), row.launch.memory_reservation or 0)
+    return sum(most.values()) + wanted <= state.hosts[new.host_id or 0].facts.memory_bytes
+
+
+def _place(row: Container, state: State) -> str | None:
+    """Where others reach a container: on the network of its host, at the host; on that of another, there."""
+    if row.network_of is not None:
+        owner = state.containers.get(row.network_of)
+        return None if owner is None else _place(owner, state)
+    is_at_host = row.launch.network_mode in ("host", "bridge") and row.host_id is not None
+    return state.hosts[row.host_id or 0].address if is_at_host else row.address
 
 
 def _runs(row: Container) -> bool:

@@ -7,7 +7,7 @@ import msgspec
 
 from node.commands import AdmitHost
 from node.engine.memory import PRIVATE_REGISTRY, MemoryEngine
-from node.model import DEFAULT_ENVIRONMENT_ID, State
+from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, State
 from node.plan.host.agent_steps import AgentMemory, AnyAction
 from node.plan.leader.rounds import Planner
 from node.ports import EngineContainer
@@ -29,7 +29,10 @@ def admission(number: int, environment_id: int = DEFAULT_ENVIRONMENT_ID) -> Admi
     """What admits host `h<number>`."""
     overlay_key = sha256(f"overlay {number}".encode()).digest()
     return msgspec.structs.replace(
-        admit(number, environment_id), seal_key=public_of(seal_private(number)), overlay_key=overlay_key
+        admit(number, environment_id),
+        seal_key=public_of(seal_private(number)),
+        overlay_key=overlay_key,
+        facts=HostFacts(cpus=2, memory_bytes=4 * 2**30),
     )
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from hashlib import sha256
 from random import Random
+from typing import get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -30,7 +31,7 @@ from node.commands import (
 )
 from node.engine.memory import PRIVATE_REGISTRY
 from node.host.agent import carry_out
-from node.model import DEFAULT_ENVIRONMENT_ID, ContainerStatus, host_of_node
+from node.model import DEFAULT_ENVIRONMENT_ID, ContainerStatus, EngineHealth, host_of_node
 from node.plan.authorization import authorize_command
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import (
@@ -53,6 +54,7 @@ from tests.sim.mangling import mangle
 from tests.sim.state_check import StateChecker
 from tests.sim.state_overlay import Overlays
 from tests.sim.state_parts import Seat, admission
+from tests.sim.state_plans import why_wrong_plan
 from tests.sim.state_secrets import duties_of, type_password
 from tests.sim.state_wishes import OTHERS_SAY, Wisher
 
@@ -249,11 +251,17 @@ class StateStory:
         leader = self._leader
         if leader.state is not None and self.rng.random() < 0.9:
             clock = self.now + leader.skew_ms
-            planned = leader.planner.round(leader.state, ClusterView(self._dead()), clock, self.rng)
+            view = ClusterView(self._dead(), lost=frozenset(self._dead()))
+            planned = leader.planner.round(leader.state, view, clock, self.rng)
+            self.check.planned(planned.commands, leader.state)
+            wrong = why_wrong_plan(leader.state, planned.commands)
+            self.check.require(wrong is None, str(wrong))
             if planned.commands:
                 is_confused = self.rng.random() < CONFUSED
                 commands = tuple(map(self._wisher().confuse, planned.commands)) if is_confused else planned.commands
-                self._offer("leader", Batch(commands=commands))
+                proposal_id = self._offer("leader", Batch(commands=commands))
+                if is_confused:
+                    self.check.confused.add(proposal_id)
 
     def _lead(self, seat: Seat) -> None:
         """Another host leads: what the one before had not committed is lost or comes late."""
@@ -332,6 +340,8 @@ class StateStory:
         for one in seat.held():
             if self.rng.random() < 0.5:
                 seat.engine.exit(one.external_id, self.rng.choice([0, 1]))
+            elif one.status == "running":
+                seat.engine.set_health(one.external_id, self.rng.choice(get_args(EngineHealth)))
 
     async def _delete(self, seat: Seat) -> None:
         """Somebody removes a container by hand."""
@@ -344,10 +354,16 @@ class StateStory:
 
     # The end.
 
-    async def _settle(self) -> None:
-        """Once left alone, all is as the state wants it, within a bound."""
+    def _repair(self) -> None:
         for seat in self._seats:
             seat.is_dead, seat.engine.is_up = False, True
+            for one in seat.held():
+                if one.health:
+                    seat.engine.set_health(one.external_id, "healthy")
+
+    async def _settle(self) -> None:
+        """Once left alone, all is as the state wants it, within a bound."""
+        self._repair()
         for _ in range(SETTLE_ROUNDS):
             self.now += 5000
             for seat in self._seats:

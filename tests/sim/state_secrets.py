@@ -7,17 +7,80 @@ long as any host that has its key is there, and in the end to all hosts of its e
 from collections.abc import Iterable, Sequence
 from random import Random
 
-from node.commands import CreateRegistryCredential, SingleCommand, UpdateRegistryCredential
+from node.commands import (
+    CreateRegistryCredential,
+    CreateSecret,
+    RestartContainer,
+    SingleCommand,
+    UpdateRegistryCredential,
+    UpdateSecret,
+)
 from node.engine.memory import PRIVATE_REGISTRY
 from node.host.secret_keys import command_for
-from node.model import Done, RegistryCredential, Result, State, host_of_node
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    SILENT_ENGINE,
+    Container,
+    Done,
+    RegistryCredential,
+    Result,
+    SecretMount,
+    State,
+    host_of_node,
+)
 from node.plan.host.secret_keys import plan_secrets
-from node.sealing import open_key, open_secret, password_purpose, seal_secret
+from node.plan.leader.rotation import WHY
+from node.sealing import file_purpose, open_key, open_secret, password_purpose, seal_secret
+from node.state.secret_files import secrets_by_name
 from node.state.secrets import keys_of, living_seal_names
 from tests.sim.state_parts import Seat
 
 TYPED = "typed-"
 """Begins the uuid of a login whose password is real; the others that people wish for are sealed to nothing."""
+MOUNT = SecretMount("file", "/run/secrets/file")
+
+
+def type_value(state: State, rng: Random) -> SingleCommand | None:
+    """Return what a node makes of a new value for the secret of MOUNT, if there is a key."""
+    keys = keys_of(state, DEFAULT_ENVIRONMENT_ID)
+    if not keys:
+        return None
+    secret = seal_secret(keys[-1], rng.randbytes(8), file_purpose(TYPED), rng)
+    if row := secrets_by_name(state, DEFAULT_ENVIRONMENT_ID).get(MOUNT.name):
+        return UpdateSecret(id=row.id, secret=secret)
+    return CreateSecret(uuid=TYPED, environment_id=DEFAULT_ENVIRONMENT_ID, name=MOUNT.name, secret=secret)
+
+
+def lacks_value(state: State, row: Container) -> bool:
+    """Whether a container's secret was lost with the last host that could read it."""
+    return any(secrets_by_name(state, row.environment_id)[mount.name].secret is None for mount in row.launch.secrets)
+
+
+def is_outdated(state: State, row: Container) -> bool:
+    """Whether a container runs with an old value."""
+    if not row.launch.secrets or row.removed is not None or (row.desired, row.seen.status) != ("running", "running"):
+        return False
+    return row.seen.secrets_version != secrets_by_name(state, row.environment_id)[MOUNT.name].version
+
+
+def why_not_rotated(state: State) -> str | None:
+    """Return which container has an old value, although its service does not say so."""
+    for each in state.containers.values():
+        is_done = each.service_id is None or state.services[each.service_id].state == "active"
+        # A host whose Docker is said to be down restarts nothing; it follows when Docker is back.
+        is_reachable = each.host_id is not None and state.hosts[each.host_id].engine_trouble not in SILENT_ENGINE
+        if is_done and is_reachable and is_outdated(state, each) and not lacks_value(state, each):
+            return f"{each.name} runs with the old value of a secret"
+    return None
+
+
+def rotates_several(commands: Iterable[SingleCommand], state: State) -> bool:
+    """Whether one plan restarts two units of a service for their secrets."""
+    rows = [
+        state.containers.get(each.id) for each in commands if isinstance(each, RestartContainer) and each.why == WHY
+    ]
+    units = {row.deployment_unit: row.service_id for row in rows if row is not None}
+    return len(set(units.values())) < len(units)
 
 
 def type_password(state: State, rng: Random) -> SingleCommand | None:

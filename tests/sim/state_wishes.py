@@ -17,10 +17,14 @@ from node.auth.sessions import Session
 from node.commands import SingleCommand
 from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
-from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, LaunchConfig, State
+from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
 from node.plan.host.agent import PULL_LABEL
+from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import node_id
 from tests.sim.state_parts import IMAGE, PRIVATE_IMAGE, admission
+from tests.sim.state_placement import APART, EVERYWHERE, ON_LABELLED
+from tests.sim.state_secrets import MOUNT, type_value
+from tests.sim.state_upgrades import OWN_DATA
 
 WEB = LaunchConfig(image_uuid=f"docker:{IMAGE}")
 
@@ -30,9 +34,9 @@ def launches(*odd: dict[str, Any]) -> tuple[LaunchConfig, ...]:
 
 
 LAUNCHES = launches(
-    *({}, {}),
+    *({}, {"net_alias": ("DB", "db.a", "db.web", "my_app")}),
     {"ports": ("80:80",)},
-    {"ports": ("80:80", "53:53/udp")},
+    {"ports": ("80:80", "5353:53/udp")},
     {"ports": ("8080/tcp",)},
     {"network_mode": "host"},
     {"data_volumes": ("/data", "/srv:/srv:ro"), "devices": ("/dev/null",), "extra_hosts": ("db:192.0.2.7",)},
@@ -40,6 +44,12 @@ LAUNCHES = launches(
     {"ports": ("192.0.2.1:80:80", "192.0.2.2:80:80"), "requested_host_id": 1},
     *({"image_uuid": f"docker:{PRIVATE_IMAGE}", "registry_credential_id": wanted} for wanted in (None, 1)),
     {"labels": {PULL_LABEL: "always"}},
+    {"health_check": HealthCheck(port=80, initializing_timeout=1000)},
+    {"health_check": HealthCheck(port=80, strategy="none")},
+    *({"labels": labels} for labels in (EVERYWHERE, ON_LABELLED, APART)),
+    *[{"data_volumes": (OWN_DATA,)}] * 3,
+    {"secrets": (MOUNT,)},
+    {"memory_reservation": 3 * 2**30, "milli_cpu_reservation": 300},
 )
 FOOLISH_LAUNCHES = launches(
     *({"image_uuid": "docker:"}, {"image_uuid": "web"}, {"restart_policy": "never"}, {"memory": -5}),
@@ -47,8 +57,19 @@ FOOLISH_LAUNCHES = launches(
     {"ports": tuple(f"{port}:80" for port in range(1, 300))},
     *({"expose": ("0",)}, {"devices": ("null",)}, {"dns_search": ("-/",)}, {"requested_host_id": 99}),
     {"registry_credential_id": 1},
+    *({"health_check": HealthCheck(port=port, request_line=line)} for port, line in ((0, ""), (80, "ping"))),
     *({"extra_hosts": ("db",)}, {"extra_hosts": ("db:nowhere",)}, {"data_volumes": ("data",)}),
 )
+_PORTED, _BESIDE, _SHARING = launches(
+    {"ports": ("8081/tcp",)},
+    {"data_volumes_from_launch_configs": (PRIMARY_LAUNCH_CONFIG,)},
+    {"network_mode": "container", "network_launch_config": PRIMARY_LAUNCH_CONFIG},
+)
+UNITS = (
+    (Sidekick(name="data", launch=_BESIDE),),
+    (Sidekick(name="logs", launch=_SHARING), Sidekick(name="admin", launch=_PORTED)),
+)
+"""Sidekicks of one service."""
 NAMES = ("web", "db", "cache", "mail")
 FOOLISH_TEXTS = ("", " ", "x" * 300, "a\nb", "-", "a.b", "web", "rancher-metadata", "x" * 70_000)
 FOOLISH_NUMBERS = (0, -1, 10**6)
@@ -64,11 +85,20 @@ OFTEN: Mapping[type[Any], float] = {
     c.UpdateService: 4,
     c.SetContainerDesired: 3,
     c.EndSession: 3,
+    c.UpdateSecret: 4,
     c.CreateContainer: 2,
+    c.UpgradeService: 3,
+    c.ContinueUpgrade: 6,
+    **dict.fromkeys((c.FinishUpgrade, c.RestartService), 3),
+    c.CreatePullTask: 1,
+    c.ChangeStackUpgrade: 4,
+    **dict.fromkeys((c.CancelUpgrade, c.RollBackUpgrade), 2),
     **dict.fromkeys((c.CreateStack, c.ActivateService, c.DeactivateService, c.RestartContainer), 1),
     c.AdmitHost: 1,
     c.RemoveService: 0.4,
-    c.SetHostState: 0.3,
+    c.SetHostState: 0.5,
+    c.DrainHost: 0.3,
+    c.MoveContainer: 0.6,
     c.RemoveHost: 0.2,
     **dict.fromkeys((c.RemoveStack, c.InitCluster, c.DisableLocalAuth), 0.05),
 }
@@ -76,7 +106,7 @@ OFTEN: Mapping[type[Any], float] = {
 USUALLY = 0.4
 OTHERS_SAY = (
     *(c.AddContainer, c.PlaceContainer, c.SetServiceState, c.FinishStackRemoval, c.PurgeRows, c.ReportContainers),
-    *(c.MarkHostDown, c.MarkHostUp),
+    *(c.MarkHostDown, c.MarkHostUp, c.DelayMove, c.StopDrainedHost, c.RollBackFailedUpgrade),
 )
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
@@ -205,10 +235,15 @@ def some(low: int, high: int) -> Draw:
 FIELDS: dict[str, Draw] = {
     "uuid": lambda wisher: f"u{wisher.rng.getrandbits(64):016x}",
     "why": one_of("a person"),
+    "who": one_of("", "alice", "bob"),
+    "ClaimHost.start": one_of("s1", "s2", "s3"),
+    "ClaimHost.place": one_of("here", "there"),
+    "ClaimHost.known": one_of((), ("s1",), ("s2", "s3")),
     "name": one_of(*NAMES),
     "launch": one_of(*LAUNCHES),
     "environment_id": Wisher.environment,
     "account_id": Wisher.account,
+    "facts": one_of(*(HostFacts(cpus=cpus, memory_bytes=4 * 2**30) for cpus in (1, 2, 2))),
     "node": lambda wisher: node_id(wisher.rng.randint(1, 5)),
     "address": one_of("192.0.2.9"),
     "labels": one_of({}, {"a": "b"}),
@@ -217,9 +252,18 @@ FIELDS: dict[str, Draw] = {
     "UpdateStack.name": one_of(None, *"abc"),
     "CreateService.scale": some(1, 4),
     "CreateService.start_on_create": lambda wisher: wisher.rng.random() < 0.9,
+    **dict.fromkeys(("CreateService.sidekicks", "StackService.sidekicks"), one_of((), (), *UNITS)),
+    "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
+    "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
     "UpdateService.scale": some(0, 5),
+    "batch_size": some(1, 3),
+    "interval_ms": one_of(0, 1000),
+    "UpgradeService.roll_back_after_ms": one_of(None, None, None, 5000, 60_000),
+    "UpgradeToService.to_id": lambda wisher: wisher.row("services"),
+    "UpgradeToService.final_scale": some(1, 4),
     "CreateContainer.name": lambda wisher: f"one{wisher.rng.randint(1, 9)}",
     "CreateContainer.start": lambda wisher: wisher.rng.random() < 0.8,
+    "DrainHost.deadline_ms": one_of(None, 0, 5000),
     "SetHostState.state": one_of("active", "active", "inactive"),
     "CreateToken.token_id": lambda wisher: f"t{wisher.rng.randint(1, 20)}",
     "CreateToken.expires": one_of(None, 10**13),
@@ -245,6 +289,8 @@ FIELDS: dict[str, Draw] = {
     "RaiseFeatureLevel.hosts": lambda wisher: tuple(
         key for key, row in wisher.state.hosts.items() if row.removed is None
     ),
+    "HealthVerdict.container_id": lambda wisher: wisher.row("containers"),
+    "HealthVerdict.starts": some(0, 2),
     "PurgeRows.rows": lambda wisher: tuple(
         (table, wisher.rng.choice([1, *getattr(wisher.state, table)])) for table in wisher.rng.sample(tuple(TABLES), 3)
     ),
@@ -255,6 +301,7 @@ FOOLISH_FIELDS: dict[str, Sequence[Any]] = {
     **dict.fromkeys(("name", "login", "address", "external_id", "external_id_type", "value"), FOOLISH_TEXTS),
     **dict.fromkeys(("scale", "number", "api_port", "service_id", "stack_id", "host_id"), FOOLISH_NUMBERS),
     "launch": FOOLISH_LAUNCHES,
+    "who": ("x" * 70_000, "é" * 100),
     "uuid": ("u", "u"),
     "image": ("", "a b"),
     "username": ("x" * 5000,),
@@ -275,9 +322,20 @@ def _end_session(wisher: Wisher) -> SingleCommand:
     return c.EndSession(session_id=one.session_id, account_id=one.account_id, ends=one.ends)
 
 
+def _use_secret(wisher: Wisher) -> SingleCommand:
+    """Give the secret a value that hosts can open; as soon as it exists, a service uses it."""
+    state = wisher.state
+    is_used = any(row.launch.secrets and row.removed is None for row in state.services.values())
+    if not is_used and any(row.removed is None for row in state.secrets.values()):
+        launch, uuid = msgspec.structs.replace(WEB, secrets=(MOUNT,)), FIELDS["uuid"](wisher)
+        return c.CreateService(uuid=uuid, stack_id=1, name="vault", scale=2, launch=launch, start_on_create=True)
+    return type_value(state, wisher.rng) or wisher.make(c.CreateSecret)
+
+
 MAKERS: dict[type[Any], Callable[[Wisher], SingleCommand]] = {
     c.AdmitHost: lambda wisher: admission(wisher.rng.randint(1, wisher.hosts), wisher.environment()),
     c.EndSession: _end_session,
+    **dict.fromkeys((c.CreateSecret, c.UpdateSecret), _use_secret),
 }
 """Commands whose fields must fit each other."""
 

@@ -52,7 +52,7 @@ def test_disk_gives_back_what_was_promised_or_refuses(seed: int) -> None:
 
 def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what() -> None:
     never = {kind.__name__ for kind in get_args(SingleCommand)}
-    for seed in range(40):
+    for seed in range(80):
         story = StateStory(seed, lambda line: None)
         with quiet("corral", "trio"):
             story.run()
@@ -78,7 +78,12 @@ def test_hosts_of_two_releases_work_together_until_all_are_upgraded(seed: int) -
     assert play(short(seed, scene="releases")).failure is None
 
 
-@pytest.mark.parametrize("scene", ["disk", "state", "entry", "limits", "noise", "lies", "releases"])
+@pytest.mark.parametrize("seed", range(3))
+def test_copied_host_is_one_host(seed: int) -> None:
+    assert play(short(seed, scene="copies")).failure is None
+
+
+@pytest.mark.parametrize("scene", ["disk", "state", "entry", "limits", "noise", "lies", "releases", "copies"])
 def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
     assert play(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace
 
