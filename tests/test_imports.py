@@ -63,8 +63,8 @@ RULES = [
     (("protocol",), {"node", "dns"}, "the cores know nothing of the daemon"),
     (("dns",), {"node", "protocol"}, "the resolver is handed a zone"),
     (("protocol",), IMPURE | OUTSIDE, "the cores do no I/O and own no clock"),
-    (PURE_NODE, IMPURE | OUTSIDE | {"cryptography"}, "decisions are pure"),
-    (PURE_DNS, IMPURE | (OUTSIDE - {"dnslib"}), "answers are pure"),
+    (PURE_NODE, IMPURE | OUTSIDE - {"yaml"} | {"cryptography"}, "decisions are pure"),
+    (PURE_DNS, IMPURE | OUTSIDE, "answers are pure"),
 ]
 
 
@@ -87,7 +87,8 @@ HOMES = {
     "httpx": ("node/cli/",),
     "click": ("node/cli/",),
     "sqlite3": ("node/store/",),
-    "dnslib": ("dns/",),
+    "dnslib": ("node/cli/commands/dns.py",),
+    "yaml": ("node/compose/syntax.py",),
     "argon2": ("node/auth/passwords.py",),
     "cryptography": ("protocol/pki.py", "protocol/seal.py", "node/certificates.py"),
 }

@@ -41,9 +41,14 @@ def need_tools(packages: dict[str, str]) -> None:
 
 def parse_options(description: str) -> argparse.Namespace:
     """Read the command line that all benchmarks have."""
+    return make_parser(description).parse_args()
+
+
+def make_parser(description: str) -> argparse.ArgumentParser:
+    """Return a parser of the options that all benchmarks have."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--quick", action="store_true", help="fewer rounds; ends within 60 s")
-    return parser.parse_args()
+    return parser
 
 
 def raise_priority() -> int:

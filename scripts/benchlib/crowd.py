@@ -1,6 +1,8 @@
 """A state of many services and containers, made by the commands that would make it, and its place on a disk."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from node.commands import (
@@ -18,6 +20,7 @@ from node.commands import (
     SingleCommand,
     encode_proposal,
 )
+from node.config import FEATURE_LEVEL
 from node.model import AuditEntry, ContainerStatus, LaunchConfig, State
 from node.state import encode_state
 from node.state.audit import MAX_ROWS
@@ -26,8 +29,6 @@ from protocol.ids import Index, NodeId, Term
 from protocol.raft.messages import SnapshotMeta, make_config
 from protocol.raft.vocabulary import HardState, SavedState, Snapshot
 
-SERVICES, SCALE = 10_000, 5
-HOSTS = 200
 STACKS = 100
 REPORTED = 10
 """Containers in one report of a host."""
@@ -37,37 +38,60 @@ START = 1_700_000_000_000
 TERM = Term(1)
 
 
+@dataclass(frozen=True, slots=True)
+class Size:
+    """How much there is."""
+
+    services: int = 10_000
+    scale: int = 5
+    hosts: int = 200
+
+    @property
+    def containers(self) -> int:
+        return self.services * self.scale
+
+
+FULL = Size()
+
+
 def node_of(number: int) -> NodeId:
     return NodeId(f"{number:032x}")
 
 
-def encoded_proposals() -> list[bytes]:
+def encoded_proposals(size: Size = FULL) -> list[bytes]:
     """Return the log entries that make the crowd."""
-    commands = (*_places(), *_services(), *_containers(), *_reports(), *_settled(), *_audited())
-    return [encode_proposal(Proposal(id=f"{n:032x}", at=START + n, command=each)) for n, each in enumerate(commands)]
+    return [encode_proposal(each) for each in proposals(size)]
 
 
-def _places() -> Iterator[SingleCommand]:
-    yield InitCluster(cluster_id="c" * 32, ca=b"ca")
-    for number in range(HOSTS):
+def proposals(size: Size = FULL) -> Iterator[Proposal]:
+    """Yield the changes that make the crowd."""
+    parts = (_places(size), _services(size), _containers(size), _reports(size), _settled(size), _audited())
+    for number, command in enumerate(chain.from_iterable(parts)):
+        yield Proposal(id=f"{number:032x}", at=START + number, command=command)
+
+
+def _places(size: Size) -> Iterator[SingleCommand]:
+    yield InitCluster(cluster_id="c" * 32, ca=b"ca", overlay_network="10.40.0.0/13", feature_level=FEATURE_LEVEL)
+    for number in range(size.hosts):
         yield AdmitHost(
             uuid=f"host-{number}",
             environment_id=5,
             node=node_of(number),
             name=f"host{number}",
-            address=f"10.0.0.{number + 1}",
+            address=f"192.168.{number // 250}.{number % 250 + 1}",
             peer_port=8090,
             api_port=8080,
             overlay_port=51820,
             overlay_key=bytes(32),
             seal_key=bytes(32),
+            feature_level=FEATURE_LEVEL,
         )
     for number in range(STACKS):
         yield CreateStack(uuid=f"stack-{number}", environment_id=5, name=f"stack{number}")
 
 
-def _services() -> Iterator[SingleCommand]:
-    for number in range(SERVICES):
+def _services(size: Size) -> Iterator[SingleCommand]:
+    for number in range(size.services):
         launch = LaunchConfig(
             image_uuid=f"docker:registry.example.com/shop/service{number % 50}:1.{number}",
             environment={"DATABASE_URL": f"postgres://db/{number}", "MODE": "production"},
@@ -78,27 +102,27 @@ def _services() -> Iterator[SingleCommand]:
             stack_id=number % STACKS + 1,
             name=f"service{number}",
             launch=launch,
-            scale=SCALE,
+            scale=size.scale,
             start_on_create=True,
         )
 
 
-def _containers() -> Iterator[SingleCommand]:
-    for number in range(SERVICES * SCALE):
-        host = number % HOSTS
-        address = f"10.42.{host}.{number // HOSTS + 2}"
+def _containers(size: Size) -> Iterator[SingleCommand]:
+    for number in range(size.containers):
+        host = number % size.hosts
+        address = f"10.{40 + host // 256}.{host % 256}.{number // size.hosts + 2}"
         yield AddContainer(
             uuid=f"container-{number:022x}",
-            service_id=number // SCALE + 1,
-            number=number % SCALE + 1,
+            service_id=number // size.scale + 1,
+            number=number % size.scale + 1,
             placement=Placement(host_id=host + 1, address=address),
             why="the slot is free",
         )
 
 
-def _reports() -> Iterator[SingleCommand]:
-    for host in range(HOSTS):
-        ids = range(host + 1, SERVICES * SCALE + 1, HOSTS)
+def _reports(size: Size) -> Iterator[SingleCommand]:
+    for host in range(size.hosts):
+        ids = range(host + 1, size.containers + 1, size.hosts)
         for first in range(0, len(ids), REPORTED):
             seen = tuple(
                 Observation(
@@ -110,8 +134,8 @@ def _reports() -> Iterator[SingleCommand]:
             yield ReportContainers(node=node_of(host), observations=seen)
 
 
-def _settled() -> Iterator[SingleCommand]:
-    for number in range(SERVICES):
+def _settled(size: Size) -> Iterator[SingleCommand]:
+    for number in range(size.services):
         yield SetServiceState(id=number + 1, state="active")
 
 

@@ -18,10 +18,11 @@ NGINX_1, NGINX_2 = f"{NGINX}_1", f"{NGINX}_2"
 REDIS = "nginx-app-stack_redis-alpine-service_1"
 MEMCACHED = "memcached-app-stack_memcached-service_1"
 BOX = "box-stack_box_1"
-RESOLV_CONF = """\
-search memcached-app-stack.rancher.internal memcached-service.memcached-app-stack.rancher.internal rancher.internal
-nameserver 169.254.169.250
-"""
+RESOLV_CONF = (
+    "search memcached-app-stack.rancher.internal memcached-service.memcached-app-stack.rancher.internal "
+    "rancher.internal",
+    "nameserver 169.254.169.250",
+)
 UNAUTHORIZED = {
     "type": "error",
     "links": {},
@@ -258,7 +259,9 @@ def ping_across_stacks(stage: Stage) -> None:
 def show_resolv_conf(stage: Stage) -> None:
     """The container's resolver."""
     said = stage.run(place_of(stage, MEMCACHED), f"docker exec r-{MEMCACHED} cat /etc/resolv.conf")
-    stage.expect("it has exactly these two lines", said == RESOLV_CONF)
+    lines = zip(said.splitlines(), RESOLV_CONF, strict=True)
+    # After ours come the search domains of this machine, if it has some.
+    stage.expect("it has exactly these two lines", all(f"{line} ".startswith(f"{ours} ") for line, ours in lines))
 
 
 def look_up_from_test(stage: Stage) -> None:

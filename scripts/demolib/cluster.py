@@ -20,6 +20,11 @@ PATIENCE = 60.0
 CLUSTER = "/v1/clusters/cluster"
 
 
+def find_in_docker(name: str) -> str:
+    """Return the command for a running container's id; Docker does not call it `r-<name>` after an upgrade."""
+    return f"docker ps -q --filter label=io.rancher.container.name={name}"
+
+
 class NotSoError(AssertionError):
     """Something that was waited for did not become so."""
 
@@ -152,7 +157,8 @@ class Cluster:
         self, host: str, name: str, *argv: str, check: bool = True, timeout: float = 60
     ) -> "subprocess.CompletedProcess[str]":
         """Run a command in one of the cluster's containers, by its name there."""
-        return self.lab.exec(host, ["docker", "exec", f"r-{name}", *argv], check=check, timeout=timeout)
+        line = f'exec docker exec "$({find_in_docker(name)})" "$@"'
+        return self.lab.exec(host, ["sh", "-c", line, "sh", *argv], check=check, timeout=timeout)
 
     def docker_names(self, host: str, *, running: bool = True) -> list[str]:
         """Return the names of a host's containers as Docker has them."""

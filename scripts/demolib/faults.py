@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from scripts.demolib.acts import HOSTS, NGINX_1, NGINX_2, address_of, place_of
-from scripts.demolib.cluster import CLUSTER, Cluster
+from scripts.demolib.cluster import CLUSTER, Cluster, find_in_docker
 from scripts.demolib.stage import Stage
 from scripts.demolib.watch import watching
 from scripts.demolib.worlds import LabWorld
@@ -39,22 +39,37 @@ def _leader(stage: Stage, *hosts: str) -> str:
 # 16. A host dies
 
 
+def _running_on(stage: Stage, host: str) -> set[str]:
+    """Return the names of the containers that the cluster has running on a host."""
+    hosts = {row["id"]: row["name"] for row in stage.world.api("h1", "GET", "/v1/hosts").body["data"]}
+    rows = stage.world.api("h1", "GET", "/v1/containers?limit=-1").body["data"]
+    return {str(row["name"]) for row in rows if row["state"] == "running" and hosts.get(row["hostId"]) == host}
+
+
 def cut_second_host(stage: Stage) -> None:
     """h2's cable is pulled."""
     cluster = _cluster(stage)
     here, there = (next(n for n in (NGINX_1, NGINX_2) if place_of(stage, n) == host) for host in ("h1", "h2"))
     own = address_of(stage, here)
-    stage.notes["before"] = str(_pictures(cluster))
+    stage.notes["before"] = _id_of(cluster, "h2", there)
+    may_move = _running_on(stage, "h2") - {there}
     stage.notes["here"], stage.notes["there"] = here, there
     stage.say("h2's cable is pulled")
     cluster.lab.cut("h2")
     stage.until(
         f"h1 answers {SERVICE} with its own container only", lambda: cluster.addresses("h1", here, SERVICE) == {own}
     )
-    said = stage.run("h1", f"docker exec r-{here} nslookup {SERVICE}")
+    said = stage.run("h1", f"node exec {here} nslookup {SERVICE}")
     stage.expect("one address", set(re.findall(r"Address: (\S+)", said)) == {own})
     stage.until("h1 shows the state reconnecting for h2", lambda: "reconnecting" in cluster.node("h1", "host", "ls"))
     stage.run("h1", "node host ls")
+    stage.until(f"h1 runs {', '.join(sorted(may_move))} of h2", lambda: may_move <= _running_on(stage, "h1"))
+    stage.run("h1", "node service ls --environment dev")
+
+
+def _id_of(cluster: Cluster, host: str, name: str) -> str:
+    line = f"docker inspect -f '{{{{.Id}}}} {{{{.State.StartedAt}}}}' $({find_in_docker(name)})"
+    return cluster.lab.exec(host, ["sh", "-c", line]).stdout
 
 
 def write_without_second_host(stage: Stage) -> None:
@@ -75,7 +90,13 @@ def heal_second_host(stage: Stage) -> None:
     stage.until("h2 says that it is active", lambda: cluster.is_active("h2"))
     stacks = stage.run("h2", "node stack ls --env dev")
     stage.expect("h2 has the changes that it missed", "made-on-h3-meanwhile" in stacks)
-    stage.expect("the same containers run, and none runs twice", str(_pictures(cluster)) == stage.notes["before"])
+    stage.expect(f"{there} ran on all the time", _id_of(cluster, "h2", there) == stage.notes["before"])
+    stage.until("h2 has removed what h1 took over", lambda: _running_twice(cluster) == set())
+
+
+def _running_twice(cluster: Cluster) -> set[str]:
+    names = [cluster.docker_names(host) for host in HOSTS]
+    return {name for index, some in enumerate(names) for others in names[:index] for name in {*some} & {*others}}
 
 
 # 17. The leader dies

@@ -1,6 +1,6 @@
 """The list of steps of the walk-through, and which of them need lab hosts."""
 
-from scripts.demolib import acts, faults, people
+from scripts.demolib import acts, composing, faults, people, upgrades
 from scripts.demolib.stage import Act, Step
 
 
@@ -102,6 +102,33 @@ STEPS = (
         ),
     ),
     Step(
+        12,
+        "Compose",
+        (
+            Act("`up` changes nothing of a service that runs", composing.up_changes_nothing),
+            Act("`scale` adds a container on the other host", composing.scale_memcached),
+        ),
+    ),
+    Step(
+        13,
+        "In-service upgrade",
+        (
+            Act("new containers replace the old ones, batch by batch", upgrades.upgrade_nginx),
+            Act("a rollback starts the old containers again", upgrades.roll_nginx_back),
+            Act("a compose file upgrades the service, and takes that back", upgrades.upgrade_by_file),
+            Act("an upgrade that is confirmed stays", upgrades.finish_nginx),
+            _kernel("then the old containers are gone, and the port answers", upgrades.look_for_old_containers),
+        ),
+    ),
+    Step(
+        14,
+        "Rolling upgrade to another service",
+        (
+            Act("the new service grows while the old one shrinks", upgrades.replace_redis),
+            Act("the old service is finished and removed", upgrades.remove_old_redis),
+        ),
+    ),
+    Step(
         15,
         "Any node",
         (Act("an API key works on every node, also for changes", acts.write_through_every_node),),
@@ -110,9 +137,12 @@ STEPS = (
         16,
         "A host dies",
         (
-            _kernel("DNS drops the containers of a host that is cut off", faults.cut_second_host),
+            _kernel(
+                "DNS drops the containers of a host that is cut off; others start those that may move",
+                faults.cut_second_host,
+            ),
             _kernel("the API keeps working", faults.write_without_second_host),
-            _kernel("when the host returns, everything is as before, and nothing runs twice", faults.heal_second_host),
+            _kernel("when the host returns, nothing runs twice", faults.heal_second_host),
         ),
     ),
     Step(

@@ -8,6 +8,7 @@ from pathlib import Path
 from scripts.demolib.api import Answer, ask
 from scripts.demolib.cluster import Cluster, check_program
 from scripts.lablib import Lab
+from scripts.lablib.errors import LabError
 from scripts.lablib.layout import REPO
 from scripts.lightlib import LightCluster, LightNode
 
@@ -36,7 +37,12 @@ class LabWorld:
     def entrance(self) -> str:
         """Return how to look around in a world that is kept."""
         lab = f"scripts/lab --name {self.lab.layout.name}"
-        return f"{lab} exec h1 bash    opens a shell on h1 (or h2, h3)\n{lab} down            removes the hosts"
+        try:
+            self.lab.open_door()
+            pages = f"http://{self.lab.address(HOSTS[0])}:8080 has the web pages, for a browser on this machine\n"
+        except LabError as error:
+            pages = f"no web pages from here: {error}\n"
+        return f"{pages}{lab} exec h1 bash    opens a shell on h1 (or h2, h3)\n{lab} down            removes the hosts"
 
     def run(self, host: str, line: str, timeout: float) -> "subprocess.CompletedProcess[str]":
         """Run one line at a host's shell."""
@@ -93,8 +99,10 @@ class LightWorld:
 
     def entrance(self) -> str:
         """Return how to look around in a world that is kept."""
+        pages = f"{self._nodes[HOSTS[0]].url} has the web pages"
         lines = [f"{host}: export CORRAL_SOCKET={node.run}/api.sock" for host, node in self._nodes.items()]
-        return "\n".join([*lines, "to end it: stop the three processes `python -m node.daemon` and remove the folder"])
+        end = "to end it: stop the three processes `python -m node.daemon` and remove the folder"
+        return "\n".join([pages, *lines, end])
 
     def run(self, host: str, line: str, timeout: float) -> "subprocess.CompletedProcess[str]":
         """Run one line at what stands for a host's shell: its variables are the host's."""

@@ -123,7 +123,7 @@ def _actions(actions: Iterable[Action]) -> list[str]:
         lines += ["| action | input | output | in states |", "|---|---|---|---|"]
         lines += [_action(action) for action in built]
         lines.append("")
-    lines += [f"- not offered: {', '.join(names)} ({reason})" for reason, names in refused.items()]
+    lines += [f"- refused: {', '.join(names)} ({reason})" for reason, names in refused.items()]
     return [*lines, ""] if refused else lines
 
 

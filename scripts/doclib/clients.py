@@ -1,7 +1,7 @@
 """The table of what Rancher's clients can do here: why something cannot be done is what the definitions say."""
 
 from node.api.definitions import BY_ID
-from node.api.definitions.launch import LABELS_LATER
+from node.state.rules import LABELS_LATER
 
 WORKS = "works"
 ROWS = (
@@ -12,6 +12,7 @@ ROWS = (
     ("", "`up --rollback`", ("service", "rollback")),
     ("", "`pull`, `up --pull`", ("pullTask",)),
     ("", "files with `links`, `external_links`, `ports`, `volumes`, `environment`, `labels`", ()),
+    ("", "files of version 2 that name volumes at the top", ("volume",)),
     ("", "files with `health_check`", ("launchConfig", "healthCheck")),
     ("", "files with sidekicks", ("service", "secondaryLaunchConfigs")),
     ("", "files with `volumes_from`, `net: container`", ("launchConfig", "dataVolumesFromLaunchConfigs")),
@@ -21,6 +22,12 @@ ROWS = (
     ("", "files with image `rancher/load-balancer-service`", ("loadBalancerService",)),
     ("", "files with image `rancher/dns-service`", ("dnsService",)),
     ("", "files with `external_ips` or `hostname`", ("externalService",)),
+    (
+        "the `rancher` command line 0.1",
+        "`ps`, `run`, `scale`, `start`, `stop`, `rm`, `events`, `wait`, `env ls`, `host ls`",
+        (),
+    ),
+    ("", '`logs`, `exec`, `docker`, with an account\'s key: see "Access to Docker"', ()),
     ("Python's `cattle` and `gdapi`", "everything that the schemas have", ()),
     ("the UI of 1.0", "access control, accounts, environments with members, keys, preferences, events", ()),
 )

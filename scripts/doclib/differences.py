@@ -19,6 +19,23 @@ field x differs.
 |---|---|
 """
 
+RULES = (
+    (
+        "a project has no name, or one of its own",
+        "`--env NAME` must mean one environment. Rancher allowed several with the same name",
+    ),
+    (
+        "containers with the same name share it in DNS: it answers with the addresses of all that run",
+        "names of containers need not be unique, as in Rancher, and a service's name works the same way. On one host "
+        "Docker wants a name of its own for each, so there the second is called by its uuid",
+    ),
+    (
+        "lists leave out members and service links at once when they are removed, not after 300 seconds",
+        "clients send back all that they have read, and the removed ones would return",
+    ),
+)
+"""What clients may notice beyond the schemas, each with the reason."""
+
 
 def render_differences() -> str:
     """Return the whole page."""
@@ -29,6 +46,8 @@ def render_differences() -> str:
     return (
         _HEAD
         + "\n".join(rows)
+        + "\n\n## Differences of rules\n\n| rule | why |\n|---|---|\n"
+        + "\n".join(f"| {rule} | {why} |" for rule, why in RULES)
         + "\n\n## Every type of Rancher 1.0\n\n| type | here |\n|---|---|\n"
         + "\n".join(types)
         + "\n"

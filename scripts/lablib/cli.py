@@ -21,9 +21,11 @@ _EXAMPLES = """\
 examples:
   scripts/lab check                        checks whether this machine can run a lab
   scripts/lab up 3                         three hosts h1 h2 h3, each with a real Docker engine
+  scripts/lab up 3 --engine-bin ~/docker   the same with the release of Docker whose programs are in that folder
   scripts/lab exec h1 docker ps            a command on a host; its exit code is passed on
   scripts/lab exec -d h1 node start        the same in the background; then: scripts/lab logs h1 node
   scripts/lab exec h1 bash                 a shell on a host
+  scripts/lab open                         this machine's browser reaches the hosts
   scripts/lab cut h2                       unplug h2's network cable
   scripts/lab cut h1 --from h2             h1 and h2 cannot reach each other, but both reach h3
   scripts/lab lose h3 10                   drop 10 % of h3's packets, each way
@@ -36,6 +38,7 @@ examples:
 The images in every engine (busybox, nginx, redis, memcached, corral-test/*) are stand-ins made from Debian packages.
 Environment: LAB_PATH goes in front of PATH on hosts (default: the repository's .venv/bin), CORRAL_LAB_ROOT is the
 folder of all labs (/var/tmp/corral-lab), CORRAL_LAB_CACHE that of the built images (/var/cache/corral-lab).
+CORRAL_LAB_ENGINE_BIN is the default of --engine-bin, also for tests.
 """
 
 
@@ -82,8 +85,16 @@ def _parser() -> argparse.ArgumentParser:
         return command
 
     add("check", _check, "check whether this machine can run a lab; exit 1 if not")
-    add("up", _up, "start hosts h1 … hN; run it again to repair them").add_argument("count", type=int)
+    command = add("up", _up, "start hosts h1 … hN; run it again to repair them")
+    command.add_argument("count", type=int)
+    command.add_argument(
+        "--engine-bin",
+        type=Path,
+        metavar="FOLDER",
+        help="with another release of Docker, from this folder",
+    )
     add("down", _down, "remove the lab completely")
+    add("open", _open, "let this machine reach the hosts, for example with a browser")
     add("status", _status, "show what every host is doing").add_argument("--json", action="store_true")
     command = add("exec", _exec, "run a command on a host")
     command.add_argument("-d", "--detach", action="store_true", help="in the background; prints its PID on the host")
@@ -118,7 +129,7 @@ def _check(lab: Lab, arguments: argparse.Namespace) -> int:
 
 def _up(lab: Lab, arguments: argparse.Namespace) -> int:
     started_at = time.monotonic()
-    lab.up(arguments.count)
+    lab.up(arguments.count, engine_bin=arguments.engine_bin)
     _say(f"lab {lab.layout.name} is up after {time.monotonic() - started_at:.1f} s")
     _say("images are stand-ins made from Debian packages, loaded under the public names")
     return _print_table(lab.status())
@@ -129,6 +140,14 @@ def _down(lab: Lab, arguments: argparse.Namespace) -> int:
     started_at = time.monotonic()
     lab.down()
     _say(f"lab {lab.layout.name} is gone after {time.monotonic() - started_at:.1f} s")
+    return 0
+
+
+def _open(lab: Lab, arguments: argparse.Namespace) -> int:
+    del arguments
+    lab.open_door()
+    for host in lab.hosts():
+        print(f"{host}  http://{lab.address(host)}:8080")
     return 0
 
 

@@ -53,6 +53,12 @@ def stop_engine(space: Space) -> None:
         raise LabError(f"{space.host}: dockerd does not stop; scripts/lab kill {space.host} ends it")
 
 
+def signal_engine(space: Space, number: signal.Signals) -> None:
+    """Signal dockerd and nothing else: its containers go on."""
+    for pid in _daemon_pids(space):
+        procs.send(pid, number)
+
+
 def tags(space: Space) -> dict[str, str]:
     """Return the images of an engine: id by tag."""
     images = json.loads(_call(space, "GET", "/images/json")[1])

@@ -30,8 +30,12 @@ PROGRAMS: Mapping[str, str] = {
     "wireguard-go": "wireguard-go",
     "dnsmasq": "dnsmasq-base",
 }
-TEST_PROGRAMS: Mapping[str, str] = {"shellcheck": "shellcheck", "docker-registry": "docker-registry"}
-"""What some tests look at scripts with, and what they have private images in."""
+TEST_PROGRAMS: Mapping[str, str] = {
+    "shellcheck": "shellcheck",
+    "docker-registry": "docker-registry",
+    "chromium": "chromium",
+}
+"""What some tests look at scripts with, what they have private images in, and the browser for the web pages."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}
 """What building the images needs on top."""
 

@@ -95,12 +95,20 @@ class Lab:
 
     # Bringing up and taking down
 
-    def up(self, count: int) -> None:
-        """Make sure that hosts h1 … hN run, each with an engine and the stand-in images."""
+    def up(self, count: int, *, engine_bin: Path | None = None) -> None:
+        """Make sure that hosts h1 … hN run, each with an engine and the stand-in images.
+
+        `engine_bin` is a folder with another release of dockerd and what it starts; the lab keeps to it.
+        """
         wanted = names.host_names(count)
+        engine_bin = engine_bin or _engine_bin_given()
+        if engine_bin is not None and shutil.which("dockerd", path=engine_bin) is None:
+            raise LabError(f"{engine_bin} has no program dockerd", code=2)
         ground.prepare(self._say)
         archive = images.ensure(self._say)
         with self._locked():
+            if engine_bin is not None:
+                self._use_engine(engine_bin.resolve())
             hosts = sorted({*wanted, *self.hosts()}, key=names.host_number)
             self._open_switch()
             for host in hosts:
@@ -238,6 +246,8 @@ class Lab:
         ours = {key: value for key, value in os.environ.items() if not key.startswith(_FOREIGN_ENV)}
         ours = {key: value for key, value in ours.items() if not key.lower().endswith("_proxy")}
         front = os.environ.get("LAB_PATH", str(names.REPO / ".venv" / "bin"))
+        if self.layout.engine_bin.exists():
+            front += f":{self.layout.engine_bin}"
         home = str(self.layout.home(host))
         return {
             **ours,
@@ -249,6 +259,11 @@ class Lab:
         }
 
     # Breaking and mending
+
+    def open_door(self) -> None:
+        """Let this machine reach the hosts at their addresses, for a browser; any other lab is cut off from it."""
+        with self._locked():
+            switch.open_door(self._switch())
 
     def cut(self, host: str, other: str | None = None, *, one_way: bool = False) -> None:
         """Pull a host's cable, or keep it and one other host apart; `one_way` only stops host to other."""
@@ -299,7 +314,20 @@ class Lab:
         """Stop a host's engine the orderly way, as a service manager would; `start` brings it back."""
         engine.stop_engine(self.space(host))
 
+    def signal_engine(self, host: str, number: signal.Signals) -> None:
+        """Freeze, resume or kill a host's dockerd; its containers go on."""
+        engine.signal_engine(self.space(host), number)
+
     # Below: how it is done
+
+    def _use_engine(self, folder: Path) -> None:
+        link = self.layout.engine_bin
+        if link.exists() and link.resolve() == folder:
+            return
+        if self.hosts():
+            raise LabError(f"lab {self.layout.name} runs another engine: scripts/lab --name {self.layout.name} down")
+        link.unlink(missing_ok=True)
+        link.symlink_to(folder)
 
     def _signal_some(self, host: str, number: signal.Signals) -> list[int]:
         found = self.signal_daemon(host, number)
@@ -386,6 +414,12 @@ class Lab:
                     return
             finally:
                 os.close(handle)
+
+
+def _engine_bin_given() -> Path | None:
+    """Return the folder that the environment names, for tests and scripts that bring up labs themselves."""
+    given = os.environ.get("CORRAL_LAB_ENGINE_BIN")
+    return Path(given) if given else None
 
 
 def _log_name(argv: Sequence[str]) -> str:

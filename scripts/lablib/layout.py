@@ -15,6 +15,10 @@ from scripts.lablib.errors import LabError
 SWITCH = "switch"
 SWITCH_ADDRESS = "10.99.0.1"
 PREFIX_LENGTH = 24
+MACHINE_ADDRESS = "10.99.0.254"
+"""This machine's own address in a lab that it is connected to."""
+DOOR = "corral-lab"
+"""The machine's end of that cable.  There is one for all labs, since they have the same addresses."""
 MAX_HOSTS = 40
 OUTSIDE_NAMES = ("outside.example", "www.outside.example")
 REPO = Path(__file__).resolve().parents[2]
@@ -47,6 +51,11 @@ class Layout:
     def cgroup(self) -> str:
         """Name of the lab's cgroup in every hierarchy."""
         return f"corral-lab-{self.name}"
+
+    @property
+    def engine_bin(self) -> Path:
+        """Link to the folder of the engine's programs, if the lab uses others than the machine's."""
+        return self.folder / "engine-bin"
 
     def host_folder(self, host: str) -> Path:
         """Folder that holds a host's disks."""

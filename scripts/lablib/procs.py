@@ -10,6 +10,8 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import TracebackType
+from typing import Self
 
 HOLDER_MARK = "corral-lab-holder"
 _PROC = Path("/proc")
@@ -31,12 +33,44 @@ def command_line(pid: int) -> list[str]:
     return [part.decode(errors="replace") for part in raw.rstrip(b"\0").split(b"\0")]
 
 
-def namespace(pid: int, kind: str) -> str:
-    """Return the identity of a process's namespace; empty if the process is gone."""
-    try:
-        return os.readlink(_PROC / str(pid) / "ns" / kind)
-    except OSError:
-        return ""
+class Namespace:
+    """One namespace of a process, held open until `close`, so that its number stays its own.
+
+    Within milliseconds the kernel gives the number of an ended namespace to the next one, which may belong to
+    another lab or to the machine's own Docker.  So never compare numbers without holding the namespace.
+    """
+
+    def __init__(self, pid: int, kind: str) -> None:
+        self._kind = kind
+        try:
+            self._held = os.open(_PROC / str(pid) / "ns" / kind, os.O_RDONLY)
+        except OSError:
+            self._held = -1  # The process is gone: the namespace has no members that we could tell from others.
+
+    def members(self) -> list[int]:
+        """Return the living processes in it."""
+        if self._held < 0:
+            return []
+        own = os.fstat(self._held)
+        return [pid for pid in pids() if self._has(pid, own) and is_alive(pid)]
+
+    def _has(self, pid: int, own: os.stat_result) -> bool:
+        try:
+            return os.path.samestat(os.stat(_PROC / str(pid) / "ns" / self._kind), own)
+        except OSError:
+            return False
+
+    def close(self) -> None:
+        """Let the kernel remove the namespace once its last process has ended."""
+        if self._held >= 0:
+            os.close(self._held)
+            self._held = -1
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self.close()
 
 
 def is_alive(pid: int) -> bool:
@@ -82,19 +116,14 @@ def labs() -> set[str]:
 
 def members(holder: int) -> list[int]:
     """Return the host's own processes: those of the holder's PID namespace, not those in containers."""
-    own = namespace(holder, "pid")
-    return [pid for pid in pids() if own and pid != holder and namespace(pid, "pid") == own]
+    with Namespace(holder, "pid") as own:
+        return [pid for pid in own.members() if pid != holder]
 
 
 def listens(pid: int, port: int) -> bool:
     """Tell whether a TCP port is open in a process's network namespace."""
     rows = (_PROC / str(pid) / "net" / "tcp").read_text().splitlines()[1:]
     return any(row.split()[1].endswith(f":{port:04X}") and row.split()[3] == "0A" for row in rows)
-
-
-def in_network(identity: str) -> list[int]:
-    """Return the processes whose network namespace has this identity."""
-    return [pid for pid in pids() if identity and namespace(pid, "net") == identity and is_alive(pid)]
 
 
 def descendants(pid: int) -> set[int]:

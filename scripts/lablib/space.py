@@ -86,14 +86,16 @@ class Space:
 
     def end(self) -> None:
         """Take the power away; returns once every process of the set is gone."""
-        network = procs.namespace(self.holder, "net")
-        procs.send(self.holder, signal.SIGKILL)
-        # Who came in from outside, as the waiting ends of `lab exec` did, must go too: the holder ends only when
-        # all in its PID namespace are gone and waited for.
-        for pid in procs.in_network(network):
-            procs.send(pid, signal.SIGKILL)
-        if not procs.wait_until(lambda: not (procs.is_alive(self.holder) or procs.in_network(network)), timeout=30):
-            raise LabError(f"{self.host}: a process survives SIGKILL, the kernel's log (dmesg) may say why")
+        with procs.Namespace(self.holder, "net") as network:
+            if procs.holders(self.layout.name).get(self.host) != self.holder:
+                return  # It has ended, and its number may be another process's by now.
+            procs.send(self.holder, signal.SIGKILL)
+            # Who came in from outside, as the waiting ends of `lab exec` did, must go too: the holder ends only when
+            # all in its PID namespace are gone and waited for.
+            for pid in network.members():
+                procs.send(pid, signal.SIGKILL)
+            if not procs.wait_until(lambda: not (procs.is_alive(self.holder) or network.members()), timeout=30):
+                raise LabError(f"{self.host}: a process survives SIGKILL, the kernel's log (dmesg) may say why")
 
 
 def open_space(layout: Layout, host: str) -> Space:

@@ -5,6 +5,7 @@ carries a comment that says which fault it is, so the rules themselves are the r
 """
 
 import json
+import subprocess
 import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -79,6 +80,23 @@ def plug_in(switch: Space, host: Space) -> None:
         # Without a way out, whatever looks beyond the lab fails at once instead of after a timeout.
         "ip route add unreachable default\n"
     )
+
+
+def open_door(switch: Space) -> None:
+    """Run a cable from this machine to the switch, so that its browser reaches the hosts; it goes with the lab."""
+    done = subprocess.run(
+        ["sh", "-eu"],
+        input=f"! ip link show {names.DOOR} >/dev/null 2>&1 || ip link delete {names.DOOR}\n"
+        f"ip link add {names.DOOR} type veth peer name door netns {switch.holder}\n"
+        f"ip address add {names.MACHINE_ADDRESS}/{names.PREFIX_LENGTH} dev {names.DOOR}\n"
+        f"ip link set {names.DOOR} up\n",
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if done.returncode:
+        raise LabError(f"this machine cannot be connected to the lab: {done.stderr.strip()}")
+    switch.network_script("ip link set door master br0 up\n")
 
 
 def unplug(switch: Space, host: str) -> None:

@@ -65,6 +65,8 @@ class Answer:
 
     status: int
     body: Any
+    cookies: tuple[str, ...] = ()
+    """Those that it sets, as `name=value`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +118,10 @@ class LightNode:
     def flags(self) -> list[str]:
         """Return the options of the first start."""
         chosen = ["--name", self.name, "--advertise", self.address]
-        return [*chosen, "--api-port", str(self.api_port), "--peer-port", str(self.peer_port), *self.place_flags()]
+        ports = {"--api-port": self.api_port, "--peer-port": self.peer_port}
+        # Several clusters may be on these addresses, and a join tries the port of the overlay, too.
+        ports["--overlay-port"] = free_port("0.0.0.0")
+        return [*chosen, *(word for name, port in ports.items() for word in (name, str(port))), *self.place_flags()]
 
     def log(self) -> str:
         """Return the log of the current or last daemon."""
@@ -146,7 +151,8 @@ class LightNode:
             raise ConnectionError(f"{self.name}: {error!r}") from error
         finally:
             connection.close()
-        return Answer(answer.status, json.loads(raw) if raw else None)
+        cookies = tuple(value.partition(";")[0] for value in answer.headers.get_all("Set-Cookie", []))
+        return Answer(answer.status, json.loads(raw) if raw else None, cookies)
 
     def cluster(self) -> Any:
         """Return this node's picture of the cluster; None where it gives none."""
@@ -203,9 +209,15 @@ class LightCluster:
         self.access_key, self.secret_key = _search(r"Access key +(\S+)", said), _search(r"Secret key +(\S+)", said)
         return node
 
-    def join(self, name: str | None = None, *, within: Callable[[LightNode], Sequence[str]] | None = None) -> LightNode:
+    def join(
+        self,
+        name: str | None = None,
+        *,
+        within: Callable[[LightNode], Sequence[str]] | None = None,
+        release: Path = ROOT,
+    ) -> LightNode:
         """Make a new host a member; `within` returns the program that its own is to run in."""
-        node = self.host(name)
+        node = self.host(name, release=release)
         words = ["join", self.nodes[0].url, "--token", self.token, *node.flags()]
         self.launch(node, words, within=within(node) if within is not None else ())
         self.wait_active(node)

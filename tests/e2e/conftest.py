@@ -5,8 +5,9 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from scripts.demolib.cluster import Cluster, check_program
-from scripts.lablib import Lab, LabError
+from scripts.lablib import Lab
 from tests.e2e.day import Day, live_through
+from tests.labs import lab_name, own_lab
 
 LAB = "e2e"
 LOG_LINES = 40
@@ -14,15 +15,9 @@ LOG_LINES = 40
 
 @pytest.fixture(scope="package")
 def lab() -> Iterator[Lab]:
-    made = Lab(LAB)
-    try:
-        made.down()
-        made.up(4)
-    except LabError as error:
-        pytest.fail(f"no lab: {error}")
-    check_program(made, "h1")
-    yield made
-    made.down()
+    with own_lab(LAB, 4) as made:
+        check_program(made, "h1")
+        yield made
 
 
 @pytest.fixture(scope="package")
@@ -40,7 +35,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     """Show the end of every daemon's log with a failure: the lab is gone afterwards."""
     report = yield
     if report.failed and "e2e" in item.keywords:
-        for log in sorted(Lab(LAB).layout.folder.glob("h*/log/node.log")):
+        for log in sorted(Lab(lab_name(LAB)).layout.folder.glob("h*/log/node.log")):
             tail = log.read_text(errors="replace").splitlines()[-LOG_LINES:]
             report.sections.append((f"{log.parts[-3]}: the end of its daemon's log", "\n".join(tail)))
     return report

@@ -68,5 +68,8 @@ def live_through(lab: Lab) -> Day:
 
 
 def deploy(cluster: Cluster, service: str, image: str, *flags: str, host: str = "h1") -> str:
-    """Make a service and wait until it is active; return its id."""
-    return cluster.node(host, "service", "create", service, image, "--create-stack", "-q", *flags).strip()
+    """Make a service that stays where it is, and wait until it is active; return its id."""
+    stays = ("--label", "corral.move=no")
+    return cluster.node(
+        host, "service", "create", service, image, "--create-stack", "--steady", "0", "-q", *stays, *flags
+    ).strip()

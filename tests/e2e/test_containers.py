@@ -122,6 +122,20 @@ def test_foreign_containers_do_not_show_in_the_cluster(day: Day, stranger: Run) 
     assert "not-ours" not in {row["name"] for row in day.cluster.rows("h1", "containers")}
 
 
+def test_new_container_takes_another_address_than_that_of_a_stranger_on_its_network(day: Day, stranger: Run) -> None:
+    cluster = day.cluster
+    cluster.node("h1", "container", "create", "first", "corral-test/glibc", "--host", "h1")
+    try:
+        subnet, _, last = str(cluster.find("first")["primaryIpAddress"]).rpartition(".")
+        taken = f"{subnet}.{int(last) + 1}"
+        stranger("h1", "on-our-network", "--network", "corral", "--ip", taken, "busybox", "pause")
+        cluster.node("h1", "container", "create", "second", "corral-test/glibc", "--host", "h1")
+        assert cluster.find("second")["primaryIpAddress"] == f"{subnet}.{int(last) + 2}"
+        assert "the container on-our-network has the address" in cluster.printed("h1")
+    finally:
+        cluster.node("h1", "container", "rm", "first", "second", "-q", check=False)
+
+
 # Reasons
 
 
@@ -135,6 +149,39 @@ def test_missing_image_keeps_the_service_activating_and_tells_the_reason(cluster
     reason(cluster, identity, "corral-test/no-such-image:7")
     assert service(cluster, identity)["state"] == "activating"
     remove(cluster, "missing")
+
+
+def test_service_that_crashes_is_told_with_its_exit_code_and_its_log(cluster: Cluster) -> None:
+    argv = ["node", "service", "create", "crash/loop", "busybox", "--create-stack", "--command"]
+    made = cluster.lab.exec("h1", [*argv, "sh -c 'echo boom; exit 3'"], check=False)
+    assert made.returncode == 1
+    assert "crash_loop_1 exited with code 3" in made.stderr
+    assert "  log:\n    boom\n" in made.stderr
+    reason = "crash_loop_1: exited with code 3"
+    eventually(lambda: reason in cluster.node("h2", "service", "ls"), "the list of services has the reason")
+    assert cluster.node("h2", "logs", "crash_loop_1", "--tail", "1") == "boom\n"
+    remove(cluster, "crash")
+
+
+def test_service_whose_image_has_no_such_program_is_given_up_with_the_reason(cluster: Cluster) -> None:
+    argv = ["node", "service", "create", "typo/web", "busybox", "--create-stack", "--", "ngnix"]
+    made = cluster.lab.exec("h1", argv, check=False)
+    assert made.returncode == 1
+    assert 'why: typo_web_1: exec: "ngnix": executable file not found in $PATH' in made.stderr
+    remove(cluster, "typo")
+
+
+def test_image_that_is_tagged_by_hand_is_used_at_once(cluster: Cluster) -> None:
+    image = "corral-test/by-hand:1"
+    argv = ["service", "create", "later/web", image, "--create-stack", "--no-wait", "--json"]
+    identity = json.loads(cluster.node("h1", *argv))["id"]
+    reason(cluster, identity, image, "cannot be pulled")
+    for host in ("h1", "h2"):
+        cluster.lab.exec(host, ["docker", "tag", "corral-test/glibc", image])
+    eventually(lambda: bool(service(cluster, identity)["state"] == "active"), "the service is active", timeout=8)
+    said = cluster.lab.exec("h1", ["node", "pull", image])
+    assert f"{image} is here, but cannot be pulled again" in said.stderr
+    remove(cluster, "later")
 
 
 def test_port_taken_on_every_host_is_told_and_used_once_free(day: Day, stranger: Run) -> None:
@@ -167,3 +214,34 @@ def test_name_that_somebody_else_s_container_has_stays_theirs(day: Day, stranger
     assert row["uuid"] in cluster.docker_names(cluster.host_of(row))
     remove(cluster, "names")
     assert {host: picture(cluster, host, "r-names_web_1") for host in ("h1", "h2")} == before
+
+
+def test_stack_starts_in_order_on_the_host_of_its_volume_and_finds_its_aliases(day: Day) -> None:
+    cluster = day.cluster
+    stack = cluster.node("h1", "stack", "create", "ordered", "-q").strip()
+
+    def create(name: str, image: str, depends_on: Json, **more: object) -> str:
+        config = {"imageUuid": f"docker:corral-test/{image}:latest", "dataVolumes": ["ordered:/data"], **more}
+        body = {"name": name, "environmentId": stack, "launchConfig": config, "dependsOn": depends_on}
+        return str(cluster.api("h1", "POST", "/v1/projects/1a5/services", body | {"startOnCreate": True}).body["id"])
+
+    try:
+        app = create("app", "musl", {"job": "completed"})
+        reason(cluster, app, "waits for job", "no service job")
+        second_try = ["sh", "-c", "test -e /data/tried || { touch /data/tried; exit 1; }"]
+        once = {"labels": {"io.rancher.container.start_once": "true"}, "restartPolicy": {"name": "on-failure"}}
+        job = create("job", "musl", {"db": "healthy"}, command=second_try, **once)
+        check = {"healthCmd": ["CMD-SHELL", "test -e /data/ready"], "healthIntervalMillis": 500, "healthRetries": 999}
+        create("db", "glibc", {}, netAlias=["My_DB", "db.example.org"], **check)
+        db = cluster.find("ordered_db_1")
+        host, address = cluster.host_of(db), db["primaryIpAddress"]
+        reason(cluster, job, "waits for db to be healthy")
+        cluster.inside(host, "ordered_db_1", "touch", "/data/ready")
+        assert cluster.host_of(cluster.find("ordered_app_1")) == host
+        for alias in ("My_DB", "db.example.org"):
+            assert cluster.addresses(host, "ordered_app_1", alias) == {address}
+            for asker in ("ordered_app_1", "ordered_db_1"):
+                assert cluster.inside(host, asker, "lookup", alias, "4").stdout.strip() == address
+        assert cluster.addresses(day.host_of[MEMCACHED], MEMCACHED, "my_db.ordered") == {address}
+    finally:
+        remove(cluster, "ordered")

@@ -1,6 +1,7 @@
 """Steps 16 and 17 of the walk-through and worse: hosts cut off, daemons killed, power lost, addresses changed."""
 
 import functools
+import signal
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,7 +11,7 @@ import pytest
 from scripts.demolib.cluster import CLUSTER, Cluster, eventually
 from scripts.demolib.watch import watching
 from scripts.demolib.writer import STACKS, Writer
-from tests.e2e.day import GLIBC, MEMBERS, MUSL, NGINX_1, NGINX_2, Day
+from tests.e2e.day import GLIBC, MEMBERS, MUSL, NGINX_1, NGINX_2, Day, deploy
 
 pytestmark = pytest.mark.e2e
 
@@ -258,19 +259,52 @@ def change_address(cluster: Cluster, old: str, new: str) -> None:
     cluster.start("h2")
 
 
-def test_docker_stopped_is_shown_and_recovered_from(day: Day) -> None:
+def test_docker_stopped_is_shown_and_its_containers_leave_the_names_until_it_is_back(day: Day) -> None:
     cluster, lab = day.cluster, day.lab
-    mine = {f"r-{name}" for name, host in day.host_of.items() if host == "h2"}
+    (here, one), (_, other) = sorted((day.host_of[name], name) for name in (NGINX_1, NGINX_2))
+    own, away = (cluster.find(name)["primaryIpAddress"] for name in (one, other))
     lab.stop_engine("h2")
     try:
-        eventually(lambda: "the engine cannot be used" in cluster.printed("h2"), "h2's log says so")
+        eventually(lambda: "Docker does not run" in cluster.node("h1", "host", "ls"), "h1 knows", timeout=SLACK)
+        eventually(lambda: cluster.addresses(here, one, SERVICE) == {own}, "names lead to what runs", timeout=SLACK)
         done = lab.exec("h2", ["node", "doctor"], check=False)
         assert done.returncode == 1
-        assert "Docker does" in done.stdout + done.stderr
+        assert "Docker did not answer" in done.stdout + done.stderr
         assert cluster.api("h2", "GET", CLUSTER).status == 200
+        deploy(cluster, "elsewhere/two", "redis:alpine", "--scale", "2")
+        assert {cluster.host_of(cluster.find(f"elsewhere_two_{number}")) for number in (1, 2)} == {"h1"}
     finally:
         lab.start("h2")
-    eventually(lambda: mine <= set(cluster.docker_names("h2")), "its containers run again")
+        cluster.node("h1", "stack", "rm", "elsewhere", "-q")
+    eventually(lambda: cluster.addresses(here, one, SERVICE) == {own, away}, "its containers run again")
+    eventually(lambda: "Docker" not in cluster.node("h1", "host", "ls").partition("\n")[2], "the message is gone")
+
+
+def test_docker_that_hangs_is_shown_and_what_it_runs_keeps_its_name(day: Day) -> None:
+    cluster, lab = day.cluster, day.lab
+    here, one = min((day.host_of[name], name) for name in (NGINX_1, NGINX_2))
+    before = cluster.addresses(here, one, SERVICE)
+    lab.signal_engine("h2", signal.SIGSTOP)
+    try:
+        eventually(lambda: "Docker hangs" in cluster.node("h1", "host", "ls"), "h1 knows", timeout=10 + SLACK)
+        time.sleep(4)  # The names would have changed by now.
+        assert cluster.addresses(here, one, SERVICE) == before
+    finally:
+        lab.signal_engine("h2", signal.SIGCONT)
+    eventually(lambda: "Docker hangs" not in cluster.node("h1", "host", "ls"), "it is over", timeout=SLACK)
+
+
+def test_reload_of_the_firewall_is_shown_until_docker_starts_again(day: Day) -> None:
+    cluster, lab = day.cluster, day.lab
+    lab.exec("h2", ["nft", "flush", "ruleset"])
+    try:
+        shown = "Docker's firewall rules are gone: restart Docker"
+        eventually(lambda: shown in cluster.node("h1", "host", "ls"), "h1 knows", timeout=20 + SLACK)
+        assert "firewall rules are gone" in lab.exec("h1", ["node", "doctor"], check=False).stdout
+    finally:
+        lab.stop_engine("h2")
+        lab.start("h2")
+    eventually(lambda: "firewall" not in cluster.node("h1", "host", "ls"), "it is over", timeout=SLACK)
 
 
 def test_container_keeps_its_address_over_a_restart_of_its_daemon(day: Day) -> None:
@@ -279,3 +313,23 @@ def test_container_keeps_its_address_over_a_restart_of_its_daemon(day: Day) -> N
     cluster.end(day.host_of[MUSL])
     cluster.start(day.host_of[MUSL])
     assert cluster.find(MUSL)["primaryIpAddress"] == before
+
+
+def test_containers_of_a_dead_host_move_and_run_once_after_it_returns(day: Day) -> None:
+    cluster, lab = day.cluster, day.lab
+    cluster.node("h1", "service", "create", "moving/web", "corral-test/glibc", "--create-stack", "--scale", "2", "-q")
+    names = {"moving_web_1", "moving_web_2"}
+
+    def running(host: str) -> set[str]:
+        return {name.removeprefix("r-") for name in cluster.docker_names(host)} & names
+
+    assert running("h1") != running("h2") != set()
+    lab.cut("h2")
+    try:
+        eventually(lambda: running("h1") == names, "both run on h1", timeout=40)
+    finally:
+        lab.heal()
+    eventually(lambda: running("h2") == set(), "h2 removes its own", timeout=40)
+    assert running("h1") == names
+    cluster.node("h1", "stack", "rm", "moving", "--yes")
+    settled(cluster)

@@ -45,6 +45,37 @@ def test_leaving_removes_all_trace_and_nothing_else(spare: Cluster) -> None:
     eventually(lambda: len(spare.cluster("h1")["voters"]) == 3, "three voters remain")
 
 
+@pytest.mark.parametrize("is_rebooted", [False, True], ids=["killed", "after a power loss"])
+def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted: bool) -> None:
+    """Its old containers, network, tunnel and DNS server are in the way of the new membership."""
+    lab = spare.lab
+    before = traces(lab, SPARE)
+    token = spare.node("h1", "token", "create", "--env", "dev", "-q").strip()
+    spare.join(SPARE, "h1", token)
+    spare.node("h1", "container", "create", "old", "corral-test/glibc", "--host", SPARE, "-q")
+    spare.kill(SPARE)
+    lab.exec(SPARE, ["sh", "-c", "rm -r /var/lib/corral/*"])
+    spare.node("h1", "host", "rm", SPARE, "--force", "--yes", "-q")
+    if is_rebooted:
+        lab.kill(SPARE)
+        lab.start(SPARE)
+        # Docker makes folders in place of the resolv.conf that the container had mounted.
+        lab.exec(SPARE, ["docker", "start", "r-old"], check=False)
+    refused = lab.exec(SPARE, ["node", "start"], check=False)
+    assert refused.returncode == 1
+    assert "FAIL  former membership: left containers (r-old)" in refused.stderr
+    assert "r-old" in spare.docker_names(SPARE, running=False)
+    said = spare.join(SPARE, "h1", token)
+    assert "former membership is cleared away: containers (r-old), the Docker network corral" in said
+    assert spare.docker_names(SPARE, running=False) == []
+    spare.node("h1", "container", "create", "new", "corral-test/glibc", "--host", SPARE, "-q")
+    assert NGINX_1 in spare.inside(SPARE, "new", "nslookup", NGINX_1).stdout
+    assert " 0% packet loss" in spare.inside(SPARE, "new", "ping", "-c", "1", NGINX_1).stdout
+    spare.node(SPARE, "leave", "--yes")
+    eventually(lambda: not lab.daemons(SPARE), "its daemon has ended")
+    assert traces(lab, SPARE) == before
+
+
 def test_last_host_leaves_only_by_force_and_without_a_trace(spare: Cluster) -> None:
     before = traces(spare.lab, SPARE)
     spare.start(SPARE)

@@ -129,7 +129,7 @@ def test_address_range_in_use_is_refused_and_named(day: Day, token: str) -> None
         check_refused(join(day, token), "10.42.5.0/24 on br9", "--overlay-network")
 
 
-@pytest.mark.parametrize(("port", "flag"), [(8080, "--api-port"), (8090, "--peer-port")])
+@pytest.mark.parametrize(("port", "flag"), [(8080, "--api-port"), (8090, "--peer-port"), (53, "ss -lntup")])
 def test_port_in_use_is_refused_and_named(day: Day, token: str, port: int, flag: str) -> None:
     hold = f"import socket, time; s = socket.create_server(('', {port})); print('up', flush=True); time.sleep(60)"
     holder = day.lab.spawn(SPARE, ["python3", "-c", hold], day.lab.log_path(SPARE, "holder"))

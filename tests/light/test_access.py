@@ -1,5 +1,7 @@
 """Access control on real daemons: turned on through one, logged in through another, ended everywhere."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 from scripts.lightlib.cluster import Answer, LightCluster, LightNode, eventually, run_node
@@ -58,6 +60,31 @@ def test_session_of_one_node_counts_at_every_node_until_it_is_ended_at_any(light
         assert "Traceback" not in text
         assert "secret of root" not in text
         assert answer.body["jwt"] not in text
+
+
+def test_session_in_a_cookie_counts_at_the_other_nodes_too(light: LightCluster) -> None:
+    first, second = light.found(), light.join()
+    assert ask(first, "POST", "/v1/localauthconfig", ENABLE).status == 201
+    answer = ask(first, "POST", "/v1/token", {"code": "root:secret of root", "cookie": True})
+    assert (answer.status, answer.body["jwt"]) == (201, None)
+    held = {"Cookie": next(cookie for cookie in answer.cookies if cookie.startswith("token="))}
+
+    def who(node: LightNode) -> str | None:
+        told = node.ask("GET", "/v1/token", headers=held).body["data"][0]
+        return str(told["user"]) if told["security"] else None
+
+    eventually(lambda: who(second) == "root" or None, "the other node knows the session")
+    assert second.ask("GET", "/v1/accounts", headers=held).status == 200
+    assert second.ask("DELETE", "/v1/token", headers=held).status == 200
+    eventually(lambda: first.ask("GET", "/v1/accounts", headers=held).status == 401 or None, "it is over everywhere")
+
+
+def test_pip_fetches_the_command_line_from_the_url_that_people_paste(cluster: LightCluster, tmp_path: Path) -> None:
+    [node] = cluster.nodes
+    url = node.ask("GET", "/v1/commandline", headers={"User-Agent": "Mozilla/5.0"}).body["url"]
+    words = ["download", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-index", "--dest", str(tmp_path)]
+    subprocess.run([sys.executable, "-m", "pip", *words, url], check=True, timeout=120)
+    assert [path.name for path in tmp_path.iterdir()] == [url.rpartition("/")[2]]
 
 
 def test_command_line_logs_in_at_another_node_than_the_one_that_closed_the_door(

@@ -81,6 +81,11 @@ def test_rancher_s_own_python_client_works_unmodified(nodes: list[LightNode], ke
         assert [row.state for row in service.instances()] == ["running", "running"]
         assert service.environment().environment.A == "b"
 
+        other = client.create_service(name="db", environmentId=stack.id, launchConfig=launch)
+        service = service.setservicelinks(serviceLinks=[{"serviceId": other.id, "name": "mysql"}])
+        assert [row.name for row in service.consumedservices()] == ["db"]
+        assert [row.name for row in other.consumedbyservices()] == ["web"]
+
         service = client.wait_success(client.update(service, scale=1))
         assert (service.state, service.scale) == ("active", 1)
         assert [row.name for row in client.list_service(name_like="w%", environmentId=stack.id)] == ["web"]

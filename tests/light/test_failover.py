@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lightlib.cluster import LightCluster, eventually
+from scripts.lightlib.cluster import LightCluster, eventually, run_node
 from scripts.lightlib.failover import STACKS, run_trials
 
 TRIALS = 10
@@ -49,6 +49,9 @@ def test_change_without_a_majority_is_refused_in_words_and_happens_at_most_once(
     assert answer.status == 503
     assert answer.body["detail"]
     assert alone.ask("GET", f"{STACKS}?limit=-1").status == 200
+    listed = run_node("host", "ls", "-q", "--socket", str(alone.run / "api.sock"))
+    assert (listed.code, listed.out.split()) == (0, ["1h1", "1h2", "1h3"])
+    assert "no leader since" in listed.err
     for node in others:
         three.start(node)
     eventually(lambda: alone.ask("POST", STACKS, {"name": "together"}).status == 201, "changes work again")

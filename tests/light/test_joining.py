@@ -18,7 +18,7 @@ from node.joining.join import Joining, JoinRefusedError, join_cluster
 from protocol.join import Endpoint, Finding, KernelFeatures, decode_join_info, encode_join_info
 from protocol.pki import ca_digest, certificate_from_pem, certificate_to_pem, new_ca, new_key, utc
 from protocol.tokens import new_join_token, parse_token, render_token
-from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, Ran, run_node
+from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, Ran, eventually, run_node
 from tests.light.conftest import says, unchanged
 from tests.light.servers import answering, http
 
@@ -249,3 +249,17 @@ async def test_clock_off_by_an_hour_is_refused(cluster: LightCluster, tmp_path: 
     assert "clock" in str(refused.value)
     assert "time service" in refused.value.try_
     assert [finding.level for finding in said if finding.check == "clock"] == ["fail"]
+
+
+def test_command_for_new_hosts_is_read_again_on_any_host(light: LightCluster) -> None:
+    """Also on a host of another environment, which cannot open the token itself."""
+    first = light.found()
+    other = first.ask("POST", "/v1/projects", {"name": "other"}).body["id"]
+    url = f"/v1/projects/{other}/registrationtokens"
+    eventually(lambda: first.ask("POST", url, {}).status == 201, "a token for the new environment")
+    own, light.token = light.token, first.ask("GET", url).body["data"][0]["token"]
+    second = light.join()
+    for node in (first, second):
+        for path, token in ((TOKENS, own), (url, light.token)):
+            [row, *_] = node.ask("GET", f"{path}?state=active").body["data"]
+            assert (row["token"], token in row["command"]) == (token, True), (node.name, path)

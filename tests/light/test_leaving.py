@@ -16,6 +16,19 @@ def test_host_that_leaves_takes_its_folders_along(light: LightCluster) -> None:
     assert len(members) == 1
 
 
+def test_voter_that_was_removed_while_it_was_down_is_told_what_to_do(light: LightCluster) -> None:
+    first, _, third = light.make(3)
+    light.stop(third)
+    ran = run_node("host", "rm", third.name, "--force", "--yes", "--socket", str(first.run / "api.sock"))
+    assert ran.code == 0, ran.err
+    light.start(third, wait=False)
+
+    def is_told() -> bool:
+        return any("`node leave --force`" in alarm for alarm in (third.cluster() or {}).get("alarms", ()))
+
+    eventually(is_told, "it says that it was removed")
+
+
 def test_last_host_that_leaves_by_force_takes_its_folders_along(light: LightCluster) -> None:
     (node,) = light.make(1)
     ran = run_node("leave", "--yes", "--force", "--socket", str(node.run / "api.sock"), timeout=90)

@@ -1,6 +1,6 @@
 """Hosts of two releases in one cluster: people work through all of them, and the last upgrade turns on what is new.
 
-The earlier release is built from this repository's history.
+The earlier releases are built from this repository's history.
 """
 
 from functools import partial
@@ -16,14 +16,20 @@ from tests.light.conftest import picture, says
 
 EARLIER = "bd13e285c1a3545cc6b1df95c4b1726245191d5d"
 """The last commit of release 0.1.0, of feature level 1."""
+PREVIOUS = "ad5972fdcf2960bf885fb73cc1dfe32567fc808b"
+"""The same for release 0.2.0, of feature level 2."""
 STACKS, SERVICES = "/v1/projects/1a5/environments", "/v1/projects/1a5/services"
 
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder that an earlier release is installed in."""
+    return install(EARLIER, tmp_path_factory.mktemp("earlier"))
+
+
+def install(commit: str, folder: Path) -> Path:
     try:
-        return install_release(EARLIER, tmp_path_factory.mktemp("earlier"))
+        return install_release(commit, folder)
     except NoHistoryError as error:
         pytest.skip(f"the earlier release cannot be built: {error}")
 
@@ -102,6 +108,44 @@ def test_hosts_of_two_releases_work_together_until_the_last_is_upgraded(mixed: L
     assert services(old) == services(new) == before
     mixed.join()  # It is admitted with its level, which release 0.1.0 cannot read.
     work(mixed.nodes, "after")
+
+
+def use_what_has_other_rules_now(nodes: list[LightNode], name: str) -> None:
+    """Ask the first host for things that level 3 does in another way, and check that all hosts show the same."""
+    stack = ask(nodes[0], "POST", STACKS, {"name": name})["id"]
+    launch = {"imageUuid": "docker:nginx", "ports": ["80"]}
+    service = {"name": name, "environmentId": stack, "launchConfig": launch, "startOnCreate": True, "retainIp": True}
+    made = f"{SERVICES}/{ask(nodes[0], 'POST', SERVICES, service)['id']}"
+    ask(nodes[0], "POST", "/v1/projects/1a5/containers", {"name": name, "startOnCreate": False, **launch})
+    ask(nodes[0], "POST", "/v1/projects/1a5/registrationtokens", {})
+    eventually(lambda: all(node.ask("GET", made).body.get("state") == "active" for node in nodes), f"{name} runs")
+    assert len({tuple(ask(node, "GET", made)["launchConfig"]["ports"]) for node in nodes}) == 1
+
+
+def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCluster, tmp_path: Path) -> None:
+    previous = install(PREVIOUS, tmp_path / "previous")
+    first, second, last = light.found(release=previous), light.join(release=previous), light.join(release=previous)
+    eventually(lambda: all(len((node.cluster() or {}).get("voters", ())) == 3 for node in light.nodes), "all vote")
+    use_what_has_other_rules_now(light.nodes, "before")
+    upgrade = f"{SERVICES}/{ask(first, 'GET', SERVICES)['data'][0]['id']}?action=upgrade"
+    wish = {"inServiceStrategy": {"launchConfig": {"imageUuid": "docker:nginx:1.9"}}}
+    for node, leader in ((first, last), (second, first)):
+        run_release(light, node, ROOT)
+        light.leader()
+        says(run_node("cluster", "transfer-leader", leader.name, "--url", node.url), 0)
+        use_what_has_other_rules_now(light.nodes, f"under-{leader.name}")
+        work(light.nodes, leader.name)
+        assert "release 0.2.0: upgrade" in first.ask("POST", upgrade, wish).body["detail"]
+        assert all_at(light, 2)
+    run_release(light, last, ROOT)
+    eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
+    ask(last, "POST", upgrade, wish)
+    eventually(
+        lambda: all(services(node)["before"][0] == "upgraded" for node in light.nodes), "the service is upgraded"
+    )
+    for node in light.nodes:
+        assert "cannot read" not in node.log()
+        assert not node.cluster()["alarms"]
 
 
 def test_host_put_back_to_an_earlier_release_does_no_harm(mixed: LightCluster, earlier: Path) -> None:

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, contextmanager
 
 from node.engine.dockerd import DockerEngine
 from scripts.lablib import Lab
+from tests.labs import own_lab
 from tests.node.engine.contract import EngineContract
 
 HOST = "h1"
@@ -15,11 +16,8 @@ HOST = "h1"
 @contextmanager
 def one_host(name: str) -> Iterator[Lab]:
     """Bring up a lab of one host."""
-    made = Lab(name)
-    made.down()
-    made.up(1)
-    yield made
-    made.down()
+    with own_lab(name, 1) as made:
+        yield made
     # The client library leaves the sockets of broken conversations to the garbage collector.
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", ResourceWarning)

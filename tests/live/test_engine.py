@@ -1,20 +1,29 @@
 """The engine contract on a real Docker daemon, that of a lab host."""
 
 import json
-from collections.abc import AsyncIterator, Iterator
+import re
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 from uuid import uuid4
 
 import pytest
 import trio
 from msgspec.structs import replace
 
+from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import DockerEngine
-from node.model import PortBinding
-from node.ports import EngineError, NetworkSpec
+from node.model import HostFacts, PortBinding, VolumeOptions
+from node.plan.host.spec import OVERLAY_NETWORK, render_spec
+from node.ports import Engine, EngineError, NetworkSpec
+from node.state.addresses import gateway_of
 from scripts.lablib import Lab
+from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
+from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
+from tests.node.plan.leader.test_services import planned
 
 pytestmark = pytest.mark.live
 
@@ -42,6 +51,11 @@ class TestDockerEngine(EngineContract):
     @pytest.fixture
     def image(self) -> str:
         return "corral-test/musl:latest"
+
+    async def load(self, engine: Engine, image: str) -> None:
+        assert isinstance(engine, DockerEngine)
+        name, _, tag = image.partition(":")
+        await engine._call(lambda client: client.tag("busybox:latest", name, tag))
 
 
 async def test_container_of_another_cluster_or_of_nobody_is_not_listed(engine: DockerEngine, lab: Lab) -> None:
@@ -78,6 +92,57 @@ async def test_image_that_cannot_be_pulled_is_named_in_the_reason(engine: Docker
         await engine.pull("corral-test/nowhere:1")
 
 
+async def test_container_paused_by_hand_is_listed_as_paused(engine: DockerEngine, lab: Lab) -> None:
+    external_id = await engine.create(spec_of("corral-test/musl:latest", "r-paused", CLUSTER))
+    await engine.start(external_id)
+    try:
+        for command, is_paused in (("pause", True), ("unpause", False)):
+            [before] = await engine.list_containers()
+            docker(lab, command, external_id)
+            [found] = await engine.list_containers()
+            assert (found.status, before.is_paused, found.is_paused) == ("running", not is_paused, is_paused)
+        docker(lab, "pause", external_id)
+        await engine.stop(external_id, 1)
+        [found] = await engine.list_containers()
+        assert found.status == "exited"
+    finally:
+        await engine.remove(external_id)
+
+
+async def test_healthcheck_of_an_image_is_read_and_wakes_unless_it_is_left_out(engine: DockerEngine, lab: Lab) -> None:
+    check = "HEALTHCHECK --interval=1s --retries=1 CMD echo not yet; test -e /healthy"
+    made = docker(lab, "create", "corral-test/musl:latest").strip()
+    docker(lab, "commit", "--change", check, made, "corral-test/checked:latest")
+    ids = []
+    for ignores in (False, True):
+        spec = spec_of("corral-test/checked:latest", f"r-checked-{ignores}", CLUSTER, ignores_health=ignores)
+        ids.append(await engine.create(spec))
+        await engine.start(ids[-1])
+    woken, told = trio.Event(), list[str]()
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(engine.watch, lambda: woken.set())
+            with trio.fail_after(30):
+                while told[-1:] != ["healthy"]:
+                    found = {each.external_id: each for each in await engine.list_containers()}
+                    checked, other = (found[each] for each in ids)
+                    assert other.health == ""
+                    if told[-1:] != [checked.health]:
+                        told.append(checked.health)
+                    if checked.health == "unhealthy":
+                        assert checked.health_output == "not yet"
+                        docker(lab, "exec", ids[0], "touch", "/healthy")
+                    if told[-1] != "healthy":
+                        await woken.wait()
+                        woken = trio.Event()
+            nursery.cancel_scope.cancel()
+        # On a busy machine the first check may end before the first look.
+        assert told in (["starting", "unhealthy", "healthy"], ["unhealthy", "healthy"])
+    finally:
+        for each in (*ids, made):
+            await engine.remove(each)
+
+
 async def test_container_gets_what_its_spec_says(engine: DockerEngine, lab: Lab) -> None:
     await engine.ensure_network(NETWORK)
     spec = spec_of(
@@ -107,18 +172,135 @@ async def test_container_gets_what_its_spec_says(engine: DockerEngine, lab: Lab)
         await engine.remove_network(NETWORK.name)
 
 
-async def test_containers_made_at_once_share_a_resolv_conf_that_none_had_before(engine: DockerEngine) -> None:
-    text = f"search {uuid4().hex}.example\nnameserver 169.254.169.250\n"
+NO_NETWORK = {"ports": "there is none to publish them on"}
+OTHERWISE: Mapping[str, Mapping[str, str]] = {
+    "managed": {"dns": "the cluster's DNS server", **dict.fromkeys(("dns_search", "dns_opt"), "our own resolv.conf")},
+    "bridge": {},
+    "host": NO_NETWORK,
+    "none": NO_NETWORK,
+}
+"""Fields that do not reach Docker on a network, and what has them instead."""
+
+
+@pytest.mark.parametrize("mode", OTHERWISE)
+async def test_every_field_of_a_launch_config_arrives_on_every_network(
+    engine: DockerEngine, lab: Lab, mode: str
+) -> None:
+    cgroup = f"/{lab.layout.cgroup}/h1/given"  # The lab removes only its own.
+    config = launch(**{**VALUES, "cgroup_parent": cgroup}, network_mode=mode)
+    state = done(grown(1), ReportHost(node=node_id(1), facts=HostFacts(cpus=1, memory_bytes=2**30)))
+    state = planned(done(state, CreateContainer(uuid="u", environment_id=5, name="given", launch=config)))
+    spec = render_spec(state.containers[1], state)
+    subnet = state.hosts[1].subnet
+    await engine.ensure_network(
+        NetworkSpec(name=OVERLAY_NETWORK, bridge="cc1", subnet=subnet, gateway=gateway_of(subnet), mtu=1370)
+    )
+    external_id = await engine.create(spec)
     try:
-        with trio.fail_after(60):
-            async with trio.open_nursery() as nursery:
-                for number in range(6):
-                    spec = spec_of("busybox:latest", f"r-at-once-{number}", CLUSTER, resolv_conf=text)
-                    nursery.start_soon(engine.create, spec)
-        assert len(await engine.list_containers()) == 6
+        await engine.start(external_id)
+        lost = lost_fields(config, json.loads(docker(lab, "inspect", external_id))[0])
+        assert lost.keys() == OTHERWISE[mode].keys(), lost
+        if mode == "managed":
+            resolv_conf = docker(lab, "exec", external_id, "cat", "/etc/resolv.conf")
+            assert resolv_conf.startswith("search one.example two.example ")
+            assert resolv_conf.endswith("options timeout:3\noptions use-vc\n")
     finally:
-        for each in await engine.list_containers():
-            await engine.remove(each.external_id)
+        await engine.remove(external_id)
+        await engine.remove_network(OVERLAY_NETWORK)
+
+
+@asynccontextmanager
+async def running(
+    engine: DockerEngine, said: dict[str, Any], image: str = "busybox:latest", **more: Any
+) -> AsyncIterator[str]:
+    external_id = await engine.create(
+        spec_of(image, "r-tried", CLUSTER, said={"command": ("sleep", "99"), **said}, **more)
+    )
+    try:
+        await engine.start(external_id)
+        yield external_id
+    finally:
+        await engine.remove(external_id)
+
+
+async def test_options_that_do_not_go_with_all_others_arrive(engine: DockerEngine, lab: Lab) -> None:
+    said = {"uts": "host", "memory": 2**26, "memory_swappiness": 0, "oom_kill_disable": True, "stop_timeout": 300}
+    async with running(engine, said | {"extra_hosts": ("mine:host-gateway",)}) as made:
+        found = json.loads(docker(lab, "inspect", made))[0]["HostConfig"]
+        assert found["UTSMode"] == "host"
+        if json.loads(docker(lab, "info", "--format", "{{json .}}"))["OomKillDisable"]:
+            assert (found["MemorySwappiness"], found["OomKillDisable"]) == (0, True)
+        assert re.search(r"^[0-9.]+\smine$", docker(lab, "exec", made, "cat", "/etc/hosts"), re.MULTILINE)
+        assert [each.stop_timeout for each in await engine.list_containers()] == [300]
+
+
+async def test_image_of_another_platform_is_told_apart(engine: DockerEngine, lab: Lab) -> None:
+    own = docker(lab, "inspect", "--format", "{{.Os}}/{{.Architecture}}", "busybox:latest").strip()
+    async with running(engine, {"platform": own}):
+        with pytest.raises(EngineError) as refused:
+            await engine.create(spec_of("busybox:latest", "r-other", CLUSTER, said={"platform": "linux/s390x"}))
+    assert refused.value.code == "other-platform"
+
+
+async def test_empty_entry_point_clears_that_of_the_image(engine: DockerEngine, lab: Lab) -> None:
+    async with running(engine, {"entry_point": ("env",)}) as made:
+        docker(lab, "commit", made, "corral-test/entered:latest")
+    for entry_point, program in ((None, "env"), ((), "sleep")):
+        async with running(engine, {"entry_point": entry_point}, "corral-test/entered:latest") as made:
+            assert json.loads(docker(lab, "inspect", made))[0]["Path"] == program
+
+
+def with_volume(name: str, **options: str) -> dict[str, Any]:
+    return {"data_volumes": (f"{name}:/data",), "volume_options": {name: VolumeOptions(options=options)}}
+
+
+async def test_volume_is_created_with_its_options_and_used_only_with_them(engine: DockerEngine, lab: Lab) -> None:
+    for _ in range(2):
+        async with running(engine, with_volume("fast", type="tmpfs", device="tmpfs", o="size=3m")) as made:
+            assert "size=3072k" in docker(lab, "exec", made, "grep", " /data ", "/proc/mounts")
+    for said in (with_volume("fast", type="tmpfs", device="tmpfs"), {"data_volumes": ("fast:/data",)}):
+        with pytest.raises(EngineError, match="docker volume rm fast"):
+            await engine.create(spec_of("busybox:latest", "r-other", CLUSTER, said=said))
+
+
+async def test_volume_that_cannot_be_mounted_keeps_its_password_secret(engine: DockerEngine) -> None:
+    with pytest.raises(EngineError, match="failed to mount") as refused:
+        async with running(engine, with_volume("share", type="cifs", device="//192.0.2.1/a", o="pass=hunter2: x")):
+            pass
+    assert "hunter2" not in str(refused.value)
+
+
+@pytest.mark.parametrize("given", [*REFUSED, *TAKEN], ids=str)
+async def test_real_engine_refuses_what_the_state_refuses_and_nothing_else(
+    engine: DockerEngine, given: Mapping[str, object]
+) -> None:
+    external_id, refusal = None, None
+    try:
+        external_id = await engine.create(spec_of("busybox:latest", "r-odd", CLUSTER, said=given))
+        await engine.start(external_id)
+    except EngineError as error:
+        refusal = error
+    finally:
+        if external_id is not None:
+            await engine.remove(external_id)
+    assert (refusal is None) == (given in TAKEN), refusal
+
+
+async def test_resolv_conf_can_be_written_inside_for_that_container_only(engine: DockerEngine, lab: Lab) -> None:
+    text = "search one.example\nnameserver 169.254.169.250\n"
+    specs = [spec_of("busybox:latest", f"r-vpn-{number}", CLUSTER, resolv_conf=text) for number in range(2)]
+    made = [await engine.create(spec) for spec in specs]
+    try:
+        for each in made:
+            await engine.start(each)
+        docker(lab, "exec", made[0], "sh", "-c", "echo nameserver 10.8.0.1 > /etc/resolv.conf")
+        read = [docker(lab, "exec", each, "cat", "/etc/resolv.conf") for each in made]
+        assert read == ["nameserver 10.8.0.1\n", text]
+        assert len(list(engine._resolv_dir.glob("*.conf"))) == 2
+    finally:
+        for each in made:
+            await engine.remove(each)
+    assert not list(engine._resolv_dir.glob("*.conf"))
 
 
 async def test_taken_address_is_told_apart(engine: DockerEngine) -> None:
@@ -138,6 +320,7 @@ async def test_taken_address_is_told_apart(engine: DockerEngine) -> None:
         with pytest.raises(EngineError) as refused:
             await engine.start(made[1])
         assert refused.value.code == "address-taken"
+        assert re.fullmatch(r"the container r-\w+ has the address 10\.43\.7\.21 already", str(refused.value))
     finally:
         for each in made:
             await engine.remove(each)

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lablib import Lab, LabError, cgroups, procs
+from scripts.lablib import Lab, LabError, Layout, cgroups, procs
+from tests.labs import lab_name, own_lab
 
 pytestmark = pytest.mark.live
 
@@ -33,11 +34,8 @@ DAEMON = ["python3", "-c", "import time\nwhile True: time.sleep(0.05); print('ti
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
-    made = Lab("selftest")
-    made.down()
-    made.up(3)
-    yield made
-    made.down()
+    with own_lab("selftest", 3) as made:
+        yield made
 
 
 @pytest.fixture(autouse=True)
@@ -47,10 +45,9 @@ def _healed(request: pytest.FixtureRequest) -> Iterator[None]:
         request.getfixturevalue("lab").heal()
 
 
-def command(*arguments: str, name: str = "selftest", feed: str = "") -> "subprocess.CompletedProcess[str]":
-    return subprocess.run(
-        [REPO / "scripts" / "lab", "--name", name, *arguments], input=feed, capture_output=True, text=True, check=False
-    )
+def command(*arguments: str, feed: str = "") -> "subprocess.CompletedProcess[str]":
+    argv = [str(REPO / "scripts" / "lab"), "--name", lab_name("selftest"), *arguments]
+    return subprocess.run(argv, input=feed, capture_output=True, text=True, check=False)
 
 
 def reaches(lab: Lab, host: str, other: str) -> bool:
@@ -74,11 +71,11 @@ def test_up_gives_each_host_an_engine_of_its_own(lab: Lab) -> None:
 
 
 def test_up_is_quick_and_changes_nothing_when_repeated(lab: Lab) -> None:
-    before = procs.holders("selftest")
+    before = procs.holders(lab.layout.name)
     started_at = time.monotonic()
     lab.up(3)
     assert time.monotonic() - started_at < 5 + SLACK
-    assert procs.holders("selftest") == before
+    assert procs.holders(lab.layout.name) == before
 
 
 def test_up_starts_over_with_a_host_whose_start_was_interrupted(lab: Lab) -> None:
@@ -91,6 +88,14 @@ def test_up_starts_over_with_a_host_whose_start_was_interrupted(lab: Lab) -> Non
 def test_hosts_reach_each_other_by_name(lab: Lab) -> None:
     assert reaches(lab, "h1", "h2")
     assert reaches(lab, "h2", "h3")
+
+
+def test_open_lets_this_machine_reach_the_hosts(lab: Lab) -> None:
+    # In a network of the test's own: it leaves this machine's alone.
+    line = f"scripts/lab --name {lab.layout.name} open && ping -c 1 -W 5 {lab.address('h1')}"
+    ran = subprocess.run(["unshare", "--net", "sh", "-ec", line], cwd=REPO, capture_output=True, text=True, check=False)
+    assert ran.returncode == 0, ran.stderr
+    assert f"h1  http://{lab.address('h1')}:8080" in ran.stdout
 
 
 def test_host_has_folders_of_its_own_where_everything_expects_them(lab: Lab) -> None:
@@ -206,9 +211,10 @@ def test_lose_drops_about_its_share_until_set_to_nothing(lab: Lab) -> None:
 def test_kill_ends_all_of_a_host_at_once_and_start_boots_it(lab: Lab) -> None:
     lab.exec("h2", ["docker", "run", "-d", "--name", "again", "--restart=always", "-p", "8080:80", "nginx:1.8-alpine"])
     lab.exec("h2", ["sh", "-c", "ip link add left-over type bridge; echo kept >/var/lib/corral/kept"])
-    network = procs.namespace(procs.holders("selftest")["h2"], "net")
-    lab.kill("h2")
-    assert procs.in_network(network) == []
+    with procs.Namespace(procs.holders(lab.layout.name)["h2"], "net") as network:
+        assert network.members()
+        lab.kill("h2")
+        assert network.members() == []
     assert not reaches(lab, "h1", "h2")
     assert not lab.status()[1].powered
     with pytest.raises(LabError, match="h2 has no power"):
@@ -371,6 +377,14 @@ def _text(*argv: str) -> str:
     return subprocess.run(argv, capture_output=True, text=True, check=False).stdout
 
 
+def _cgroups_beside_other_labs(name: str) -> list[str]:
+    own = Layout.of(name).cgroup
+    tops = [path for hierarchy in cgroups.hierarchies() for path in hierarchy.iterdir() if path.is_dir()]
+    tops = [path for path in tops if path.name == own or not path.name.startswith("corral-lab-")]
+    # Below their own groups, other programs make and remove some at any time.
+    return sorted(str(path) for path in tops)
+
+
 def trace(name: str) -> dict[str, object]:
     """What a lab could leave on the machine; processes only as far as they name it."""
     living = [pid for pid in procs.pids() if procs.is_alive(pid)]
@@ -382,7 +396,7 @@ def trace(name: str) -> dict[str, object]:
         "iptables rules": [line for line in _text("iptables-save").splitlines() if not line.startswith("#")],
         "mounts": Path("/proc/self/mounts").read_text(),
         "loop devices": _text("losetup", "-a"),
-        "cgroups": sorted(str(p) for top in cgroups.hierarchies() for p in top.rglob("*") if p.is_dir()),
+        "cgroups": _cgroups_beside_other_labs(name),
         "processes by name": [pid for pid in living if name in procs.command_line(pid)],
         "folders": {top: sorted(os.listdir(top)) for top in ("/run", "/etc", "/var/lib", "/var/tmp", "/var/run")},
         "forwarding": Path("/proc/sys/net/ipv4/ip_forward").read_text(),
@@ -390,11 +404,10 @@ def trace(name: str) -> dict[str, object]:
 
 
 def test_down_leaves_nothing_though_containers_tunnels_and_commands_ran(lab: Lab) -> None:
-    del lab
-    other = Lab("selftest-trace")
-    before = trace("selftest-trace")
+    name = f"{lab.layout.name}-trace"
+    other, before = Lab(name), trace(name)
     other.up(2)
-    assert trace("selftest-trace") != before
+    assert trace(name) != before
     other.exec("h1", ["docker", "run", "-d", "-p", "8080:80", "--restart=always", "nginx:1.8-alpine"])
     other.exec("h1", ["docker", "network", "create", "--subnet", "10.42.7.0/24", "--ip-range", "10.42.7.0/25", "n"])
     other.exec("h1", ["wireguard-go", "wgtest"])
@@ -403,34 +416,53 @@ def test_down_leaves_nothing_though_containers_tunnels_and_commands_ran(lab: Lab
     other.pause("h2")
     other.cut("h2")
     other.lose("h1", 10)
-    holders = procs.holders("selftest-trace").values()
+    holders = procs.holders(name).values()
     ours = set(holders).union(*(procs.descendants(pid) for pid in holders))
     assert len(ours) > 12
     other.down()
     assert not any(map(procs.is_alive, ours))
-    assert trace("selftest-trace") == before
+    assert trace(name) == before
     other.down()
 
 
 def test_down_ends_a_lab_whose_folder_is_lost(lab: Lab) -> None:
-    del lab
-    other = Lab("selftest-trace")
-    before = trace("selftest-trace")
+    name = f"{lab.layout.name}-trace"
+    other, before = Lab(name), trace(name)
     other.up(1)
     other.layout.folder.rename(other.layout.root / "elsewhere")
     other.down()
     subprocess.run(["rm", "-r", other.layout.root / "elsewhere"], check=True)
-    assert trace("selftest-trace") == before
+    assert trace(name) == before
 
 
 def test_two_labs_share_nothing(lab: Lab) -> None:
-    other = Lab("selftest-other")
+    other = Lab(f"{lab.layout.name}-other")
     other.up(1)
     try:
         lab.exec("h1", ["docker", "create", "--name", "mine", "busybox"])
         assert "mine" not in other.exec("h1", ["docker", "ps", "-a"]).stdout
         assert not reaches(other, "h1", lab.address("h2"))
-        assert set(procs.holders("selftest").values()).isdisjoint(procs.holders("selftest-other").values())
+        assert set(procs.holders(lab.layout.name).values()).isdisjoint(procs.holders(other.layout.name).values())
     finally:
         other.down()
     assert all(host.engine for host in lab.status())
+
+
+def test_held_namespace_is_not_taken_for_the_next_one() -> None:
+    # The kernel soon gives the number of an ended namespace to a new one: another lab's, or the machine's own Docker's.
+    sleepers = [subprocess.Popen(["unshare", "--net", "sleep", "60"])]
+    first = sleepers[0]
+    try:
+        assert procs.wait_until(lambda: procs.command_line(first.pid) == ["sleep", "60"], timeout=5 + SLACK)
+        with procs.Namespace(first.pid, "net") as network:
+            assert network.members() == [first.pid]
+            first.kill()
+            first.wait()
+            for _ in range(8):
+                sleepers.append(subprocess.Popen(["unshare", "--net", "sleep", "60"]))
+                time.sleep(0.03)
+            assert network.members() == []
+    finally:
+        for sleeper in sleepers:
+            sleeper.kill()
+            sleeper.wait()

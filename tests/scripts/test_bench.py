@@ -120,9 +120,10 @@ def test_all_takes_each_program_s_lines_and_status(
 def test_deploy_compares_the_medians(monkeypatch: pytest.MonkeyPatch) -> None:
     judge = load("deploy", monkeypatch).judge
     assert str(judge([(1.0, 1.0), (5.2, 4.0), (9.0, 90.0)])) == (
-        "deploy: 1.30 (5.2 s / 4.0 s), goal at most 1.3 of docker run: holds"
+        "deploy: 1.30 (5.2 s / 4.0 s), goal at most 1.15 of docker run: falls short"
     )
-    assert not judge([(5.3, 4.0)]).holds
+    assert str(judge([(4.6, 4.0)], [8.0])).startswith("deploy: 1.15 (4.6 s / 4.0 s), Docker Swarm 2.00, goal")
+    assert judge([(4.6, 4.0)]).holds
 
 
 def test_dns_takes_the_median_of_the_ratios(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -158,6 +159,30 @@ def test_names_hold_the_p99_of_both_ways_against_the_goal(monkeypatch: pytest.Mo
         "names: p99 0.10 s until there, 0.20 s until gone, goal under 1 s each: holds"
     )
     assert not judge([0.1], [*most[:-1], 1.0, 1.0]).holds
+
+
+def test_checks_take_the_dearest_kind(monkeypatch: pytest.MonkeyPatch) -> None:
+    judge = load("checks", monkeypatch).judge
+    assert str(judge({"TCP": 9.0, "HTTP": 15.0})) == (
+        "checks: TCP 9.0 %, HTTP 15.0 % of a core, goal at most 15 %: holds"
+    )
+    assert not judge({"TCP": 15.1, "HTTP": 1.0}).holds
+
+
+def test_death_of_a_host_counts_the_slowest_round(monkeypatch: pytest.MonkeyPatch) -> None:
+    script = load("host-death", monkeypatch)
+    deaths = [script.Death(names=4.9, elsewhere=8.0, once=1.0), script.Death(names=3.0, elsewhere=9.9, once=5.0)]
+    assert [str(each) for each in script.judge(deaths, 21.0)] == [
+        "host-death elsewhere: 9.9 s (Docker Swarm 21.0 s), goal under 10 s: holds",
+        "host-death names: 4.9 s, goal under 5 s: holds",
+        "host-death once: 5.0 s, goal under 5 s: falls short",
+    ]
+
+
+def test_restart_takes_the_median_of_the_kills(monkeypatch: pytest.MonkeyPatch) -> None:
+    judge = load("restart", monkeypatch).judge
+    assert [each.holds for each in judge([0.1, 0.9, 7.0], 19.9)] == [True, True]
+    assert [each.holds for each in judge([1.0], 20.0)] == [False, False]
 
 
 def test_start_is_a_multiple_of_the_bare_interpreter(monkeypatch: pytest.MonkeyPatch) -> None:

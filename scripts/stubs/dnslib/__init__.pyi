@@ -1,5 +1,15 @@
 from typing import Any
 
+class Bimap:
+    def __getitem__(self, key: int) -> str: ...
+    @property
+    def reverse(self) -> dict[str, int]: ...
+
+QTYPE: Bimap
+RCODE: Bimap
+
+class DNSError(Exception): ...
+
 class DNSLabel:
     label: tuple[bytes, ...]
     def __str__(self) -> str: ...

@@ -1,0 +1,73 @@
+"""Steps 13 and 14 of the walk-through: a service gets another image, goes back, and is replaced by another service."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from scripts.demolib.cluster import Cluster
+from tests.e2e.day import Day, deploy
+
+pytestmark = pytest.mark.e2e
+
+SERVICE, BOXES = "shop/web", ("shop_web_1", "shop_web_2")
+QUICK = ("--interval", "0.1", "--steady", "0")
+
+
+@pytest.fixture
+def shop(day: Day) -> Iterator[Cluster]:
+    """The cluster with a service of two containers that retain their addresses, which is gone afterwards."""
+    deploy(day.cluster, SERVICE, "nginx:1.8-alpine", "--scale", "2", "--retain-ip")
+    yield day.cluster
+    day.cluster.node("h1", "stack", "rm", "shop", "--yes")
+
+
+def running(cluster: Cluster, *hosts: str) -> dict[str, str]:
+    """Return the id in Docker and the image of each running container of the service, by name."""
+    shape = '{{.Label "io.rancher.container.name"}} {{.ID}} {{.Image}}'
+    found = dict[str, str]()
+    for host in hosts or ("h1", "h2"):
+        line = ["docker", "ps", "--filter", f"label=io.rancher.stack_service.name={SERVICE}", "--format", shape]
+        for row in cluster.lab.exec(host, line).stdout.splitlines():
+            name, _, rest = row.partition(" ")
+            found[name] = rest
+    return found
+
+
+def addresses(cluster: Cluster) -> set[str]:
+    """Return the addresses that the running containers have in Docker."""
+    shape = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+    found = set[str]()
+    for host in ("h1", "h2"):
+        ids = [each.split()[0] for each in running(cluster, host).values()]
+        found |= set(cluster.lab.exec(host, ["docker", "inspect", "-f", shape, *ids]).stdout.split())
+    return found
+
+
+def test_upgraded_service_goes_back_to_the_same_containers_or_keeps_the_new_ones(shop: Cluster) -> None:
+    before = running(shop)
+    assert sorted(before) == [*BOXES]
+    retained = addresses(shop)
+    shop.node("h1", "service", "upgrade", SERVICE, "nginx:1.9-alpine", *QUICK)
+    assert {image.split()[1] for image in running(shop).values()} == {"nginx:1.9-alpine"}
+    assert addresses(shop) == retained
+    shop.node("h2", "service", "rollback", SERVICE, "--steady", "0")
+    assert running(shop) == before
+    assert addresses(shop) == retained
+    shop.node("h2", "service", "upgrade", SERVICE, "nginx:1.9-alpine", "--finish", *QUICK)
+    after = running(shop)
+    assert sorted(after) == [*BOXES]
+    assert {image.split()[1] for image in after.values()} == {"nginx:1.9-alpine"}
+    ids = {
+        row.split()[0]
+        for host in ("h1", "h2")
+        for row in shop.lab.exec(host, ["docker", "ps", "-aq"]).stdout.splitlines()
+    }
+    assert not ids & {each.split()[0] for each in before.values()}, "the old containers are removed"
+
+
+def test_service_is_replaced_by_another_one(shop: Cluster) -> None:
+    shop.node("h1", "service", "create", f"{SERVICE}-v2", "nginx:1.9-alpine", "--scale", "0")
+    shop.node("h1", "service", "replace", SERVICE, f"{SERVICE}-v2", *QUICK)
+    assert running(shop) == {}
+    scales = {row["name"]: (row["state"], row["scale"]) for row in shop.rows("h1", "services")}
+    assert (scales["web"], scales["web-v2"]) == (("upgraded", 0), ("active", 2))

@@ -1,0 +1,34 @@
+"""Labs of test runs.  Each process has its own, for a machine may run the tests of several checkouts at once."""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from scripts.lablib import Lab, Layout, procs
+
+
+def lab_name(purpose: str) -> str:
+    """Return the name of this process's lab for a purpose."""
+    return f"{purpose}-{os.getpid()}"
+
+
+@contextmanager
+def own_lab(purpose: str, hosts: int) -> Iterator[Lab]:
+    """Bring up a lab, after those that ended runs have left; labs of runs that go on are not touched."""
+    for name in abandoned(purpose):
+        Lab(name).down()
+    made = Lab(lab_name(purpose))
+    try:
+        made.up(hosts)
+        yield made
+    finally:
+        made.down()
+
+
+def abandoned(purpose: str) -> list[str]:
+    """Return the labs for this purpose whose test run is gone."""
+    root = Layout.of("any").root
+    there = procs.labs().union(os.listdir(root) if root.exists() else ())
+    runs = {name: re.fullmatch(rf"{re.escape(purpose)}-(\d+)(-[a-z]+)?", name) for name in there}
+    return sorted(name for name, run in runs.items() if run is not None and not procs.is_alive(int(run[1])))
