@@ -13,7 +13,7 @@ from itertools import pairwise
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, padding, rsa
 from cryptography.x509.oid import ExtensionOID, NameOID, SignatureAlgorithmOID as Signed
 
 MAX_CHAIN = 10
@@ -109,6 +109,8 @@ def warnings_of(cert: str, chain: str | None, now: datetime) -> list[str]:
         found.append(f"it expires in {int(left // 86_400)} days: renew it")
     if now < leaf.not_valid_before_utc:
         found.append(f"it is not in force before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC")
+    if (digest := _old_digest(leaf)) is not None:
+        found.append(f"it is signed with {digest.name.upper()}, which browsers refuse: have it issued again")
     in_order = [leaf, *(each for each in others if each != leaf)]
     if not all(_is_issued_by(each, after) for each, after in pairwise(in_order)):
         found.append("its chain is not in order: put the certificate that issued it first, then that one's issuer")
@@ -216,6 +218,36 @@ def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bo
         certificate.verify_directly_issued_by(issuer)
     except UnsupportedAlgorithm:
         return True  # The names match; clients will check the signature.
-    except (InvalidSignature, ValueError, TypeError):
+    except ValueError:
+        return certificate.issuer == issuer.subject and _has_old_signature_of(certificate, issuer)
+    except (InvalidSignature, TypeError):
         return False
     return True
+
+
+def _has_old_signature_of(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Whether the issuer has signed with MD5 or SHA-1, which `verify_directly_issued_by` does not check."""
+    digest, signature, signed = _old_digest(certificate), certificate.signature, certificate.tbs_certificate_bytes
+    if digest is None:
+        return False
+    try:
+        match issuer.public_key():
+            case rsa.RSAPublicKey() as key:
+                key.verify(signature, signed, padding.PKCS1v15(), digest)
+            case ec.EllipticCurvePublicKey() as key:
+                key.verify(signature, signed, ec.ECDSA(digest))
+            case dsa.DSAPublicKey() as key:
+                key.verify(signature, signed, digest)
+            case _:
+                return False
+    except (InvalidSignature, *_UNREADABLE):
+        return False
+    return True
+
+
+def _old_digest(certificate: x509.Certificate) -> hashes.HashAlgorithm | None:
+    try:
+        digest = certificate.signature_hash_algorithm
+    except UnsupportedAlgorithm:
+        return None
+    return digest if isinstance(digest, hashes.MD5 | hashes.SHA1) else None
