@@ -27,7 +27,8 @@ class Index:
     def rows(self, table: Table) -> Sequence[Any]:
         """Return all rows of a table, ordered by id."""
         if table not in self._sorted:
-            self._sorted[table] = [row for _, row in sorted(getattr(self.state, table).items())]
+            rows = getattr(self.state, table)
+            self._sorted[table] = [rows[number] for number in sorted(rows)]
         return self._sorted[table]
 
     def owned(self, table: Table, environment_id: int) -> Sequence[Any]:

@@ -280,11 +280,13 @@ def labels_of(index: Index) -> Generator[None, None, dict[int, Label]]:
             holders.setdefault((row.environment_id, name, value), ([], []))[1].append(row)
             if next(steps) % AT_ONCE == 0:
                 yield
-    labels = {}
+    labels, since_pause = {}, 0
     for what, (hosts, containers) in holders.items():
         label = _label(*what, hosts, containers)
         labels[label.id] = label
-        if next(steps) % AT_ONCE == 0:
+        since_pause += len(hosts) + len(containers)
+        if since_pause >= AT_ONCE:
+            since_pause = 0
             yield
     return dict(sorted(labels.items()))
 
