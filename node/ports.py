@@ -3,7 +3,7 @@
 Each has an in-memory implementation, and one contract test that runs on both.
 """
 
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
@@ -16,6 +16,9 @@ from protocol.ids import Index, NodeId, Term
 
 USES_LABEL = "io.corral.uses"
 """The engine's ids of the containers whose volumes or network a container has."""
+
+Offload = Callable[..., Awaitable[Any]]
+"""Runs a function outside the event loop, as `trio.to_thread.run_sync` does."""
 
 
 class EngineVersion(msgspec.Struct, frozen=True, kw_only=True):

@@ -56,7 +56,7 @@ from node.config import PlainHttp
 from node.model import AuditEntry, RefusedError, host_of_node
 from node.plan.leader.features import outdated_members
 from node.plan.leader.quotas import QuotaAlarm
-from node.ports import Replica, Unavailable
+from node.ports import Offload, Replica, Unavailable
 from protocol.ids import NodeId
 
 READ_TIMEOUT = 5.0
@@ -112,6 +112,7 @@ class Api:
         lost: Callable[[], Collection[NodeId]] = frozenset,
         logs: ReadsLogs | None = None,
         audit: Callable[[AuditEntry], None] = lambda entry: None,
+        offload: Offload = trio.to_thread.run_sync,
     ) -> None:
         self._replica = replica
         self._now_ms = now_ms
@@ -141,7 +142,8 @@ class Api:
         self._access = access or Access(replica, (), now_ms=now_ms, clock=lambda: now_ms() / 1000, rng=rng)
         self._audit = audit
         self._index = Index(replica.state)
-        self._compressor = Compressor()
+        self._compressor = Compressor(offload)
+        self._offload = offload
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
         """Check the handshake of a websocket."""
@@ -195,7 +197,7 @@ class Api:
         if not exchange.is_html:
             return await self._compressor.compress(request, exchange.call, exchange.params, response)
         page = partial(self._page, request, response, exchange.call)
-        return page() if len(response.body) <= SMALL_PAGE_BYTES else await trio.to_thread.run_sync(page)
+        return page() if len(response.body) <= SMALL_PAGE_BYTES else await self._offload(page)
 
     async def _renew_index(self) -> None:
         """Forget what was computed for an earlier state; in pieces, because it may be 100,000 objects."""

@@ -27,7 +27,7 @@ from node.consensus.inbox import Inbox
 from node.consensus.local_replica import LocalReplica
 from node.consensus.output_order import durable_before, is_durable, split_sends
 from node.consensus.pause_detector import PauseDetector
-from node.consensus.ports import Offload, Storage, StoreFailedError, Transport as Transport
+from node.consensus.ports import Storage, StoreFailedError, Transport as Transport
 from node.consensus.proposals import Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
@@ -38,7 +38,7 @@ from node.logs import tell_error
 from node.model import Done, Refused, RefusedError, State
 from node.plan.host.troubles import Trouble
 from node.plan.leader.features import explain_needed_level, outdated_alarms
-from node.ports import MemberView, Unavailable
+from node.ports import MemberView, Offload, Unavailable
 from node.tasks.alarm import Alarm
 from node.tasks.beside import beside
 from node.tasks.notify import notify

@@ -8,11 +8,10 @@ from collections.abc import Awaitable, Callable
 
 from node.consensus.context import Context
 from node.consensus.leadership_transfer import LeadershipTransfer
-from node.consensus.ports import Offload
 from node.consensus.read_index import ReadIndex
 from node.consensus.state_check import StateCheck
 from node.model import State, host_of_node
-from node.ports import ConsensusView, FollowerView
+from node.ports import ConsensusView, FollowerView, Offload
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft

@@ -1,7 +1,7 @@
 """The ports of the consensus driver: a disk, a transport, listeners, and threads for long work."""
 
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Sequence
+from typing import Protocol
 
 from node.model import Change, State
 from node.store.errors import (
@@ -52,7 +52,3 @@ class Transport(Protocol):
 
 Applied = Callable[[State, Sequence[Change]], None]
 """Gets each new state with the rows that changed.  After a snapshot there are no rows: read everything."""
-
-
-Offload = Callable[..., Awaitable[Any]]
-"""Runs a function outside the event loop, usually in a thread."""

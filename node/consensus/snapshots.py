@@ -18,11 +18,12 @@ import trio
 from node.commands import AnyCommand
 from node.consensus.context import Context
 from node.consensus.crash_loop import CrashLoopGuard
-from node.consensus.ports import NoRoomError, Offload, Storage, StoreFailedError
+from node.consensus.ports import NoRoomError, Storage, StoreFailedError
 from node.logs import tell_error
 from node.model import Refused, State
 from node.plan.host.troubles import Trouble
 from node.plan.leader.log_limit import ENTRY_BYTES, LogLimit
+from node.ports import Offload
 from node.state import decode_state, encode_state
 from node.store.errors import NewerStateError
 from node.tasks.supervisor import Supervisor

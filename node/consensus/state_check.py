@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 import trio
 
 from node.consensus.context import Context
-from node.consensus.ports import Offload
 from node.model import State
 from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.ports import Offload
 from node.state import DIGEST_FORMAT, state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, decode_index, encode_index

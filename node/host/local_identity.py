@@ -5,8 +5,7 @@ from dataclasses import dataclass, field
 import msgspec
 import trio
 
-from node.consensus.ports import Offload
-from node.ports import Unavailable
+from node.ports import Offload, Unavailable
 from node.store.identity import DataFolder, Identity
 
 

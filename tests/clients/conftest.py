@@ -1,6 +1,6 @@
 """A node that clients can talk to, with hosts that do what is wanted."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 
 import pytest
 import trio
@@ -43,6 +43,11 @@ class Server:
         self.key = (made["publicValue"], made["secretValue"])
 
 
+async def _at_once(work: Callable[[], object], limiter: object = None) -> object:
+    """Work without a thread: virtual time does not wait for one, and the client would give up."""
+    return work()
+
+
 @pytest.fixture
 async def server(autojump_clock: MockClock) -> AsyncIterator[Server]:
     replica = FakeReplica()
@@ -52,7 +57,7 @@ async def server(autojump_clock: MockClock) -> AsyncIterator[Server]:
     assert key is not None
     feed = Feed(replica.now_ms, lambda: replica.applied_index)
     replica.listeners.append(feed.note)
-    api = Client(replica, sockets={"subscribe": SocketRoute(subscribing(feed))}).api
+    api = Client(replica, sockets={"subscribe": SocketRoute(subscribing(feed))}, offload=_at_once).api
     async with serving(api) as dial, trio.open_nursery() as nursery:
         nursery.start_soon(live, replica)
         await nursery.start(feed.run)

@@ -17,6 +17,7 @@ from node.api.calls.call import Call
 from node.api.http_server.errors import JSON
 from node.api.http_server.messages import Request, Response
 from node.api.resources.listing import Params
+from node.ports import Offload
 
 SMALL_BYTES = 4 * 1024
 """Answers up to this size fit into a few packets as they are."""
@@ -36,7 +37,8 @@ _REFUSED = re.compile(r"q=0(\.0*)?\Z")
 class Compressor:
     """Compresses the answers of one node, one large answer at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, offload: Offload = trio.to_thread.run_sync) -> None:
+        self._offload = offload
         self._thread = trio.CapacityLimiter(1)
 
     async def compress(self, request: Request, call: Call | None, params: Params, response: Response) -> Response:
@@ -51,7 +53,7 @@ class Compressor:
             return Response(response.status, response.body, headers)
         work = partial(zlib.compress, response.body, LEVEL, GZIP_FORMAT)
         is_quick = len(response.body) <= QUICK_BYTES
-        body = work() if is_quick else await trio.to_thread.run_sync(work, limiter=self._thread)
+        body = work() if is_quick else await self._offload(work, limiter=self._thread)
         return Response(response.status, body, (*headers, ("Content-Encoding", "gzip")))
 
 

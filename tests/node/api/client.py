@@ -16,6 +16,7 @@ from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.ring import ClusterKeys, derive_keys
 from node.model import AuditEntry
+from node.ports import Offload
 from protocol.seal import Keyring
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.replica import FakeReplica
@@ -64,6 +65,7 @@ class Client:
         usages: HostUsages | None = None,
         join_secrets: JoinSecrets | None = None,
         logs: ReadsLogs | None = None,
+        offload: Offload = trio.to_thread.run_sync,
     ) -> None:
         self.audited: list[AuditEntry] = []
         """What the audit log was told."""
@@ -85,6 +87,7 @@ class Client:
             logs=logs or NoLogs(),
             quota_alarms=lambda: replica.quotas.alarms,
             audit=self.audited.append,
+            offload=offload,
         )
         self.key = key
         self.token = token
