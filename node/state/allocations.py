@@ -40,8 +40,10 @@ class Allocations:
         self.of_service_on_host: dict[tuple[int, int], int] = defaultdict(int)
         self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
         """Host → its published ports."""
-        self.volumes: dict[tuple[int, str], dict[int, Container]] = {}
-        """Environment and name of a local volume → id → the placed containers that have it."""
+        self.volumes: dict[tuple[int, str], dict[int, int]] = {}
+        """Environment and name of a local volume → host → containers that have it there."""
+        self.volumes_of_service: dict[tuple[int, str], dict[int, int]] = {}
+        """Service and name of a local volume → host → its containers that have it, and are to stay there."""
         for container in containers:
             self.add(container)
 
@@ -76,8 +78,7 @@ class Allocations:
 
     def _add_placed(self, container: Container, host_id: int) -> None:
         self.rows_on_host[host_id][container.id] = container
-        for name in local_volumes(container.launch):
-            self.volumes.setdefault((container.environment_id, name), {})[container.id] = container
+        self._count_volumes(container, host_id, 1)
         if container.seen.external_id is not None:
             self.count_image(host_id, container.launch.image_uuid, 1)
         if container.address is not None:
@@ -108,11 +109,7 @@ class Allocations:
 
     def _discard_placed(self, container: Container, host_id: int) -> None:
         self.rows_on_host[host_id].pop(container.id, None)
-        for name in local_volumes(container.launch):
-            key = container.environment_id, name
-            self.volumes.get(key, {}).pop(container.id, None)
-            if not self.volumes.get(key):
-                self.volumes.pop(key, None)
+        self._count_volumes(container, host_id, -1)
         if container.seen.external_id is not None:
             self.count_image(host_id, container.launch.image_uuid, -1)
         if container.address is not None:
@@ -121,6 +118,12 @@ class Allocations:
             self.on_host[host_id] -= 1
             if container.service_id is not None:
                 self.of_service_on_host[container.service_id, host_id] -= 1
+
+    def _count_volumes(self, container: Container, host_id: int, change: int) -> None:
+        for name in local_volumes(container.launch):
+            _count_on_host(self.volumes, (container.environment_id, name), host_id, change)
+            if container.service_id is not None and container.desired != "removed":
+                _count_on_host(self.volumes_of_service, (container.service_id, name), host_id, change)
 
     def count_image(self, host_id: int, image: str, change: int) -> None:
         """Note that a host has one container more or less of an image."""
@@ -201,6 +204,16 @@ class Allocations:
     def numbers(self, service_id: int) -> set[int]:
         """The slots of a service that are in use."""
         return {row.number for row in self.by_service.get(service_id, {}).values() if row.number is not None}
+
+
+def _count_on_host(counts: dict[tuple[int, str], dict[int, int]], key: tuple[int, str], host_id: int, by: int) -> None:
+    """Change a count; hosts and keys without any are left out."""
+    hosts = counts.setdefault(key, {})
+    hosts[host_id] = hosts.get(host_id, 0) + by
+    if not hosts[host_id]:
+        del hosts[host_id]
+        if not hosts:
+            del counts[key]
 
 
 def _held_ports(container: Container) -> tuple[int | None, tuple[PortBinding, ...]]:

@@ -77,14 +77,12 @@ class VolumeHomes:
         return tuple(dict.fromkeys(found))
 
     def _homes(self, name: str) -> frozenset[int]:
-        rows = self._allocations.volumes.get((self._environment_id, name), {}).values()
-        return frozenset(row.host_id or 0 for row in rows).union(self._left.get(name, ()))
+        in_use = self._allocations.volumes.get((self._environment_id, name), ())
+        return frozenset(in_use).union(self._left.get(name, ()))
 
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the homes without a container of the service; only those that it has left itself, if there are any."""
-        rows = self._allocations.volumes.get((self._environment_id, name), {}).values()
-        own = (row for row in rows if service_id is not None and row.service_id == service_id)
-        vacant = homes.difference(row.host_id for row in own if row.desired != "removed")
+        vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
         return frozenset(each for each in vacant if self._left.get(name, {}).get(each) == (service_id or 0)) or vacant
 
     def _linked(self, names: Iterable[str]) -> Iterable[Service]:
