@@ -203,7 +203,7 @@ class Api:
         """Forget what was computed for an earlier state; in pieces, because it may be 100,000 objects."""
         if self._index.state is self._replica.state:
             return
-        old, self._index = self._index, Index(self._replica.state)
+        old, self._index = self._index, Index(self._replica.state, self._index)
         results = old.results()
         del old
         while results:
@@ -348,7 +348,7 @@ class Api:
     ) -> Call:
         state = self._replica.state
         if self._index.state is not state:
-            self._index = Index(state)
+            self._index = Index(state, self._index)
         return Call(
             state=state,
             log_index=self._replica.applied_index,

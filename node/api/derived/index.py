@@ -3,41 +3,64 @@
 Slow computations pause for other tasks (node.api.http_server.turns); requests that need the same index share the work.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from functools import cached_property
+from operator import attrgetter
 from typing import Any, TypeVar
 
-from node.model import Container, Service, State, Table
+from node.model import TABLES, Container, Service, State, Table
 
 T = TypeVar("T")
 Work = Callable[..., Generator[None, None, T]]
 """Computes something from an index's state, with pauses."""
 
 
+class _TableIndex:
+    """Lookups in one table.  States share a table until one of its rows changes."""
+
+    def __init__(self, rows: Mapping[int, Any]) -> None:
+        self.rows = rows
+        self._groups: dict[str, dict[int, list[Any]]] = {}
+
+    @cached_property
+    def ordered(self) -> Sequence[Any]:
+        numbers = sorted(self.rows)
+        # Rows are mostly in the order of their ids already, and looking each one up takes much longer.
+        return list(self.rows.values()) if numbers == list(self.rows) else [self.rows[each] for each in numbers]
+
+    def grouped(self, field: str) -> Mapping[int, Sequence[Any]]:
+        """Return the rows by the id in one of their fields, each group ordered by id."""
+        if field not in self._groups:
+            groups = defaultdict[Any, list[Any]](list)
+            for number, row in zip(map(attrgetter(field), self.ordered), self.ordered, strict=True):
+                groups[number].append(row)
+            groups.pop(None, None)
+            self._groups[field] = dict(groups)
+        return self._groups[field]
+
+
 class Index:
     """Lookups in one immutable state; keep it while that state is the newest."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, other: "Index | None" = None) -> None:
+        """`other` is the index of another state: what it knows of the tables that both have is not computed again."""
         self.state = state
-        self._sorted: dict[Table, list[Any]] = {}
-        self._owned: dict[Table, dict[int, list[Any]]] = {}
+        self._tables: dict[Table, _TableIndex] = {} if other is None else dict(other._tables)
+        for table in TABLES:
+            rows = getattr(state, table)
+            if table not in self._tables or self._tables[table].rows is not rows:
+                self._tables[table] = _TableIndex(rows)
         self._running: dict[tuple[Any, ...], Generator[None, None, Any]] = {}
         self._found: dict[tuple[Any, ...], Any] = {}
 
     def rows(self, table: Table) -> Sequence[Any]:
         """Return all rows of a table, ordered by id."""
-        if table not in self._sorted:
-            rows = getattr(self.state, table)
-            self._sorted[table] = [rows[number] for number in sorted(rows)]
-        return self._sorted[table]
+        return self._tables[table].ordered
 
     def owned(self, table: Table, environment_id: int) -> Sequence[Any]:
         """Return an environment's rows of a table, ordered by id."""
-        if table not in self._owned:
-            owned = self._owned[table] = {}
-            for row in self.rows(table):
-                owned.setdefault(row.environment_id, []).append(row)
-        return self._owned[table].get(environment_id, ())
+        return self._tables[table].grouped("environment_id").get(environment_id, ())
 
     def work_out(self, work: Work[Any], *of: Any) -> Iterator[None]:
         """Compute `work(index, *of)` with pauses, so that `found` can return it."""
@@ -63,25 +86,14 @@ class Index:
         """Return all that `work_out` has computed so far."""
         return list(self._found.values())
 
-    @cached_property
+    @property
     def containers_of_service(self) -> Mapping[int, Sequence[Container]]:
-        found: dict[int, list[Container]] = {}
-        for row in self.rows("containers"):
-            if row.service_id is not None:
-                found.setdefault(row.service_id, []).append(row)
-        return found
+        return self._tables["containers"].grouped("service_id")
 
-    @cached_property
+    @property
     def containers_of_host(self) -> Mapping[int, Sequence[Container]]:
-        found: dict[int, list[Container]] = {}
-        for row in self.rows("containers"):
-            if row.host_id is not None:
-                found.setdefault(row.host_id, []).append(row)
-        return found
+        return self._tables["containers"].grouped("host_id")
 
-    @cached_property
+    @property
     def services_of_stack(self) -> Mapping[int, Sequence[Service]]:
-        found: dict[int, list[Service]] = {}
-        for row in self.rows("services"):
-            found.setdefault(row.stack_id, []).append(row)
-        return found
+        return self._tables["services"].grouped("stack_id")

@@ -78,7 +78,7 @@ def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Ite
 
 def find_gone(call: Call, changes: Iterable[Change], before: State) -> Iterator[Key | None]:
     """Return the resources that the caller could see in the state `before`, and cannot see any more; with pauses."""
-    earlier = replace(call, state=before, index=Index(before))
+    earlier = replace(call, state=before, index=Index(before, call.index))
     for number, change in enumerate(changes, 1):
         if number % CHANGES_AT_A_TIME == 0:
             yield None

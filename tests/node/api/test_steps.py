@@ -57,9 +57,10 @@ class FullReplica(FakeReplica):
         return refused
 
     def take_back(self) -> None:
-        """Be full again, and no fuller; another object, so that nothing is known of it from before."""
+        """Be full again, and no fuller; with other tables, so that nothing is known of them from before."""
         self._indexes.undo(self._undo)
-        self._undo, self._state = [], msgspec.structs.replace(self._full)
+        containers, services = dict(self._full.containers), dict(self._full.services)
+        self._undo, self._state = [], msgspec.structs.replace(self._full, containers=containers, services=services)
 
     _undo: list[tuple[Any, Any]] = []
 
