@@ -8,17 +8,19 @@ from typing import TypeVar
 
 import trio
 
+from node.tasks.slices import SLICE
+
 ROWS_AT_A_TIME = 100
 """For rows that are only checked, or that are small."""
 RENDERED_AT_A_TIME = 10
-"""For rendered rows: the largest container takes a millisecond."""
+"""For rendered rows: the largest container takes a millisecond, a host with many ports more."""
 FILTERED_AT_A_TIME = 1000
 
 T = TypeVar("T")
 
 
 def with_checkpoints(rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIME) -> AsyncIterator[T]:
-    """Iterate over rows; let other tasks run after `at_a_time` rows, and at each pause."""
+    """Iterate over rows; let other tasks run after `at_a_time` rows, at each pause, and when the rows take long."""
     return _WithCheckpoints(iter(rows), at_a_time)
 
 
@@ -29,12 +31,14 @@ class _WithCheckpoints(AsyncIterator[T]):
         self._rows = rows
         self._at_a_time = at_a_time
         self._place = 0
+        self._slice_ends_at = trio.current_time() + SLICE
 
     async def __anext__(self) -> T:
         for row in self._rows:
             self._place += 1
-            if row is None or self._place % self._at_a_time == 0:
+            if row is None or self._place % self._at_a_time == 0 or trio.current_time() >= self._slice_ends_at:
                 await _pause()
+                self._slice_ends_at = trio.current_time() + SLICE
             if row is not None:
                 return row
         raise StopAsyncIteration

@@ -17,7 +17,7 @@ from node.api.calls.times import parse_date
 from node.api.definitions import definition_of_row
 from node.api.definitions.definition import Definition, Field, Values
 from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import RENDERED_AT_A_TIME, ROWS_AT_A_TIME, with_checkpoints
+from node.api.http_server.turns import RENDERED_AT_A_TIME, with_checkpoints
 from node.api.resources.output import Json, ResourceWriter, chosen_fields, embed, id_of, is_shown, render
 from node.api.resources.schemas import modifiers_of
 
@@ -26,7 +26,6 @@ MAX_LIMIT = 10_000
 MAX_FILTERS = 32
 MAX_VALUE = 4096
 """The longest value of a filter; no field that can be filtered is longer."""
-CONDITIONS_AT_A_TIME = 32
 LONG_TEXT = 4096
 """Texts longer than this take so long to search that other tasks must run between them."""
 
@@ -87,8 +86,7 @@ async def _choose(
 ) -> list[Any]:
     """Return the rows that the caller may see and the filters select, at most `most`."""
     chosen: list[Any] = []
-    at_a_time = max(1, CONDITIONS_AT_A_TIME // len(filters)) if filters else ROWS_AT_A_TIME
-    async for row in with_checkpoints(rows, at_a_time):
+    async for row in with_checkpoints(rows):
         if is_shown(call, definition, row) and (not filters or await _matches(call, definition, row, filters)):
             chosen.append(row)
             if len(chosen) == most:
@@ -163,11 +161,11 @@ def _values(call: Call, asked: Definition, row: Any) -> Values:
 
 async def _matches(call: Call, definition: Definition, row: Any, filters: Sequence[Filter]) -> bool:
     values = _values(call, definition, row)
-    for place, item in enumerate(filters, 1):
+    for item in filters:
         value = values.get(item.field)
         if not _holds(item, definition.fields[item.field], value):
             return False
-        if place % CONDITIONS_AT_A_TIME == 0 or (isinstance(value, str) and len(value) > LONG_TEXT):
+        if isinstance(value, str) and len(value) > LONG_TEXT:
             await trio.lowlevel.checkpoint()
     return True
 
