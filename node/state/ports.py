@@ -73,8 +73,9 @@ class _Claims:
         self.bits = tuple([(place, _bits_of(chosen)) for place, chosen in publics.items()])
 
 
-MANY_PORTS, MAX_ENDED = 16, 256
-"""How many ports a container must have to be remembered when it ends, and how many containers are remembered."""
+MANY_PORTS, MAX_ENDED = 16, 640
+"""How many ports a container must have to be remembered when it ends, and how many containers are remembered: more than
+can end in one step."""
 
 
 class HostPorts:

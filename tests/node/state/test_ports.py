@@ -21,7 +21,7 @@ from node.consensus.output_order import APPLY_BYTES_PER_STEP
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, LaunchConfig, PortBinding, RefusedError
 from node.state import apply_proposals, rehearse
 from node.state.indexes import indexes_of
-from node.state.ports import FIRST_CHOSEN_PORT, LAST_PORT, HostPorts, count_free, lowest_port, port_bit
+from node.state.ports import FIRST_CHOSEN_PORT, LAST_PORT, MAX_ENDED, HostPorts, count_free, lowest_port, port_bit
 from node.state.rules import MAX_PORTS, check_launch
 from tests.fakes.crowds import crowd, make_host, make_service, make_slot
 from tests.fakes.invariants import check_indexes
@@ -165,6 +165,7 @@ def test_as_many_containers_as_can_end_at_once_give_their_ports_back_in_a_moment
             for each in range(MAX_PORTS)
         )
         rows.append(replace(make_slot(number + 1, service, number, make_host(host + 1), ports), desired="removed"))
+    assert len(rows) <= MAX_ENDED
     state = crowd(3, [service], rows)
     reports = [
         ReportContainers(
