@@ -35,6 +35,8 @@ MAX_KEYS: Final = 8
 """Keys in one keyring: the one in use, the next one, and a few on their way out."""
 MAX_BOX_BYTES: Final = 512 * 1024
 """Longest plaintext of a box; boxes carry keys, passwords and small files."""
+MAX_KEPT_BYTES: Final = 64 * 1024
+"""Longest plaintext of `seal_kept`; nodes of every release open that much."""
 
 _KEY_ID_LABEL: Final = b"corral gossip key id v1"
 _BOX_LABEL: Final = b"corral sealed box v1"
@@ -113,8 +115,8 @@ def derive_key(key: bytes, purpose: bytes) -> bytes:
 
 def seal_kept(key: bytes, plaintext: bytes, *, nonce: bytes, context: bytes) -> bytes:
     """Return what only a holder of `key` can open, and only as what belongs to `context`; `nonce` is fresh."""
-    if len(plaintext) > MAX_BOX_BYTES:
-        raise ValueError(f"expected at most {MAX_BOX_BYTES} bytes to seal, got {len(plaintext)}")
+    if len(plaintext) > MAX_KEPT_BYTES:
+        raise ValueError(f"expected at most {MAX_KEPT_BYTES} bytes to seal, got {len(plaintext)}")
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"expected a nonce of {NONCE_BYTES} bytes, got {len(nonce)}")
     header = _VERSION_BYTE + key_id(key)
@@ -123,7 +125,7 @@ def seal_kept(key: bytes, plaintext: bytes, *, nonce: bytes, context: bytes) -> 
 
 def open_kept(keys: Iterable[bytes], blob: bytes, *, context: bytes) -> bytes:
     """Return what was sealed for `context` under one of `keys`, or raise AuthenticityError."""
-    if not DATAGRAM_SEAL_BYTES <= len(blob) <= DATAGRAM_SEAL_BYTES + MAX_BOX_BYTES or blob[0] != SEAL_VERSION:
+    if not DATAGRAM_SEAL_BYTES <= len(blob) <= DATAGRAM_SEAL_BYTES + MAX_KEPT_BYTES or blob[0] != SEAL_VERSION:
         raise AuthenticityError(f"expected a secret sealed in version {SEAL_VERSION}, got {len(blob)} other bytes")
     header, nonce = blob[: 1 + KEY_ID_BYTES], blob[1 + KEY_ID_BYTES : 1 + KEY_ID_BYTES + NONCE_BYTES]
     key = next((key for key in keys if key_id(key) == header[1:]), None)
