@@ -46,10 +46,10 @@ _FORMATS = {
     for name, pattern, expected in (
         ("cgroup_parent", _WORD, "a control group, such as jobs.slice,"),
         ("device_cgroup_rules", r"[acb] (?:\d{1,9}|\*):(?:\d{1,9}|\*) [rwm]{1,3}", "a rule such as c 188:* rw"),
-        ("dns_opt", r"[\w:.-]{1,64}", "one option of resolv.conf, such as timeout:2,"),
+        ("dns_opt", r"[A-Za-z0-9_:.-]{1,64}", "one option of resolv.conf, such as timeout:2,"),
         ("group_add", r"[^:\x00-\x1f]{1,255}", "the name or number of a group"),
-        ("net_alias", r"[\w-]{1,63}(?:\.[\w-]{1,63}){0,63}", "a name such as db or db.internal"),
-        ("platform", r"[\w.-]{1,32}(?:/[\w.-]{1,32}){0,2}", "a platform such as linux/arm64"),
+        ("net_alias", r"[A-Za-z0-9_-]{1,63}(?:\.[A-Za-z0-9_-]{1,63}){0,63}", "a name such as db or db.internal"),
+        ("platform", r"[A-Za-z0-9_.-]{1,32}(?:/[A-Za-z0-9_.-]{1,32}){0,2}", "a platform such as linux/arm64"),
         ("runtime", _WORD, "a runtime such as runc"),
         ("stop_signal", rf"(?i:(?:SIG)?(?:{_SIGNALS}))|[1-9]|[1-5]\d|6[0-4]", "a signal such as SIGQUIT"),
         ("storage_opt", _WORD, "an option such as size"),
@@ -60,7 +60,7 @@ _FORMATS = {
             "a parameter that each container has, such as net.core.somaxconn (set others on the hosts),",
         ),
         ("tmpfs", r"/[^\x00-\x1f]{1,4095}", "a folder such as /run"),
-        ("volume_options", r"[a-zA-Z0-9][\w.-]{1,254}", "the name of a volume"),
+        ("volume_options", r"[a-zA-Z0-9][A-Za-z0-9_.-]{1,254}", "the name of a volume"),
     )
 }
 """For texts, the entries of lists and the keys of maps."""
