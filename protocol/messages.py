@@ -34,8 +34,8 @@ class Kind(IntEnum):
     RENEW = 8
     PROBE = 9
     EXECUTE = 10
-    """As SUBMIT; the reply comes once the command is applied on the leader, and tells its result."""
-
+    """As SUBMIT; the reply comes once the command is applied on the leader, and tells its result.  Nodes send it only
+    below feature level 3, to learn why a command is refused."""
     READ_INDEX = 11
     """Ask the leader for the read index; no payload, and the reply is an index."""
     TRANSFER = 12
@@ -78,6 +78,9 @@ class SubmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array
     leader: NodeId | None
     """The leader, if it is another node."""
     detail: str = ""
+    refused: bytes | None = None
+    """The encoded result of a command that is refused for good.  Only from feature level 3 on: earlier releases cannot
+    read a reply that has it."""
 
 
 class ExecuteReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
@@ -110,6 +113,9 @@ _transfer_reply = msgspec.msgpack.Decoder(TransferReply)
 
 def encode(record: Submit | SubmitReply | ExecuteReply | TransferReply) -> bytes:
     """Return the record's bytes."""
+    if isinstance(record, SubmitReply) and record.refused is None:
+        # msgspec writes defaults into arrays, and earlier releases refuse a fourth element.
+        return _encoder.encode((record.accepted, record.leader, record.detail))
     return _encoder.encode(record)
 
 

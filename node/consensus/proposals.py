@@ -66,6 +66,13 @@ def decode_result(data: bytes) -> Result:
     return _results.decode(data)
 
 
+def _decode_refusal(data: bytes) -> Refused:
+    try:
+        return msgspec.msgpack.decode(data, type=Refused)
+    except UNREADABLE as error:
+        raise DecodeError(f"not a refusal: {tell_error(error)}") from None
+
+
 Verdicts = Mapping[str, AnyCommand | Refused | None]
 """By proposal id: the command to propose, or why it is refused; None if the leader cannot tell yet."""
 Judge = Callable[[Mapping[str, AnyCommand], int], Verdicts]
@@ -324,15 +331,21 @@ class Proposals:
             data = await self.transport.request(leader, Kind.SUBMIT, encode_record(submit), timeout=SUBMIT_TIMEOUT)
             reply = decode_submit_reply(data)
             waiting.is_out |= reply.accepted
-            if not reply.accepted and reply.leader is None:
+            if reply.refused is not None:
+                waiting.end(_decode_refusal(reply.refused))
+            elif not reply.accepted and reply.leader is None and not self._replies_have_refusals():
                 await self._ask_why(leader, waiting)
             return reply
         except (LinkDownError, RequestFailedError, DecodeError) as error:
             waiting.is_out = True  # The leader may have it, and only the reply was lost.
             return SubmitReply(False, None, f"the leader {leader[:8]} did not take it: {error}")
 
+    def _replies_have_refusals(self) -> bool:
+        state = self.state()
+        return state is not None and state.feature_level >= 3
+
     async def _ask_why(self, leader: NodeId, waiting: Waiting) -> None:
-        """Ask a leader why it did not take a change: a SubmitReply has no room for the reason."""
+        """Ask a leader why it did not take a change: below feature level 3 its reply has no room for the reason."""
         data = await self.transport.request(leader, Kind.EXECUTE, encode_record(waiting.submit), timeout=SUBMIT_TIMEOUT)
         reply = decode_execute_reply(data)
         result = None if reply.result is None else decode_result(reply.result)
@@ -356,8 +369,9 @@ class Proposals:
             return SubmitReply(False, self.leader(), str(offered.refusal))
         if waiting is not None:
             waiting.end(offered.refusal.refused)
+        refused = encode_result(offered.refusal.refused) if self._replies_have_refusals() else None
         # No leader is named, so that the sender does not try again.
-        return SubmitReply(False, None, str(offered.refusal))
+        return SubmitReply(False, None, str(offered.refusal), refused)
 
     def _why_not_here(self, size: int) -> str | None:
         if self.leader() != self.me:

@@ -15,6 +15,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, Stat
 from node.peers.link import Caller, LinkDownError
 from node.ports import Unavailable
 from node.state import MAX_RECENT
+from protocol.ids import NodeId
 from protocol.messages import (
     ExecuteReply,
     Kind,
@@ -139,7 +140,7 @@ def test_leader_tries_only_so_much_in_one_step() -> None:
 async def test_change_that_the_leader_refuses_for_good_is_refused_at_once_on_the_host_that_was_asked(
     autojump_clock: MockClock,
 ) -> None:
-    """The reply to a SUBMIT has no room for a result, so the leader is asked once more with EXECUTE."""
+    """Below feature level 3 the reply to a SUBMIT has no result, so the leader is asked once more with EXECUTE."""
     refused = Refused(code="Conflict", message="the environment is full", field="name")
 
     async def answer(kind: Kind, payload: bytes) -> bytes:
@@ -155,6 +156,50 @@ async def test_change_that_the_leader_refuses_for_good_is_refused_at_once_on_the
         await proposals.submit(stack("shop"), timeout=5)
     assert [kind for _, kind, _ in transport.requests] == [Kind.SUBMIT, Kind.EXECUTE]
     assert trio.current_time() < 0.1
+
+
+@pytest.mark.parametrize(("level", "kinds"), [(2, [Kind.SUBMIT, Kind.EXECUTE]), (3, [Kind.SUBMIT])])
+async def test_reply_to_a_submit_has_the_refusal_once_all_hosts_can_read_it(
+    level: int, kinds: list[Kind], autojump_clock: MockClock
+) -> None:
+    refused = Refused(code="Conflict", message="the environment is full", field="name")
+    state, raft, caller = msgspec.structs.replace(grown(1), feature_level=level), make_leader(1), Caller(ME, "h2")
+
+    def part(me: NodeId, transport: FakeTransport) -> Proposals:
+        return Proposals(me, transport, lambda: A, lambda: state, wake=lambda: None, rng=Random(1), retry_interval=0.1)
+
+    def propose() -> None:
+        leader.propose(raft, 1, 2.0)
+
+    leader = part(A, FakeTransport())
+    leader.judge, leader.wake = lambda commands, at: dict.fromkeys(commands, refused), propose
+
+    async def answer(kind: Kind, payload: bytes) -> bytes:
+        replies = list[bytes]()
+        if kind is Kind.EXECUTE:
+            leader.execute(caller, payload, replies.append)
+        else:
+            replies.append(await leader.answer(caller, payload))
+            assert len(msgspec.msgpack.decode(replies[0])) == (4 if level >= 3 else 3), "release 0.2.0 reads three"
+        return replies[0]
+
+    transport = FakeTransport(answer=answer)
+    with pytest.raises(RefusedError, match="the environment is full") as caught:
+        await part(ME, transport).submit(stack("shop"), timeout=5)
+    assert (caught.value.code, caught.value.field) == ("Conflict", "name")
+    assert [kind for _, kind, _ in transport.requests] == kinds
+
+
+async def test_refusal_that_cannot_be_read_ends_nothing(autojump_clock: MockClock) -> None:
+    async def answer(kind: Kind, payload: bytes) -> bytes:
+        return encode_record(SubmitReply(False, None, "no", encode_result(Done("stack", 7))))
+
+    transport = FakeTransport(answer=answer)
+    proposals = Proposals(
+        ME, transport, lambda: OTHER, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1
+    )
+    with pytest.raises(Unavailable, match="not a refusal"):
+        await proposals.submit(stack("shop"), timeout=0.25)
 
 
 async def test_change_that_may_be_in_the_log_is_not_called_refused_when_the_leader_takes_no_more(
@@ -190,7 +235,7 @@ async def test_proposal_keeps_its_age_once_the_leader_may_have_taken_it_while_it
     autojump_clock: MockClock,
 ) -> None:
     """What EXECUTE handed in may be in the log of a leader that has stepped down since."""
-    states, told = [grown(1)], list[int | None]()
+    states, told = [msgspec.structs.replace(grown(1), feature_level=2)], list[int | None]()
 
     async def answer(kind: Kind, payload: bytes) -> bytes:
         told.append(decode_submit(payload).since)
