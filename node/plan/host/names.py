@@ -26,7 +26,8 @@ from protocol.ids import NodeId
 DOMAIN = DEFAULT_DOMAIN
 METADATA_NAME = f"rancher-metadata.{DOMAIN}"
 DNS_LABEL = "io.rancher.container.dns"
-MAX_SEARCH_CHARS = 255
+MAX_SEARCH_CHARS = 255 - len("search \n")
+"""musl ignores a line of resolv.conf with more than 255 characters."""
 MAX_LABEL = 63
 """A longer container name cannot be queried, so it gets no record."""
 

@@ -248,6 +248,8 @@ def test_search_line_stays_short_enough_for_musl() -> None:
     search = resolv_conf_of(state.containers[1], state, many).splitlines()[0].removeprefix("search ")
     assert search.startswith("rancher.internal 0xxx")
     assert 200 < len(search) <= 255
+    lines = [resolv_conf_of(state.containers[1], state, (*many[:4], "y" * n)).splitlines(True)[0] for n in range(1, 60)]
+    assert max(map(len, lines)) == 255, "with the word and the line's end: musl reads lines into 256 bytes"
 
 
 def with_alias(state: State, name: str, *services: int, **fields: Any) -> State:
