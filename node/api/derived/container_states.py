@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from node.api.definitions.common import api_name
 from node.model import Container
+from node.plan.host.names import DNS_LABEL, uses_names
 from node.state.health import START_ONCE, has_ended
 
 _RUNNING = {"none": "creating", "pulling": "creating", "gone": "creating", "created": "starting"}
@@ -67,6 +68,8 @@ def without_effect(row: Container) -> str | None:
     why, fields = WITHOUT_EFFECT.get(launch.network_mode, ("", ()))
     if names := [api_name(field) for field in fields if getattr(launch, field)]:
         found.append(f"no effect of {', '.join(names)}: {why}")
+    if launch.dns and launch.network_mode == "host" and uses_names(launch):
+        found.append(f"no effect of dns: with {DNS_LABEL} on its host's network, it has the resolvers of its host")
     if launch.net_alias and row.service_id is None:
         found.append("no effect of netAlias: aliases are names in a stack, for containers of services")
     policy = launch.restart_policy or "always"

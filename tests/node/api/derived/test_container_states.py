@@ -7,6 +7,7 @@ import pytest
 
 from node.api.derived.container_states import container_message, container_state
 from node.model import Container, ContainerStatus, LaunchConfig
+from node.plan.host.names import DNS_LABEL
 
 PLACED = Container(
     id=1, uuid="u", created=0, environment_id=5, name="c", launch=LaunchConfig(image_uuid="docker:x"), host_id=1
@@ -56,6 +57,9 @@ def test_container_shows_the_state_its_row_is_in(changes: dict[str, Any], seen: 
         ({"network_mode": "none", "dns": ("192.0.2.1",), "publish_all_ports": True}, False, "publishAllPorts, dns"),
         ({"restart_policy": "no"}, True, "the label io.rancher.container.start_once=true"),
         ({"restart_policy": "no"}, False, None),
+        ({"network_mode": "host", "dns": ("192.0.2.1",), "labels": {DNS_LABEL: "true"}}, False, "no effect of dns"),
+        ({"network_mode": "host", "dns": ("192.0.2.1",)}, False, None),
+        ({"network_mode": "bridge", "dns": ("192.0.2.1",), "labels": {DNS_LABEL: "true"}}, False, None),
         ({"restart_policy": "always", "ports": ("80:80",), "dns": ("192.0.2.1",)}, True, None),
     ],
 )
