@@ -1,8 +1,9 @@
 """Parses Docker's log and attach streams: demultiplexes the frames, and splits logs into lines.
 
 A frame has a header of eight bytes with the source and the length (Docker Engine API, "Attach to a container").  A log
-message begins with its time; Docker splits a long one into several frames, each with a time.  Input may come in pieces
-of any size.  At most one header and one bounded line for each source are buffered.
+message begins with its time; Docker splits a long one into several frames, each with a time; a terminal has no frames,
+but these times too.  Input may come in pieces of any size.  At most one header and one bounded line for each source
+are buffered.
 """
 
 import re
@@ -11,7 +12,9 @@ from node.ports import BOTH, UNFINISHED, LogLine
 
 HEAD_BYTES = 8
 MAX_LINE_BYTES = 64 * 1024
-"""Longer lines are split into parts of this length."""
+"""Longer lines are split into parts of at most this length."""
+MAX_STAMP_BYTES = 36
+"""A time with nanoseconds and an offset, and the space after it."""
 
 _STAMP = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)")
 
@@ -54,16 +57,24 @@ class LineCutter:
     def __init__(self, kind: int) -> None:
         self._kind = kind
         self._held = b""
+        self._opening: bytes | None = None
+        """The first bytes of the next part of a long line, until its time is complete."""
 
     def feed(self, data: bytes, *, begins: bool = False) -> list[LogLine]:
         """Return the lines that `data` completes; `begins` if a frame begins with it."""
         if begins and self._held:
-            # The next part of a long line: drop its time.  An empty piece announces the data that follows.
-            data = _without_stamp(data)
-        *whole, self._held = (self._held + data).split(b"\n")
+            self._held, self._opening = self._held + (self._opening or b""), b""
+        if self._opening is not None:
+            self._opening += data
+            if len(self._opening) < MAX_STAMP_BYTES and b" " not in data and b"\n" not in data:
+                return []
+            data, self._opening = _without_stamp(self._opening), None
+        pieces = (self._held + data).split(b"\n")
+        *whole, self._held = map(_without_repeated_stamp, pieces) if self._kind == BOTH else pieces
         lines = [self._line(each) for each in whole]
         while len(self._held) > MAX_LINE_BYTES:
-            end = character_start(self._held, MAX_LINE_BYTES)
+            # The last bytes may be half of a repeated time.
+            end = character_start(self._held, MAX_LINE_BYTES - MAX_STAMP_BYTES)
             part, rest = self._held[:end], self._held[end:]
             lines.append(self._parse(part, self._kind | UNFINISHED))
             stamp = _STAMP.match(part)
@@ -72,7 +83,7 @@ class LineCutter:
 
     def end(self) -> list[LogLine]:
         """Return the last line, if it has no line ending."""
-        held, self._held = self._held, b""
+        held, self._held, self._opening = self._held + (self._opening or b""), b"", None
         return [self._line(held)] if held else []
 
     def _line(self, text: bytes) -> LogLine:
@@ -97,13 +108,18 @@ def _without_stamp(data: bytes) -> bytes:
     return data[stamp.end() + 1 :] if stamp else data
 
 
+def _without_repeated_stamp(line: bytes) -> bytes:
+    """Drop the times inside a long line of a terminal: Docker gives each part the time of the first."""
+    stamp = _STAMP.match(line)
+    return line if stamp is None else stamp[0] + line[stamp.end() :].replace(stamp[0] + b" ", b"")
+
+
 class LogCutter:
     """Splits a container's log into lines."""
 
     def __init__(self, *, has_terminal: bool) -> None:
         self._demultiplexer = None if has_terminal else Demultiplexer()
         self._cutters: dict[int, LineCutter] = {}
-        self._announced = False
 
     def feed(self, data: bytes) -> list[LogLine]:
         """Return the lines that `data` completes."""
@@ -111,8 +127,6 @@ class LogCutter:
             return self._cutter(BOTH).feed(data)
         lines: list[LogLine] = []
         for kind, piece, begins in self._demultiplexer.feed(data):
-            begins = begins or self._announced
-            self._announced = begins and not piece
             lines += self._cutter(kind).feed(piece, begins=begins)
         return lines
 

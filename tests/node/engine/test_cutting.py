@@ -37,9 +37,20 @@ def test_terminal_has_no_frames_and_ends_lines_with_two_characters(step: int) ->
     assert cut(data, step=step, has_terminal=True) == [LogLine(BOTH, AT, b"one"), LogLine(BOTH, AT, b"two")]
 
 
-def test_long_line_that_came_in_several_messages_is_one_line() -> None:
-    data = frame(OUT, stamped(b"a" * 100)) + frame(OUT, stamped(b"b" * 100 + b"\n"))
-    assert cut(data, step=10_000) == [LogLine(OUT, AT, b"a" * 100 + b"b" * 100)]
+@pytest.mark.parametrize("has_terminal", [True, False])
+def test_long_line_that_came_in_several_messages_is_one_line(has_terminal: bool) -> None:
+    parts = [stamped(b"a" * 100), stamped(b"b"), stamped(b"c" * 100 + b"\n")]
+    data = b"".join(parts if has_terminal else (frame(OUT, part) for part in parts))
+    whole = LogLine(BOTH if has_terminal else OUT, AT, b"a" * 100 + b"b" + b"c" * 100)
+    for step in range(1, len(data) + 1):
+        assert cut(data, step=step, has_terminal=has_terminal) == [whole], step
+
+
+def test_time_inside_a_line_of_a_terminal_is_dropped_also_where_the_line_is_cut() -> None:
+    for length in range(MAX_LINE_BYTES - 80, MAX_LINE_BYTES + 5):
+        data = stamped(b"a" * length) + stamped(b"b\r\n")
+        lines = cut(data, step=MAX_LINE_BYTES + 1, has_terminal=True)
+        assert b"".join(line.line for line in lines) == b"a" * length + b"b", length
 
 
 def test_line_without_end_is_given_in_parts_of_bounded_length() -> None:
