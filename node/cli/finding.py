@@ -70,6 +70,17 @@ def find_running(session: Session, text: str) -> Candidate:
     raise CliError(f"no container of {service.names[0]} is running", states or "it has none", try_)
 
 
+def check_offers(container: Candidate, action: str, what: str) -> None:
+    """Raise an error that begins with `what` if the container lacks an action of running ones."""
+    if action not in (container.row.get("actions") or {}):
+        name, state = container.names[0], container.row["state"]
+        remedies = {
+            "stopped": f"`node container start {name}`",
+            "paused": f"`docker unpause` on its host, or `node container restart {name}`",
+        }
+        raise CliError(what, f"it is {state}", remedies.get(state, f"see `node logs {name}` and `node container ls`"))
+
+
 def containers_of(session: Session, service: Candidate) -> list[Candidate]:
     """Return the containers that a service has now."""
     return candidates_of(session.client.list(f"{session.path('service', service.id)}/instances"))

@@ -16,6 +16,7 @@ from dnslib import QTYPE, RCODE, DNSError, DNSRecord
 from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.cli.completing import complete_names
 from node.cli.errors import FAILED, CliError
+from node.cli.finding import check_offers, find_running
 from node.cli.lazy import Command, Group
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column
@@ -69,10 +70,10 @@ class Answer:
 @click.option(
     "--from",
     "container",
-    metavar="CONTAINER",
+    metavar="CONTAINER|SERVICE",
     required=True,
-    shell_complete=complete_names("container"),
-    help="Ask as this container does.",
+    shell_complete=complete_names("container", "service"),
+    help="Ask as this container does, or one of this service.",
 )
 @click.option("--type", "qtype", type=click.Choice(TYPES, case_sensitive=False), help="Record type; default: A.")
 @click.option("--messages", is_flag=True, help="Print the whole messages, as dig does.")
@@ -84,11 +85,8 @@ def lookup(session: Session, name: str, container: str, qtype: str | None, messa
 
     Exits with 1 if no server knows the name.
     """
-    found = session.find("container", container)
-    if "lookup" not in (found.row.get("actions") or {}):
-        raise CliError(
-            f"{found.names[0]} cannot ask", f"it is {found.row['state']}", f"`node container start {found.names[0]}`"
-        )
+    found = find_running(session, container)
+    check_offers(found, "lookup", f"{found.names[0]} cannot ask")
     asker = _Asker(session, found.id, _host_of(session, found.row))
     answers = asker.look_up(name, qtype)
     if messages:

@@ -19,7 +19,7 @@ import click
 from node.cli.completing import complete_names
 from node.cli.ending import clean_ending
 from node.cli.errors import CliError, Interrupted, typed, where_to_look
-from node.cli.finding import find_running
+from node.cli.finding import check_offers, find_running
 from node.cli.lazy import CONTEXT_SETTINGS, Command
 from node.cli.options import reach_options
 from node.cli.session import Session, pass_session
@@ -54,8 +54,7 @@ def command(session: Session, container: str, words: tuple[str, ...], interactiv
         raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
     found = find_running(session, container)
     name = found.names[0]
-    if "execute" not in (found.row.get("actions") or {}):
-        raise CliError(f"nothing can run in {name}", f"it is {found.row['state']}", f"`node container start {name}`")
+    check_offers(found, "execute", f"nothing can run in {name}")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:

@@ -3,6 +3,9 @@
 import pytest
 
 from node.cli.commands.dns import expand_name
+from node.cli.errors import CliError
+from node.cli.finding import check_offers
+from node.cli.names import candidates_of
 from node.host.resolvers import ResolvConf
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -82,3 +85,17 @@ def test_container_that_does_not_run_and_host_that_is_away_say_so(typed: Typed, 
     assert "host h2: node is down" in typed("dns", "lookup", "web", "--from", box).err
     typed("container", "stop", box)
     assert "`node container start box`" in typed("dns", "lookup", "web", "--from", box).err
+
+
+def test_service_asks_through_one_of_its_containers(typed: Typed) -> None:
+    assert typed("service", "create", "shop/box", "busybox", "--create-stack").code == 0
+    assert typed("dns", "lookup", "web", "--from", "shop/box").code == 0
+
+
+@pytest.mark.parametrize(
+    ("state", "remedy"), [("stopped", "container start box"), ("paused", "docker unpause"), ("starting", "logs box")]
+)
+def test_remedy_fits_the_state_of_a_container_that_does_not_run(state: str, remedy: str) -> None:
+    with pytest.raises(CliError) as caught:
+        check_offers(candidates_of([{"id": "1i1", "name": "box", "state": state}])[0], "lookup", "box cannot ask")
+    assert remedy in str(caught.value.try_)
