@@ -291,7 +291,8 @@ def _count(row: Json) -> str:
     if row.get("scale") is None:
         return ""
     if is_global(row):
-        return f", {count_running(row)} containers run"
+        running = count_running(row)
+        return ", 1 container runs" if running == 1 else f", {running} containers run"
     return f", {count_running(row)} of {row.get('scale')} containers run"
 
 

@@ -246,6 +246,9 @@ def test_global_service_has_no_wanted_number() -> None:
     answer = node.get
     node.get = lambda path, **params: {**answer(path, **params), "launchConfig": labels}  # type: ignore[method-assign]
     assert look(session_of(node), GOAL).text == "active, 30 containers run"
+    one = {"launchConfig": labels, "currentScale": 1}
+    node.get = lambda path, **params: {**answer(path, **params), **one}  # type: ignore[method-assign]
+    assert look(session_of(node), GOAL).text == "active, 1 container runs"
 
 
 def test_scale_counts_containers_without_their_sidekicks() -> None:
