@@ -16,6 +16,7 @@ import trio
 
 from dns.foreign import is_answer_to
 from dns.upstream import Address, parse_server
+from dns.zone import NAMESERVER_ADDRESS
 from node.host.resolvers import parse_resolv_conf
 from node.logs import tell_error
 from node.model import Container, State, host_of_node
@@ -71,6 +72,8 @@ class Lookups:
     link: Asks
     forwards_to: Callable[[], tuple[str, ...]] = tuple
     """Returns the resolvers of this host."""
+    stand_in: str | None = None
+    """Where the DNS server listens if containers are only in memory, and have no network with its address."""
 
     async def ask(self, container: Container, query: bytes) -> Lookup:
         """Send `query` as a container does; raise LookupFailed if its host cannot."""
@@ -106,7 +109,8 @@ class Lookups:
             raise LookupFailed(str(error)) from None
         tries: list[Try] = []
         for server in parse_resolv_conf(network.resolv_conf).servers[:MAX_SERVERS]:
-            tries.append(await _try(network.pid, server, query))
+            where = self.stand_in if self.stand_in and server == NAMESERVER_ADDRESS else server
+            tries.append(await _try(network.pid, server, where, query))
             if tries[-1].answer:
                 break
         return Lookup(network.resolv_conf, tuple(tries), self._forwards_to(row))
@@ -116,12 +120,12 @@ class Lookups:
         return row.launch.dns if row.launch.dns and row.launch.network_mode != "host" else self.forwards_to()
 
 
-async def _try(pid: int, server: str, query: bytes) -> Try:
+async def _try(pid: int, server: str, where: str, query: bytes) -> Try:
     began = trio.current_time()
     answer, error = b"", f"no answer within {TRY_TIMEOUT:.0f} s"
     with trio.move_on_after(TRY_TIMEOUT):
         try:
-            address = parse_server(server)
+            address = parse_server(where)
             sock = await trio.to_thread.run_sync(open_socket_in, pid, address)
             answer, error = await _ask(trio.socket.from_stdlib_socket(sock), query), ""
         except (OSError, ValueError) as failed:

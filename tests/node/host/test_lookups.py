@@ -66,6 +66,15 @@ async def test_servers_of_the_container_are_asked_in_order_on_its_host(container
     assert "search a.example" in found.resolv_conf
 
 
+async def test_container_in_memory_asks_where_the_dns_server_listens() -> None:
+    async with outside_resolver() as resolver:
+        network, state = two_hosts("nameserver 169.254.169.250\n")
+        for each in network.hosts.values():
+            each.stand_in = resolver.server
+        found = await network.hosts[node_id(1)].ask(state.containers[1], ask("example.com"))
+    assert [(each.server, addresses_in(each.answer)) for each in found.tries] == [("169.254.169.250", ["192.0.2.0"])]
+
+
 async def test_container_that_cannot_ask_says_why() -> None:
     network, state = two_hosts("")
     asker = network.hosts[node_id(1)]
