@@ -1,12 +1,13 @@
 """The lab's rules that need no kernel: names, addresses, whose process is whose, equal bytes for equal images."""
 
 import json
+import shutil
 import tarfile
 from pathlib import Path
 
 import pytest
 
-from scripts.lablib import LabError, Layout, ground, layout
+from scripts.lablib import Lab, LabError, Layout, ground, layout
 from scripts.lablib.imagetar import Image, write_archive
 from scripts.lablib.procs import is_daemon
 
@@ -89,3 +90,18 @@ def test_archive_holds_a_shared_layer_once(tmp_path: Path) -> None:
         manifest = json.load(listed)
     assert len([name for name in entries if name.endswith("layer.tar")]) == 2
     assert [image["RepoTags"] for image in manifest] == [["x:1"], ["y:1"]]
+
+
+def test_programs_of_another_engine_come_before_those_of_the_machine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CORRAL_LAB_ROOT", str(tmp_path))
+    lab, engine = Lab("other"), tmp_path / "docker-28"
+    engine.mkdir()
+    with pytest.raises(LabError, match="has no program dockerd"):
+        lab.up(1, engine_bin=engine)
+    (engine / "dockerd").touch(0o755)
+    lab.layout.folder.mkdir()
+    lab._use_engine(engine)
+    found = shutil.which("dockerd", path=lab.environment("h1")["PATH"])
+    assert Path(found or "").resolve() == (engine / "dockerd").resolve()
