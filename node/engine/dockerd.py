@@ -45,11 +45,12 @@ from node.ports import (
     NetworkSpec,
     SecretFiles,
 )
+from node.state.engine_rules import OPEN_SYSTEM_PATHS
 from node.store.files import write_private
 
 CLUSTER_LABEL = "io.corral.cluster"
-LEAST_SHARES = 2
-"""Linux takes no fewer."""
+LEAST_SHARES, MOST_SHARES = 2, 262_144
+"""Linux takes no others, and runc then starts no container."""
 UUID_LABEL = "io.rancher.container.uuid"
 NAME_LABEL = "io.rancher.container.name"
 MTU_OPTION = "com.docker.network.driver.mtu"
@@ -569,9 +570,15 @@ def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Pat
     host_config |= {theirs: said[ours] for ours, theirs in (HOST_CONFIG | NEWER_HOST_CONFIG).items() if ours in said}
     if launch.ulimits:
         host_config["Ulimits"] = [{"Name": each.name, "Soft": each.soft, "Hard": each.hard} for each in launch.ulimits]
-    if launch.milli_cpu_reservation and launch.cpu_shares is None:
+    shares = launch.cpu_shares
+    if launch.milli_cpu_reservation and shares is None:
         # When processors are busy, each container gets at least what it has reserved: a whole one is 1024 shares.
-        host_config["CpuShares"] = max(LEAST_SHARES, launch.milli_cpu_reservation * 1024 // 1000)
+        shares = launch.milli_cpu_reservation * 1024 // 1000
+    if shares:
+        host_config["CpuShares"] = min(max(LEAST_SHARES, shares), MOST_SHARES)
+    if OPEN_SYSTEM_PATHS in launch.security_opt:
+        others = [each for each in launch.security_opt if each != OPEN_SYSTEM_PATHS]
+        host_config |= {"SecurityOpt": others, "MaskedPaths": [], "ReadonlyPaths": []}
     return host_config
 
 

@@ -12,10 +12,13 @@ from ipaddress import ip_address
 from node.model import LaunchConfig, RefusedError
 from node.state.option_rules import check_options, wrong_format
 
+DNS_LABEL = "io.rancher.container.dns"
 MAX_HOSTNAME = 64
 """Linux allows no more."""
 LEAST_MEMORY = 6 * 2**20
 LAST_USER = 2**31 - 1
+OPEN_SYSTEM_PATHS = "systempaths=unconfined"
+"""A security option that engines do not know: their clients turn it into empty lists of hidden paths."""
 
 _VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+\Z")
 _ACCESS = frozenset({"ro", "rw"})
@@ -25,10 +28,34 @@ _CONSISTENCY = frozenset({"consistent", "cached", "delegated"})
 _KINDS_OF_OPTIONS = (_ACCESS, _PROPAGATION, _LABELS, _CONSISTENCY, frozenset({"nocopy"}))
 """Of each kind, a volume has at most one."""
 _PROCESSORS = re.compile(r"[0-9]{1,5}(?:-[0-9]{1,5})?(?:,[0-9]{1,5}(?:-[0-9]{1,5})?)*\Z")
-_SECURITY = frozenset({"apparmor", "label", "seccomp", "systempaths", "no-new-privileges"})
+_SECURITY = frozenset(
+    {
+        "apparmor",
+        "label",
+        "seccomp",
+    }
+)
+_SWITCHES = ("no-new-privileges", "writable-cgroups")
+"""Security options that need no value."""
 _JSON_FILE = frozenset(
     {"compress", "env", "env-regex", "labels", "labels-regex", "max-buffer-size", "max-file", "max-size", "mode", "tag"}
 )
+_BOOLEAN = re.compile("[01tTfF]|[tT]rue|TRUE|[fF]alse|FALSE")
+_SIZE = re.compile(r"(?=.*[1-9])[0-9.]{1,30} ?[kKmMgGtTpP]?[iI]?[bB]?")
+_LOG_VALUES = {
+    "compress": (_BOOLEAN, "true or false"),
+    "max-file": (re.compile("0*[1-9][0-9]{0,17}"), "a number from 1"),
+    "max-size": (_SIZE, "a size such as 10m"),
+    "mode": (re.compile("|blocking|non-blocking"), "blocking or non-blocking"),
+}
+"""Options of the drivers json-file and local."""
+
+
+def uses_names(launch: LaunchConfig) -> bool:
+    """Whether a container asks our DNS server: all on the overlay do, and others if their label says so."""
+    return launch.network_mode == "managed" or (
+        launch.network_mode in ("host", "bridge") and launch.labels.get(DNS_LABEL) == "true"
+    )
 
 
 def check_for_engine(launch: LaunchConfig) -> None:
@@ -36,7 +63,7 @@ def check_for_engine(launch: LaunchConfig) -> None:
     _check_volumes(launch)
     _check_memory(launch)
     _check_names(launch)
-    if launch.cpu_set is not None and launch.cpu_set and not _PROCESSORS.match(launch.cpu_set):
+    if launch.cpu_set and not _are_processors(launch.cpu_set):
         raise wrong_format("cpuSet", "processors such as 0-2,4", launch.cpu_set)
     for option in launch.security_opt:
         _check_security(option)
@@ -44,11 +71,17 @@ def check_for_engine(launch: LaunchConfig) -> None:
     check_options(launch)
 
 
+def _are_processors(text: str) -> bool:
+    ranges = (each.split("-") for each in text.split(","))
+    return _PROCESSORS.match(text) is not None and all(int(ends[0]) <= int(ends[-1]) for ends in ranges)
+
+
 def _check_volumes(launch: LaunchConfig) -> None:
-    taken = {"/etc/resolv.conf": "the cluster's own: use dns and dnsSearch"} if _has_our_names(launch) else {}
+    taken = {"/etc/resolv.conf": "the cluster's own: use dns and dnsSearch"} if uses_names(launch) else {}
     for volume in launch.data_volumes:
         source, _, rest = volume.partition(":")
         inside, _, options = rest.partition(":")
+        _check_mount_point(inside or source)
         if not rest:
             continue
         if not source.startswith("/") and not _VOLUME_NAME.match(source):
@@ -56,18 +89,15 @@ def _check_volumes(launch: LaunchConfig) -> None:
             remedy += "letters, digits, _, . or -"
             raise RefusedError("InvalidFormat", f"{source[:80]!a} is neither: {remedy}", "dataVolumes")
         place = posixpath.normpath(inside)
-        if place in ("/", "//"):
-            raise RefusedError(
-                "InvalidOption", "a volume cannot replace / of a container: name a folder", "dataVolumes"
-            )
         if place in taken:
             raise RefusedError("NotUnique", f"{place[:80]} in the container is {taken[place]}", "dataVolumes")
         taken[place] = "given twice: leave out one of the volumes"
         _check_mount_options(options, is_folder=source.startswith("/"))
 
 
-def _has_our_names(launch: LaunchConfig) -> bool:
-    return launch.network_mode == "managed"
+def _check_mount_point(path: str) -> None:
+    if posixpath.normpath(path) in ("/", "//"):
+        raise RefusedError("InvalidOption", "a volume cannot replace / of a container: name a folder", "dataVolumes")
 
 
 def _check_mount_options(options: str, *, is_folder: bool) -> None:
@@ -126,7 +156,8 @@ def _is_ip(text: str) -> bool:
 
 def _check_security(option: str) -> None:
     name, _, value = option.replace(":", "=", 1).partition("=") if "=" not in option else option.partition("=")
-    if name not in _SECURITY or (not value and name != "no-new-privileges"):
+    is_switch = name in _SWITCHES and (option == name or _BOOLEAN.fullmatch(value) is not None)
+    if not (is_switch or (name in _SECURITY and value) or option == OPEN_SYSTEM_PATHS):
         raise wrong_format("securityOpt", "apparmor=PROFILE, label=…, seccomp=unconfined or no-new-privileges", option)
     if name == "seccomp" and value not in ("unconfined", "builtin") and not value.lstrip().startswith("{"):
         # Docker's own command line reads the file and sends its text.
@@ -134,6 +165,12 @@ def _check_security(option: str) -> None:
 
 
 def _check_log(driver: str | None, options: Mapping[str, str]) -> None:
-    unknown = sorted(options.keys() - _JSON_FILE) if driver == "json-file" else []
-    if unknown:
-        raise wrong_format("logConfig", f"options of json-file ({', '.join(sorted(_JSON_FILE))})", unknown[0])
+    if driver not in ("json-file", "local"):
+        return
+    for name, value in sorted(options.items()):
+        # Every driver takes the options of Docker's cache for logs.
+        if name not in _JSON_FILE and not name.startswith("cache-"):
+            raise wrong_format("logConfig", f"options of {driver} ({', '.join(sorted(_JSON_FILE))})", name)
+        pattern, expected = _LOG_VALUES.get(name, (None, ""))
+        if pattern is not None and not pattern.fullmatch(value):
+            raise wrong_format("logConfig", f"{expected} as {name}", value)

@@ -68,6 +68,10 @@ _ULIMITS = (
     *("core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio"),
     *("rttime", "sigpending", "stack"),
 )
+_TMPFS_OPTION = re.compile(
+    "|defaults|ro|rw|a?sync|dirsync|remount|(?:no)?(?:suid|dev|exec|mand|atime|diratime|relatime|strictatime)"
+    "|r?(?:bind|unbindable|private|shared|slave)|(?:size|mode|uid|gid|nr_inodes|nr_blocks|mpol)=.*"
+)
 
 
 def check_options(launch: LaunchConfig) -> None:
@@ -138,6 +142,9 @@ def _check_tmpfs(launch: LaunchConfig) -> None:
     for path in sorted(launch.tmpfs):
         if posixpath.normpath(path) in taken:
             raise wrong_format("tmpfs", "a folder that is neither / nor a volume", path)
+        for option in launch.tmpfs[path].split(","):
+            if not _TMPFS_OPTION.fullmatch(option):
+                raise wrong_format("tmpfs", "options such as size=64m,mode=1777,noexec", option)
 
 
 def _check_aliases(aliases: Iterable[str]) -> None:

@@ -30,6 +30,14 @@ RULES = (
         "Docker wants a name of its own for each, so there the second is called by its uuid",
     ),
     (
+        "a container's name has up to 63 letters, digits, `-` and `_`",
+        "it is a name in DNS, where `web.shop` would answer for the service web of the stack shop. Rancher took any",
+    ),
+    (
+        "`cpuShares` below 2 or above 262144 count as these bounds",
+        "Linux has no others, and today's engines would not start the container",
+    ),
+    (
         "lists leave out members and service links at once when they are removed, not after 300 seconds",
         "clients send back all that they have read, and the removed ones would return",
     ),

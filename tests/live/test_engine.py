@@ -23,6 +23,7 @@ from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
 from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
+from tests.node.engine.streams_contract import read_log
 from tests.node.plan.leader.test_services import planned
 
 pytestmark = pytest.mark.live
@@ -232,6 +233,20 @@ async def test_options_that_do_not_go_with_all_others_arrive(engine: DockerEngin
             assert (found["MemorySwappiness"], found["OomKillDisable"]) == (0, True)
         assert re.search(r"^[0-9.]+\smine$", docker(lab, "exec", made, "cat", "/etc/hosts"), re.MULTILINE)
         assert [each.stop_timeout for each in await engine.list_containers()] == [300]
+
+
+async def test_system_paths_are_opened_as_by_dockers_own_command_line(engine: DockerEngine, lab: Lab) -> None:
+    async with running(engine, {"security_opt": ("systempaths=unconfined",)}) as made:
+        assert " /proc/sys " not in docker(lab, "exec", made, "cat", "/proc/mounts")
+
+
+async def test_long_line_of_a_terminal_has_no_times_inside(engine: DockerEngine) -> None:
+    command = ("sh", "-c", "head -c 40000 /dev/zero | tr '\\0' x; echo; sleep 99")
+    async with running(engine, {"command": command}) as made:
+        with trio.fail_after(30):
+            while not (found := await read_log(engine, made)) or len(found[0].line) < 40_000:
+                await trio.sleep(0.05)
+    assert [line.line for line in found] == [b"x" * 40_000]
 
 
 async def test_image_of_another_platform_is_told_apart(engine: DockerEngine, lab: Lab) -> None:

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 import msgspec
 
 from node.model import Container
-from node.plan.host.names import uses_names
 from node.ports import USES_LABEL, ContainerSpec, EngineContainer
+from node.state.engine_rules import uses_names
 from node.state.units import part_named, uses_of
 
 

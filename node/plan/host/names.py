@@ -15,9 +15,10 @@ from typing import Any, TypeVar
 
 from dns.frozenmap import FrozenMap, Mutation
 from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Record, is_address, is_name
-from node.model import Container, Host, LaunchConfig, Service, State
+from node.model import Container, Host, Service, State
 from node.plan.host.aliases import PIECE, Groups, ServiceNames
 from node.plan.host.net_aliases import NetAliases, bare_alias
+from node.state.engine_rules import uses_names
 from node.state.health import container_health
 from node.state.service_kinds import KINDS
 from node.state.service_states import STAGES
@@ -25,7 +26,6 @@ from protocol.ids import NodeId
 
 DOMAIN = DEFAULT_DOMAIN
 METADATA_NAME = f"rancher-metadata.{DOMAIN}"
-DNS_LABEL = "io.rancher.container.dns"
 MAX_SEARCH_CHARS = 255 - len("search \n")
 """musl ignores a line of resolv.conf with more than 255 characters."""
 MAX_LABEL = 63
@@ -312,13 +312,6 @@ def address_of(row: Container, state: State) -> str | None:
 
 def _moved(old: Host, new: Host) -> bool:
     return old.address != new.address
-
-
-def uses_names(launch: LaunchConfig) -> bool:
-    """Whether a container asks our DNS server: all on the overlay do, and others if their label says so."""
-    return launch.network_mode == "managed" or (
-        launch.network_mode in ("host", "bridge") and launch.labels.get(DNS_LABEL) == "true"
-    )
 
 
 def bridge_clients(

@@ -6,7 +6,7 @@ import pytest
 from node.commands import CreateContainer, CreateService
 from node.model import LaunchConfig, Refused, RefusedError
 from node.state import apply
-from node.state.engine_rules import check_for_engine
+from node.state.engine_rules import DNS_LABEL, check_for_engine
 from node.state.published import mapping_text
 from node.state.rules import check_ports
 from tests.fakes.states import done, grown, launch, with_stack
@@ -32,6 +32,14 @@ def test_resolver_that_is_no_address_is_refused(address: str) -> None:
     with pytest.raises(RefusedError, match=r"such as 192\.0\.2\.53,") as refused:
         check_for_engine(launch(dns=("192.0.2.53", "2001:db8::53", address)))
     assert refused.value.refused.field == "dns"
+
+
+@pytest.mark.parametrize("mode", ["host", "bridge"])
+def test_own_resolv_conf_is_refused_only_beside_ours(mode: str) -> None:
+    given = {"network_mode": mode, "data_volumes": ("/etc/resolv.conf:/etc/resolv.conf",)}
+    check_for_engine(launch(**given))
+    with pytest.raises(RefusedError, match="use dns and dnsSearch"):
+        check_for_engine(launch(**given, labels={DNS_LABEL: "true"}))
 
 
 @pytest.mark.parametrize(
