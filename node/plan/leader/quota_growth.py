@@ -50,8 +50,8 @@ def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
         return (growth_of(state, command), *added, *(growth_of(state, each) for each in command.changes))
     if isinstance(command, c.CreateStack) and command.services:
         services = (_service_of(command.environment_id, each) for each in command.services)
-        links = Growth(command.environment_id, _link_bytes(command.links))
-        return (growth_of(state, msgspec.structs.replace(command, services=())), links, *services)
+        own = growth_of(state, msgspec.structs.replace(command, services=()))
+        return (msgspec.structs.replace(own, stored=own.stored + _link_bytes(command.links)), *services)
     return (growth_of(state, command),)
 
 

@@ -7,7 +7,7 @@ import pytest
 from node.commands import CreateStack, StackService
 from node.features import needed_level
 from node.model import DEFAULT_ENVIRONMENT_ID, Refused
-from node.plan.leader.quota_growth import growths_of
+from node.plan.leader.quota_growth import LINK_BYTES, growths_of
 from node.state import apply
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 
@@ -58,6 +58,11 @@ def test_stack_with_services_needs_room_for_each_and_what_comes_of_them() -> Non
         ("stacks", 1, 0), ("services", 1, 500), ("services", 1, 1),
     ]  # fmt: skip
     assert growths[1].planned == 500 * growths[2].planned
+
+
+def test_links_of_a_stack_need_room_too() -> None:
+    plain, linked = (growths_of(grown(1), whole(part("a"), links=links))[0] for links in ({}, {"a": (("b", "a"),)}))
+    assert linked.stored >= plain.stored + LINK_BYTES
 
 
 def test_hosts_of_earlier_releases_know_stacks_without_services_only() -> None:
