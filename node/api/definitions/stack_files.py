@@ -33,6 +33,9 @@ _READERS = trio.CapacityLimiter(1)
 
 
 async def _read(name: str, files: StackFiles) -> Project:
+    if not (files.docker_compose or "").strip():
+        detail = f"expected the text of {DOCKER_FILE} with the services: `node stack export` writes one for a stack"
+        raise ApiError("MissingRequired", detail, field="dockerCompose")
     return await trio.to_thread.run_sync(_read_in_thread, name, files, limiter=_READERS)
 
 

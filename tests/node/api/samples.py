@@ -38,6 +38,7 @@ SAMPLES: Mapping[str, Any] = {
     "devices": ["/dev/null:/dev/null:rwm"],
     "dns": ["192.0.2.53"],
     "dnsSearch": ["example.com"],
+    "dockerCompose": "added: {image: nginx}",
     "expose": ["90"],
     "extraHosts": ["db:192.0.2.7"],
     "imageUuid": "docker:nginx:1.8-alpine",
@@ -51,6 +52,7 @@ SAMPLES: Mapping[str, Any] = {
     "password.secretValue": PASSWORD,
     "ports": ["8081:80/tcp"],
     "project.members": [{"externalId": "1a1", "role": "owner"}],
+    "rancherCompose": "added: {scale: 2}",
     "registrationToken.accountId": "1a5",
     "registry.serverAddress": "docker.io",
     "restartPolicy.name": "on-failure",
@@ -67,6 +69,7 @@ SAMPLES: Mapping[str, Any] = {
 NEEDED: Mapping[str, tuple[str, ...]] = {
     "changeMemberInput": ("role",),
     "container": ("imageUuid",),
+    "environmentUpgrade": ("dockerCompose",),
     "inServiceUpgradeStrategy": ("launchConfig",),
     "launchConfig": ("imageUuid",),
     "localAuthConfig": ("enabled", "username", "password"),
@@ -78,6 +81,8 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
     "setting": ("name", "value"),
 }
 """Fields that a new one needs although its schema does not say so."""
+BESIDE: Mapping[str, Mapping[str, Any]] = {"environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]}}
+"""Fields that make sense only with others."""
 _WRAPPED = re.compile(r"(array|map|reference)\[(.*)\]\Z")
 
 

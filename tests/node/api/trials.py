@@ -11,7 +11,7 @@ from node.api.definitions import BY_ID
 from node.api.definitions.definition import Definition
 from node.api.resources.inputs import MAX_ITEMS, MAX_TEXT
 from tests.node.api.client import Answer
-from tests.node.api.samples import Maker, Schema, unwrap
+from tests.node.api.samples import BESIDE, Maker, Schema, unwrap
 from tests.node.api.world import FOREIGN, Caller, World
 
 
@@ -34,7 +34,7 @@ WRONG: Mapping[str, tuple[tuple[Any, str], ...]] = {
 UNSEEN = {
     "certificate.key": "it is never shown, not even once",
     "container.name": "a container keeps its name for life: changing it is refused",
-    "environment.startOnCreate": "about the services that come with it, of which there are none yet",
+    "environment.startOnCreate": "it is about the services that come with the stack",
     "launchConfig.description": "services and containers have descriptions of their own",
     "launchConfig.dataVolumesFromLaunchConfigs": "it names a sidekick, of which there is none",
     "launchConfig.networkLaunchConfig": "it names a sidekick, of which there is none",
@@ -163,7 +163,7 @@ class Trial:
                 continue
             is_secret = spec["type"] == "password" or spec["readOnCreateOnly"]
             for value in good_values(self.good, type_, name):
-                answer, _ = await self.ask(method, url, {**base, name: value})
+                answer, _ = await self.ask(method, url, {**base, **BESIDE.get(f"{type_}.{name}", {}), name: value})
                 if answer.status >= 300 or not (is_secret or shows(value, answer.body.get(name))):
                     told = f"got {verdict(answer)} with {answer.body.get(name)}"
                     self.wrong.append(f"{method} {url} {name}={value}: {told}")

@@ -68,6 +68,14 @@ async def test_files_that_cannot_be_used_make_nothing(text: str, detail: str) ->
     assert detail in answer.body["detail"]
 
 
+async def test_request_that_needs_a_compose_file_and_has_none_says_so() -> None:
+    client = Client(FakeReplica(), is_local=True)
+    stack = await client.make(STACKS, {"name": "shop"})
+    for url in (STACKS, f"{STACKS}/{stack['id']}?action=upgrade"):
+        answer = await client.post(url, {"name": "other", "rancherCompose": "web: {scale: 2}"})
+        assert (answer.body["code"], answer.body["fieldName"]) == ("MissingRequired", "dockerCompose")
+
+
 @pytest.mark.parametrize(("action", "tag"), [("rollback", "1"), ("finishupgrade", "2")])
 async def test_upgrade_changes_the_services_that_differ_until_it_ends(action: str, tag: str) -> None:
     replica, client, stack = await shop(startOnCreate=True, externalId="v1")
