@@ -213,6 +213,7 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> Entry:
     entry.take(entry.service, said, SERVICE_KEYS)
     entry.take(entry.strategy, known(said.get("upgrade_strategy"), "upgrade_strategy"), _STRATEGY)
     entry.launch |= mounts.read(said)
+    entry.places.setdefault("secrets", said.get("configs", value))
     for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
         step(entry)
     return entry

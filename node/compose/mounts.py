@@ -12,6 +12,7 @@ from node.compose.document import Value, suggest
 from node.compose.keys import known, required
 from node.compose.merging import Tree
 from node.model import SecretMount, VolumeOptions
+from node.state.secrets import MAX_VALUE_BYTES
 
 _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 
@@ -92,6 +93,8 @@ class Mounts:
         is_twin = section == "configs" and key in self._said["secrets"] and not _is_external(said)
         name = self._name(f"{key}.config" if is_twin else key, said)
         content = None if _is_external(said) else _content(where, said)
+        if len(content or b"") > MAX_VALUE_BYTES:
+            raise where.key_error(f"{key[:60]} has more than {MAX_VALUE_BYTES >> 10} KiB: put it into the image")
         if self.secrets.setdefault(name, content) != content:
             raise where.key_error(f"another secret or config is called {name}, too: give one of them another name")
         return name

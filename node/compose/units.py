@@ -20,6 +20,7 @@ from node.model import LaunchConfig, RefusedError, ServiceConfig, Sidekick
 from node.state.engine_rules import check_for_engine
 from node.state.health import START_ONCE
 from node.state.rules import check_image_name, check_labels, check_launch, check_name, check_scale
+from node.state.secret_files import check_mounts
 from node.state.service_kinds import NO_LAUNCH
 from node.state.units import MAX_SIDEKICKS, check_unit
 
@@ -208,6 +209,7 @@ def _launch(entry: Entry) -> LaunchConfig:
         check_launch(launch)
         check_for_engine(launch)
         check_labels(labels)
+        check_mounts(launch)
     return launch
 
 

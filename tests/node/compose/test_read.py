@@ -76,6 +76,9 @@ def test_files_come_to_what_is_written_beside_them(case: Path) -> None:
         ("\n  WEB: {image: a}", "5:3: web and WEB would have the same name"),
         ("\n  lb: {image: rancher/load-balancer-service}", "5:15: image: there are no load balancers yet"),
         ("\ninclude: [compose.yaml]", "5:11: include: files include each other in a cycle"),
+        ("configs: [{source: a, mode: 755}]\nconfigs: {a: {content: b}}", "4:5: configs: expected a mode up to octal"),
+        ("secrets: [a]\nsecrets: {a: {name: a b, content: b}}", "4:5: secrets: the name of a secret has"),
+        ("secrets: [{source: a, target: /b}]\n    tmpfs: /b\nsecrets: {a: {content: b}}", "4:5: secrets: something"),
         ("\nversion: 4", "5:10: version: expected 2 or 3"),
     ],
 )
@@ -97,6 +100,10 @@ BOMBS = {
     "extends": (doubling("sTHIS: {extends: sNEXT}\n", 2000), "in a row"),
     "includes": (doubling("include: [fNEXT]\n# file: fNEXT\n", 2000), "in a row"),
     "size": ("#" * (MAX_FILE_BYTES + 1), "more than 4 MiB"),
+    "secret": (
+        "services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {file: s}}\n# file: s\n" + "a" * 600_000,
+        "500 KiB",
+    ),
     "services": (doubling("sTHIS:\n", 5001), "expected 1 to 5000 services"),
 }
 
