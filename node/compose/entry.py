@@ -4,7 +4,7 @@ Names of other entries stay unresolved: node.compose.units puts entries together
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -19,6 +19,7 @@ from node.model import HealthCheck, Quorum, Ulimit
 from node.model.launch import CAPABILITIES
 from node.state.affinity import GLOBAL_LABEL
 from node.state.health import START_ONCE
+from node.state.option_rules import is_alias
 from node.state.rules import MAX_SCALE
 
 CPU_PERIOD = 100_000
@@ -26,6 +27,8 @@ CPU_PERIOD = 100_000
 ROLL_BACK_AFTER_MS = 120_000
 _AFFINITY = "io.rancher.scheduler.affinity:"
 _CONSTRAINT = re.compile(r"([^=!]++)([=!])=(.+)\Z")
+_TEMPLATE = re.compile(r"\{\{ ?\.(?:Node|Service|Task)\.")
+_SELECTOR = "io.rancher.service.selector."
 _UNBUILT_IMAGES = {"rancher/load-balancer-service": NO_BALANCERS, "rancher/external-service": NO_EXTERNALS}
 
 Converters = Mapping[str, tuple[str, Callable[[Value], Any]]]
@@ -216,6 +219,7 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> Entry:
     entry.places.setdefault("secrets", said.get("configs", value))
     for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
         step(entry)
+    _warn_of_templates(entry)
     return entry
 
 
@@ -241,6 +245,10 @@ def _read_labels(entry: Entry) -> None:
         entry.labels |= each.read_variables()
     if "labels" in entry.said:
         entry.labels |= values.mapping(entry.said["labels"])
+    if any(name.startswith(_SELECTOR) for name in entry.labels):
+        raise entry.said.get("labels", entry.value).key_error(
+            "there are no selectors yet: name the services in `links`"
+        )
 
 
 def _read_environment(entry: Entry) -> None:
@@ -258,6 +266,22 @@ def _read_environment(entry: Entry) -> None:
             found[name] = each.holding(each.source.variables[name]).text()
             each.spend(len(found[name]) // CHARACTERS_PER_VALUE)
     entry.launch["environment"] = found
+
+
+def _warn_of_templates(entry: Entry) -> None:
+    """Swarm fills in `{{.Task.Slot}}` and the like in these keys."""
+    launch = entry.launch
+    mounted = (
+        *launch["data_volumes"],
+        *(text for each in launch["volume_options"].values() for text in each.options.values()),
+    )
+    for key, texts in (
+        ("hostname", [launch.get("hostname", "")]),
+        ("environment", launch["environment"].values()),
+        ("volumes", mounted),
+    ):
+        if key in entry.said and any(map(_TEMPLATE.search, texts)):
+            entry.said[key].warn(f"templates of Swarm such as {{{{.Node.Hostname}}}} in {key} stay as they are written")
 
 
 def _read_healthcheck(entry: Entry) -> None:
@@ -286,22 +310,32 @@ def _read_names(entry: Entry) -> None:
     """Collect the names under which Docker's own DNS would answer for the container."""
     said, names = entry.said, {entry.value.key}
     if "container_name" in said:
-        names.add(said["container_name"].text())
-    is_alias = values.boolean(said["x-hostname-alias"]) if "x-hostname-alias" in said else True
-    if "hostname" in said and is_alias and not said["hostname"].source.is_legacy:
-        names.add(said["hostname"].text())
+        names.update(_aliases(said["container_name"]))
+    is_wanted = values.boolean(said["x-hostname-alias"]) if "x-hostname-alias" in said else True
+    if "hostname" in said and is_wanted and not said["hostname"].source.is_legacy:
+        names.update(_aliases(said["hostname"]))
     entry.aliases |= names - {entry.name}
     networks = values.pairs(said["networks"]) if "networks" in said else {}
     entry.networks = frozenset(networks) or entry.networks
     for each in networks.values():
         more = known(each, "service.networks")
-        entry.aliases.update(values.texts(more["aliases"]) if "aliases" in more else ())
+        entry.aliases.update(_aliases(more["aliases"]) if "aliases" in more else ())
         if "ipv4_address" in more:
             entry.service.setdefault("retain_ip", True)
             more["ipv4_address"].warn(
                 f"{entry.value.key} does not get the address {more['ipv4_address'].text()}: "
                 "it keeps one of its host's range, and others find it by its name"
             )
+
+
+def _aliases(value: Value) -> Iterator[str]:
+    """Docker takes any text as a name, also one that no query can ask for."""
+    for each in value.items():
+        name = each.text().removeprefix("/").removesuffix(".")
+        if is_alias(name):
+            yield name
+        elif name:
+            each.warn(f"{name[:80]} is no name in DNS: that takes letters, digits, -, _ and dots")
 
 
 def _read_deploy(entry: Entry) -> None:

@@ -92,6 +92,11 @@ def check_options(launch: LaunchConfig) -> None:
     _check_aliases(launch.net_alias)
 
 
+def is_alias(text: str) -> bool:
+    """Whether a text has the form of a name in DNS."""
+    return _FORMATS["net_alias"][0].fullmatch(text) is not None
+
+
 def wrong_format(field: str, expected: str, got: str) -> RefusedError:
     """Return the refusal of a text in a field."""
     return RefusedError("InvalidFormat", f"expected {expected} in {field}, got {got[:80]!a}", field)

@@ -79,6 +79,7 @@ def test_files_come_to_what_is_written_beside_them(case: Path) -> None:
         ("configs: [{source: a, mode: 755}]\nconfigs: {a: {content: b}}", "4:5: configs: expected a mode up to octal"),
         ("secrets: [a]\nsecrets: {a: {name: a b, content: b}}", "4:5: secrets: the name of a secret has"),
         ("secrets: [{source: a, target: /b}]\n    tmpfs: /b\nsecrets: {a: {content: b}}", "4:5: secrets: something"),
+        ("labels: {io.rancher.service.selector.link: a=b}", "4:5: there are no selectors yet"),
         ("\nversion: 4", "5:10: version: expected 2 or 3"),
     ],
 )
