@@ -41,6 +41,7 @@ class Mounts:
                 tmpfs[target] = flags
             elif source is None:
                 volumes.append(target)
+                said["volumes"].warn("an upgrade does not keep the data of a volume without a name: give it one")
             else:
                 name, own = (_host_path(source), None) if kind == "bind" else self._volume(source)
                 volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
@@ -64,6 +65,8 @@ class Mounts:
             )
         driver = said["driver"].text() if "driver" in said else "local"
         options = values.mapping(said["driver_opts"]) if "driver_opts" in said else {}
+        if driver == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")) and options.get("device"):
+            options["device"] = _host_path(values.pairs(said["driver_opts"])["device"])
         own = VolumeOptions(driver=None if driver == "local" else driver, options=options)
         return self._name(key, said), None if own == VolumeOptions() else own
 
@@ -161,11 +164,12 @@ def _long_form(value: Value) -> tuple[str, Value | None, str, str]:
 def _host_path(source: Value) -> str:
     if source.text().startswith("/"):
         return source.text()
+    path = source.path()
     source.warn(
-        f"{source.text()} means {source.path()} on the host of each container, and is not copied there: "
-        "use `configs` for files, and a named volume for data"
+        f"relative paths begin at {source.holding('.').path()} on the host of each container, and nothing is copied "
+        "there: use `configs` for files, and a named volume for data"
     )
-    return source.path()
+    return path
 
 
 def read_devices(value: Value) -> tuple[str, ...]:
