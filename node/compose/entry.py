@@ -189,6 +189,8 @@ class Entry:
     """Where each field is set, for errors."""
     sets_scale: bool = False
     networks: frozenset[str] = frozenset({"default"})
+    addresses: set[str] = field(default_factory=set)
+    """The fixed ones that it asks for."""
     network_of: Value | None = None
     """Names the entry whose network it shares."""
 
@@ -322,6 +324,7 @@ def _read_names(entry: Entry) -> None:
         entry.aliases.update(_aliases(more["aliases"]) if "aliases" in more else ())
         if "ipv4_address" in more:
             entry.service.setdefault("retain_ip", True)
+            entry.addresses.add(more["ipv4_address"].text())
             more["ipv4_address"].warn(
                 f"{entry.value.key} does not get the address {more['ipv4_address'].text()}: "
                 "it keeps one of its host's range, and others find it by its name"

@@ -4,6 +4,7 @@ The steps: syntax (YAML), merging (several files), entry (the keys of one servic
 """
 
 import posixpath
+import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -22,6 +23,8 @@ from node.compose.units import Units
 MAX_SERVICES = 5000
 MAX_COMPARED = 100_000
 """Pairs of services whose networks are compared."""
+
+_ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![0-9])")
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +145,7 @@ def _project(name: str, tree: Tree, rancher: Tree, active: Collection[str], read
         if each.content and key in active
     ]
     _check_networks(entries, tree["networks"])
+    _check_addresses(entries)
     units = Units(name, entries, set(placeholders), services.keys() - active)
     names = {key: service_name(key) for key in services} | {
         each.value.key: units.primary[each].name for each in entries
@@ -178,3 +182,15 @@ def _check_networks(entries: Sequence[Entry], declared: Mapping[str, Value]) -> 
                 "since all services of an environment share one network"
             )
             return
+
+
+def _check_addresses(entries: Sequence[Entry]) -> None:
+    """Warn of settings that count on a fixed address."""
+    owners = {address: each for each in entries for address in each.addresses}
+    for entry in entries if owners else ():
+        for key in ("dns", "extra_hosts", "environment", "command"):
+            said = entry.launch.get(key) or ()
+            text = " ".join(said.values() if isinstance(said, dict) else said)
+            for address in sorted(owners.keys() & _ADDRESS.findall(text)):
+                advice = "leave it out" if key == "dns" else f"use the name {owners[address].name}"
+                entry.said.get(key, entry.value).warn(f"{key} has {address}, where nothing will answer: {advice}")
