@@ -61,7 +61,7 @@ def merge(base: Value | None, over: Value, depth: int = 0) -> Value:
         return base
     if depth > MAX_DEPTH:
         raise over.error(f"values are nested deeper than {MAX_DEPTH} levels")
-    if base is None or over.tag == OVERRIDE:
+    if base is None or over.tag == OVERRIDE or (depth == 1 and _changes_log_driver(base, over)):
         base = over.holding(None)
     earlier, later = _in_one_form(base, over, depth)
     if isinstance(later, dict):
@@ -70,6 +70,14 @@ def merge(base: Value | None, over: Value, depth: int = 0) -> Value:
         over.spend(len(earlier))
         return replace(over, content=earlier + later)
     return over
+
+
+def _changes_log_driver(base: Value, over: Value) -> bool:
+    """The options of one driver mean nothing to another."""
+    if over.key != "logging":
+        return False
+    one, other = (each.entries().get("driver") for each in (base, over))
+    return bool(one and one.content and other and other.content and one.text() != other.text())
 
 
 def _in_one_form(base: Value, over: Value, depth: int) -> tuple[object, object]:

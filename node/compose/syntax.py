@@ -93,7 +93,7 @@ class _Parser:
         return found
 
     def _entries(self, depth: int) -> dict[str, Value]:
-        """Own keys win over merged ones, and an earlier merge over a later one."""
+        """Own keys win over merged ones, the earlier in a list of merges, and the later of two merge keys."""
         own: dict[str, Value] = {}
         merged: dict[str, Value] = {}
         while not isinstance(event := next(self._events), yaml.MappingEndEvent):
@@ -104,8 +104,10 @@ class _Parser:
             value = self._value(next(self._events), name, depth)
             value.key_at = key.at
             if name == "<<" and key.is_plain:
+                listed: dict[str, Value] = {}
                 for each in value.content if isinstance(value.content, list) else [value]:
-                    merged.update({name: entry for name, entry in each.entries().items() if name not in merged})
+                    listed |= {name: entry for name, entry in each.entries().items() if name not in listed}
+                merged |= listed
             elif name in own:
                 raise key.error(f"key {name[:60]} is there twice: see line {(own[name].key_at or key.at)[0]}")
             else:

@@ -21,8 +21,9 @@ _INTEGER = re.compile(r"[-+]?[0-9]{1,18}\Z")
 _AMOUNT = r"(?:[0-9]{1,18}+(?:\.[0-9]{0,9}+)?|\.[0-9]{1,9}+)"
 _NUMBER = re.compile(rf"{_AMOUNT}\Z")
 _SIZE = re.compile(rf"({_AMOUNT}) ?(?:([kmgt])i?)?b?\Z")
-_SPAN = re.compile(rf"({_AMOUNT})(ns|us|ms|s|m|h)")
+_SPAN = re.compile(rf"({_AMOUNT})(ns|us|ms|s|m|h|d|w)")
 _NANOSECONDS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
+_NANOSECONDS |= {"d": 24 * _NANOSECONDS["h"], "w": 7 * 24 * _NANOSECONDS["h"]}
 _JSON_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,18})(\.[0-9]{1,30}(?:e[-+][0-9]{1,3})?)?\Z")
 
 
