@@ -164,10 +164,10 @@ def _long_form(value: Value) -> tuple[str, Value | None, str, str]:
 def _host_path(source: Value) -> str:
     if source.text().startswith("/"):
         return source.text()
-    path = source.path()
+    path, start = source.path(), "~/" if source.text().startswith("~") else "./"
     source.warn(
-        f"relative paths begin at {source.holding('.').path()} on the host of each container, and nothing is copied "
-        "there: use `configs` for files, and a named volume for data"
+        f"{start} means {source.holding(start).path()} on the host of each container, and nothing is copied there: "
+        "use `configs` for files, and a named volume for data"
     )
     return path
 
