@@ -3,14 +3,16 @@
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from node.cli.compose.report import Report
 from node.cli.errors import CliError
 from node.cli.output import clean
-from node.compose.document import MAX_FILE_BYTES, ComposeError
+from node.compose.document import MAX_FILE_BYTES, ComposeError, decode
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project
 from node.compose.read import ComposeFile, ComposeInput, read_project
+from node.compose.variables import VariableError, parse_env_file
 
 USUAL_FILES = (DOCKER_FILE, "docker-compose.yaml", "compose.yaml", "compose.yml")
 
@@ -31,7 +33,7 @@ def load_project(
     options: FileOptions, named: Sequence[str], report: Report, stack_variables: Callable[[str], Mapping[str, str]]
 ) -> Project:
     """Read the project, with the `named` services whatever their profiles.  Raises CliError."""
-    paths = options.files or [each for each in os.environ.get("COMPOSE_FILE", "").split(":") if each] or _usual(report)
+    paths, env_files = _choose_files(options, report)
     folder = os.path.dirname(paths[0]) if os.path.isfile(paths[0]) and not paths[0].startswith("/dev/") else ""
     rancher = options.rancher_file or os.path.join(folder, RANCHER_FILE)
     for path in paths:
@@ -44,7 +46,7 @@ def load_project(
         folder=os.path.abspath(folder),
         read_file=read_file,
         variables=os.environ,
-        env_files=[os.path.abspath(path) for path in options.env_files],
+        env_files=[os.path.abspath(path) for path in env_files],
         stack_variables=stack_variables,
         profiles=options.profiles,
         named=named,
@@ -53,6 +55,22 @@ def load_project(
         return read_project(given)
     except ComposeError as error:
         raise CliError(clean(str(error))) from None
+
+
+def _choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the compose files and the env files.  A `.env` that names the former counts wherever they are."""
+    if options.files:
+        return options.files, options.env_files
+    env_files = options.env_files or ([".env"] if os.path.isfile(".env") else [])
+    variables: dict[str, str] = {}
+    # Only regular files, since a pipe can be read once.  The reader of the project reports errors, with their place.
+    for path in filter(os.path.isfile, env_files):
+        with suppress(OSError, ComposeError, VariableError):
+            variables |= parse_env_file(decode(read_file(path), path), variables | os.environ, lambda name: None)
+    variables |= os.environ
+    named = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
+    paths = [each for each in named if each] or _usual(report)
+    return paths, options.env_files if "COMPOSE_FILE" in os.environ else env_files
 
 
 def _usual(report: Report) -> list[str]:

@@ -213,6 +213,16 @@ def test_files_come_from_standard_input_and_need_no_cluster(
     assert said == "name: x-1\nservices:\n  a:\n    image: a\n    user: ann\n"
 
 
+def test_env_file_names_the_compose_files(compose: Compose, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(
+        "usual: {image: a}\n# file: .env\nMORE=;b.yml\nCOMPOSE_PATH_SEPARATOR=;\nCOMPOSE_FILE=in/a.yml$MORE\nTAG=2\n"
+        "# file: in/a.yml\na: {image: 'a:$TAG'}\n# file: b.yml\nb: {image: b}"
+    )
+    assert compose("config --json").json["services"] == {"a": {"image": "a:2"}, "b": {"image": "b"}}
+    monkeypatch.setenv("COMPOSE_FILE", "b.yml")
+    assert compose("config --services").out == "b\n"
+
+
 def test_wait_that_is_over_says_why_and_what_was_not_begun(compose: Compose) -> None:
     write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
     result = compose("up -d --wait-timeout 0.01")
