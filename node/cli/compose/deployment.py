@@ -1,7 +1,8 @@
 """Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose (API.md 4.5)."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
 import msgspec
@@ -37,14 +38,41 @@ def choose_services(project: Project, texts: Sequence[str], *, with_needed: bool
     return names
 
 
-def _needed(project: Project, name: str, *, only_links: bool = False) -> set[str]:
+def _needed(project: Project, name: str, *, links: bool = True, dependencies: bool = True) -> set[str]:
     service = project.services.get(name)
     if service is None:
         return set()
-    found = {link.target for link in service.links} | {
-        project.names[each] for each in service.config.depends_on if not only_links
+    found = {link.target for link in service.links if links}
+    found |= {project.names[each] for each in service.config.depends_on if dependencies}
+    return {each for each in found if each in project.services and each != name}
+
+
+def _start_order(project: Project, *, upgrades: bool) -> dict[str, set[str]]:
+    """Return for each service those that come first.
+
+    The cluster itself keeps the order of depends_on at a start, but not in upgrades.  Where links close a cycle with
+    dependencies they give way: the service that came first would wait for one that is not begun.
+    """
+    graph = {name: _needed(project, name) for name in project.services}
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError:
+        graph = {
+            name: {each for each in needed if name not in _reached(graph, each)} | _needed(project, name, links=False)
+            for name, needed in graph.items()
+        }
+    return {
+        name: each if upgrades else each & _needed(project, name, dependencies=False) for name, each in graph.items()
     }
-    return found & project.services.keys() - {name}
+
+
+def _reached(graph: Mapping[str, set[str]], start: str) -> set[str]:
+    found, waiting = {start}, [start]
+    while waiting:
+        more = graph[waiting.pop()] - found
+        found |= more
+        waiting += more
+    return found
 
 
 @dataclass(slots=True)
@@ -82,9 +110,8 @@ class Deployment:
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
         self._run([self._removal(each.name) for each in plan if "remove" in each.steps])
-        # The cluster itself keeps the order of depends_on at a start, but not in upgrades.
-        only_links = not any("upgrade" in each.steps for each in services)
-        self._run([self._starting(each, options, only_links=only_links) for each in services])
+        order = _start_order(self.project, upgrades=any("upgrade" in each.steps for each in services))
+        self._run([self._starting(each, options, order.get(each.name, ())) for each in services])
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
     def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
@@ -109,12 +136,11 @@ class Deployment:
             raise Interrupted("some services may be created, and are not started", try_="run this again") from None
         say(f"Project [{self.stack.name}]: Project created")
 
-    def _starting(self, planned: Planned, options: UpOptions, *, only_links: bool) -> Job:
+    def _starting(self, planned: Planned, options: UpOptions, after: Collection[str]) -> Job:
         name, wanted = planned.name, self.project.services.get(planned.name)
         undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
         steps = self._announced(name, "Starting", "Started", self._up_steps(planned, options))
-        after = () if options.rollback else _needed(self.project, name, only_links=only_links)
-        return Job(name, steps, after, may_end=undoes_itself)
+        return Job(name, steps, () if options.rollback else after, may_end=undoes_itself)
 
     def _up_steps(self, planned: Planned, options: UpOptions) -> Iterator[None]:
         name, steps, stack = planned.name, planned.steps, self.stack
@@ -159,14 +185,14 @@ class Deployment:
 
     def stop(self, names: Sequence[str]) -> None:
         """Stop services, each after those that need it."""
-        jobs = []
+        jobs, needed = [], {name: _needed(self.project, name) for name in names}
         for name in self.existing(names):
             steps = (
                 self._settling()
                 if self._is_stopped(name)
                 else self._acting(self._able(name, "deactivate"), "deactivate")
             )
-            users = [other for other in names if name in _needed(self.project, other)]
+            users = [other for other in names if name in needed[other]]
             jobs.append(Job(name, self._announced(name, "Stopping", "Stopped", steps), users, may_end=True))
         self._run_project("Stopping", "stopped", jobs)
 

@@ -179,6 +179,13 @@ def test_links_may_form_a_cycle_and_lead_to_other_stacks(compose: Compose, serve
     assert (compose("diff").code, set(states(served).values())) == (0, {"active"})
 
 
+def test_link_to_a_service_that_depends_on_it_holds_up_neither(compose: Compose, served: Served) -> None:
+    write("a: {image: a, links: [b]}\nb: {image: a, depends_on: [c]}\nc: {image: a, depends_on: [a]}")
+    lines(compose("up -d"))
+    upgraded = [each[-1] for each in lines(compose("up -d --force-upgrade")) if "Upgrading" in each]
+    assert upgraded == ["a", "c", "b"]
+
+
 @pytest.mark.parametrize(
     ("text", "line", "code", "message"),
     [
