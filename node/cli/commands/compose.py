@@ -22,6 +22,7 @@ from node.cli.lazy import Command, Group
 from node.cli.names import GONE, candidates_of
 from node.cli.options import list_options, progress_options, reach_options
 from node.cli.session import Session, is_coloured, pass_session
+from node.compose.keys import NO_BUILD
 from node.compose.syntax import render_yaml
 from node.compose.write import resolved
 from node.config import VERSION
@@ -65,9 +66,19 @@ def _pace(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
     return lambda func: size(pause(func))
 
 
+def _lacking(*names: str, why: str) -> Callable[[F], F]:
+    """An option of Docker's Compose, which is refused with what to do instead."""
+
+    def refuse(ctx: click.Context, param: click.Parameter, is_given: bool) -> None:
+        if is_given:
+            raise click.UsageError(f"there is no {names[0]}: {why}", ctx)
+
+    return click.option(*names, is_flag=True, hidden=True, expose_value=False, callback=refuse)
+
+
 _services = click.argument("services", nargs=-1)
 _detach = click.option(
-    "--detach", "-d", is_flag=True, help="Return when the services run, and do not follow their logs."
+    "--detach", "--wait", "-d", is_flag=True, help="Return when the services run, and do not follow their logs."
 )
 
 
@@ -164,6 +175,7 @@ def _print_plan(session: Session, plan: Sequence[Planned], nothing: str) -> None
 @_pace(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
+@_lacking("--build", why=NO_BUILD)
 @_shared
 @pass_session
 def up(session: Session, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
@@ -210,6 +222,7 @@ def start(session: Session, services: tuple[str, ...], detach: bool) -> None:
 @command.command("stop", examples=("node compose stop", "node compose stop web"))
 @_services
 @click.option("--timeout", "-t", type=int, metavar="SECONDS", help="Has no effect: see stop_grace_period.")
+@_lacking("--volumes", "-v", why="volumes stay; `rm` removes services, and `docker volume rm` on its host a volume")
 @_shared
 @pass_session
 def stop(session: Session, services: tuple[str, ...], timeout: int | None) -> None:

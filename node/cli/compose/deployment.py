@@ -9,7 +9,7 @@ import msgspec
 
 from node.cli.commands.pulls import check_pulled, watch
 from node.cli.compose.jobs import Job, about, run_jobs
-from node.cli.compose.plan import STOPPED, Planned, UpOptions, plan_up
+from node.cli.compose.plan import STOPPED, Planned, UpOptions, plan_up, way_out
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack, launch_bodies, service_body
 from node.cli.errors import CliError, Interrupted
@@ -209,11 +209,8 @@ class Deployment:
     def _able(self, name: str, action: str) -> str:
         """Return the name if the state of the service allows the action."""
         if self.stack.offers(name, "update") and not self.stack.offers(name, action):
-            ending = "end its upgrade with `up -d --confirm-upgrade` or `up -d --rollback`"
-            why = f"service {name} is {self.stack.require(name)['state']}"
-            raise CliError(
-                f"Action [{action}] not available", why, ending if self.stack.offers(name, "rollback") else None
-            )
+            row = self.stack.require(name)
+            raise CliError(f"Action [{action}] not available", f"service {name} is {row['state']}", way_out(row))
         return name
 
     def existing(self, names: Sequence[str]) -> list[str]:

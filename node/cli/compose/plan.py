@@ -16,6 +16,7 @@ Json = dict[str, Any]
 Step = Literal["create", "update", "upgrade", "scale", "link", "confirm", "rollback", "start", "remove"]
 
 STOPPED = ("inactive", "deactivating")
+_ENDINGS = {"finishupgrade": "--confirm-upgrade", "rollback": "--rollback"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +155,15 @@ def _check_upgrade(planned: Planned, row: Json, *, upgrades: bool) -> None:
         raise CliError(f"service {name} cannot be upgraded in place", why, try_)
     if upgrades and "upgrade" not in row["actions"] and "update" in row["actions"]:
         what = f"Service {name} must be state=active or inactive to upgrade, currently: state={row['state']}"
-        raise CliError(what, try_="end its last upgrade with `up -d --confirm-upgrade` or `up -d --rollback`")
+        raise CliError(what, try_=way_out(row))
+
+
+def way_out(row: Json) -> str:
+    """Return what to do about a service whose state allows no change."""
+    ways = [f"`up -d {option}`" for action, option in _ENDINGS.items() if action in row["actions"]]
+    if not ways:
+        return f"run this again when `node service ls` shows that it is no longer {row['state']}"
+    return f"end its last upgrade with {' or '.join(ways)}"
 
 
 def plan_json(plan: Sequence[Planned]) -> str:

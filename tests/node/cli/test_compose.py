@@ -122,6 +122,13 @@ def test_changed_file_is_shown_and_applied_only_by_an_upgrade_that_can_be_taken_
     assert (states(served)["web"], services(served)["web"].launch.image) == ("active", "web:2")
 
 
+def test_upgrade_that_is_not_through_is_only_offered_its_rollback(compose: Compose) -> None:
+    compose("up -d")
+    write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
+    assert compose("up -d --upgrade --wait-timeout 0.01").code == 3
+    assert "end its last upgrade with `up -d --rollback`\n" in compose("up -d --force-upgrade").err
+
+
 def test_named_service_brings_what_it_needs_and_upgrades_only_itself(compose: Compose, served: Served) -> None:
     write(SHOP + "other: {image: a}")
     lines(compose("up -d web"))
@@ -197,6 +204,8 @@ def test_link_to_a_service_that_depends_on_it_holds_up_neither(compose: Compose,
         ("", "-f missing.yml up", 1, "cannot read missing.yml"),
         ("", "-f /dev/zero up", 1, "more than 4 MiB"),
         ("", "scale web=many", 2, "expected SERVICE=N"),
+        ("", "up --wait --build", 2, "hosts do not build images"),
+        ("", "down -v", 2, "volumes stay"),
         ("", "start", 1, "there is no stack shop"),
     ],
 )
