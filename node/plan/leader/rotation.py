@@ -69,8 +69,10 @@ def _is_in_service(plan: PlanBuilder, row: Container) -> bool:
 
 
 def _is_outdated(row: Container, secrets: Mapping[str, Secret]) -> bool:
-    """A container that is started only once is left to finish its work."""
-    may_restart = row.seen.status == "running" and row.launch.labels.get(START_ONCE) != "true"
+    """A container that is started only once is left to finish its work.  With `on-failure` it can begin again, and
+    many servers have that policy."""
+    is_retried = (row.launch.restart_policy or "").startswith("on-failure")
+    may_restart = row.seen.status == "running" and (is_retried or row.launch.labels.get(START_ONCE) != "true")
     return may_restart and row.seen.secrets_version < secrets_version(row.launch, secrets)
 
 

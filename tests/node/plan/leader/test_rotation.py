@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import LaunchConfig, SealedSecret, SecretMount, State
 from node.sealing import file_purpose, seal_secret
+from node.state.health import START_ONCE
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
 from tests.node.host.test_join_secrets import make_state
@@ -94,6 +95,13 @@ def test_new_value_reaches_both_sides_of_an_upgrade() -> None:
     assert run(world, 20) == ("upgraded", [3, 3, 3])
     assert world.try_(c.RollBackUpgrade(id=1))
     assert run(world) == ("active", [3, 3, 3])
+
+
+@pytest.mark.parametrize(("policy", "version"), [(None, 1), ("on-failure", 2)])
+def test_container_that_may_end_restarts_only_if_it_is_also_retried(policy: str | None, version: int) -> None:
+    world = running(replace(LAUNCH, labels={START_ONCE: "true"}, restart_policy=policy))
+    change(world)
+    assert run(world) == ("active", [version] * 3)
 
 
 def test_stopped_service_stays_stopped() -> None:
