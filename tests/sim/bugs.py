@@ -653,6 +653,13 @@ BUGS: tuple[Bug, ...] = (
         ONLY_STATE,
     ),
     Bug(
+        "rollback gives up at once and leaves the new containers",
+        "node.plan.leader.upgrades",
+        """        case "rolling-back" if _is_broken_as_before(plan, slots):\n""",
+        """        case "rolling-back" if not (slots := []):\n""",
+        ONLY_STATE,
+    ),
+    Bug(
         "old containers not kept for a rollback",
         "node.plan.leader.upgrades",
         """    if service.state == "rolling-back":\n        return removal(""",

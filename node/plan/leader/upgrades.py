@@ -29,6 +29,7 @@ from node.plan.leader.service_steps import (
 )
 from node.plan.leader.staying import why_it_stays
 from node.state.containers import address_givers
+from node.state.health import container_health, has_ended
 from node.state.units import launches_of
 
 PREPARED = frozenset({"created", "exited", "running"})
@@ -73,6 +74,8 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
     match service.state:
         case "upgrading" if upgrade.roll_back_after_ms is not None:
             return (yield from _replace_in_time(plan, service, upgrade, slots))
+        case "rolling-back" if _is_broken_as_before(plan, slots):
+            return _end_rollback(plan, service, slots)
         case "upgrading" | "rolling-back":
             return (yield from _replace(plan, service, upgrade, slots))
         case "finishing-upgrade":
@@ -152,6 +155,31 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     # A container that has no place had none before: all others are replaced.
     settle(plan, service, "active" if service.state == "rolling-back" else "upgraded", problem)
     return "change" if problem is None else "room"
+
+
+def _is_broken_as_before(plan: PlanBuilder, slots: list[Slot]) -> bool:
+    """Whether all old containers are back, some of them fail, and no new one does better."""
+    others = (slot.other for slot in slots if slot.other is not None)
+    return (
+        all(slot.has_begun for slot in slots)
+        and any(_fails(part) for row in _begun(slots) for part in plan.allocations.unit_of(row))
+        and not any(row.desired == "running" and has_settled(plan, row) for row in others)
+    )
+
+
+def _fails(row: Container) -> bool:
+    has_crashed = row.seen.status == "exited" and row.seen.starts > row.restarts_wanted and not has_ended(row)
+    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
+    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
+
+
+def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Awaits:
+    """Do not wait for what may never run: only another upgrade can mend it, and a rollback allows none."""
+    others = [slot.other for slot in slots if slot.other is not None]
+    for row in others:
+        plan.emit(_stop(service, row))
+    settle(plan, service, service.state if others else "active", trouble(plan, _begun(slots)))
+    return "change"
 
 
 def _is_stuck(plan: PlanBuilder, slot: Slot) -> bool:

@@ -34,6 +34,7 @@ from node.plan.leader.placement_rules import PREFIX
 from node.plan.leader.rounds import ClusterView
 from node.state import apply
 from tests.fakes.planning import plan
+from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import carried_out, done, launch, with_service
 from tests.node.plan.leader.test_services import live, settled, shop
 
@@ -474,3 +475,26 @@ def test_upgrade_ends_well_whatever_happens_in_between(
     assert service.upgrade is None
     cluster.do(RemoveService(id=1))
     assert cluster.run() == "removed"
+
+
+def broken_world(*, start_first: bool) -> ServiceWorld:
+    """A service that has never run, in an upgrade that does no better."""
+    world = ServiceWorld(msgspec.structs.replace(shop(scale=3), feature_level=3))
+    world.broken = set(world.state.hosts)
+    for command in (None, UpgradeService(id=1, launch=NEW, batch_size=2, start_first=start_first)):
+        assert command is None or world.try_(command)
+        for _ in range(10):
+            world.step()
+    assert world.state.services[1].state == "upgrading"
+    return world
+
+
+@pytest.mark.parametrize("start_first", [False, True])
+def test_rollback_to_containers_that_fail_ends_so_that_another_upgrade_can_mend_them(start_first: bool) -> None:
+    world = broken_world(start_first=start_first)
+    assert world.try_(RollBackUpgrade(id=1))
+    for _ in range(10):
+        world.step()
+    assert world.state.services[1].state == "active"
+    assert [row.launch.image == NEW.image for row in world.live(1)] == [False] * 3
+    assert world.try_(UpgradeService(id=1, launch=NEW))
