@@ -263,7 +263,7 @@ def _read_environment(entry: Entry) -> None:
         )
     for name, each in (values.pairs(entry.said["environment"]) if "environment" in entry.said else {}).items():
         if each.content is not None:
-            found[name] = each.text()
+            found[name] = values.scalar(each)
         elif name in each.source.variables:
             found[name] = each.holding(each.source.variables[name]).text()
             each.spend(len(found[name]) // CHARACTERS_PER_VALUE)

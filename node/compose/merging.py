@@ -57,7 +57,7 @@ def _is_legacy(entries: Mapping[str, Value]) -> bool:
 
 def merge(base: Value | None, over: Value, depth: int = 0) -> Value:
     """Return a service, or another entry of a section, with what a later file says about it."""
-    if base is not None and over.content is None and depth < 2:
+    if base is not None and over.content is None and depth < (1 if over.key in _REPLACED else 2):
         return base
     if depth > MAX_DEPTH:
         raise over.error(f"values are nested deeper than {MAX_DEPTH} levels")

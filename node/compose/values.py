@@ -5,7 +5,6 @@ Each function converts a Value or raises ComposeError.  Rules: the Compose speci
 
 import math
 import re
-import shlex
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
@@ -24,6 +23,12 @@ _SIZE = re.compile(rf"({_AMOUNT}) ?(?:([kmgt])i?)?b?\Z")
 _SPAN = re.compile(rf"({_AMOUNT})(ns|us|ms|s|m|h|d|w)")
 _NANOSECONDS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
 _NANOSECONDS |= {"d": 24 * _NANOSECONDS["h"], "w": 7 * 24 * _NANOSECONDS["h"]}
+_PIECE = re.compile(
+    r"""(?P<gap>[ \t\r\n]+)|(?P<joint>\\\n)|\\(?P<escaped>.)|'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.)*)"|"""
+    r"""(?P<plain>[^ \t\r\n'"\\]+)|(?P<open>.)""",
+    re.DOTALL,
+)
+_ESCAPED_IN_QUOTES = re.compile(r"""\\([$`"\\\n])""")
 _JSON_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,18})(\.[0-9]{1,30}(?:e[-+][0-9]{1,3})?)?\Z")
 
 
@@ -123,10 +128,19 @@ def words(value: Value) -> tuple[str, ...]:
         return tuple(map(text, value.items()))
     if len(value.text()) > MAX_COMMAND:
         raise value.error(f"expected at most {MAX_COMMAND} characters")
-    try:
-        return tuple(shlex.split(value.text()))
-    except ValueError:
-        raise value.error("expected a closing quote, or a character behind the last backslash") from None
+    # POSIX, "Quoting".  shlex keeps the backslash of "\$", and makes a word of one at the end of a line.
+    found: list[list[str]] = [[]]
+    for piece in _PIECE.finditer(value.text()):
+        match piece.lastgroup:
+            case "open":
+                raise value.error("expected a closing quote, or a character behind the last backslash")
+            case "gap":
+                found.append([])
+            case "double":
+                found[-1].append(_ESCAPED_IN_QUOTES.sub(lambda each: each[1].strip("\n"), piece["double"]))
+            case "escaped" | "single" | "plain" as kind:
+                found[-1].append(piece[kind])
+    return tuple("".join(each) for each in found if each)
 
 
 def pairs(value: Value) -> dict[str, Value]:
@@ -147,7 +161,13 @@ def pairs(value: Value) -> dict[str, Value]:
 
 def mapping(value: Value) -> dict[str, str]:
     """Return texts by name; null is empty."""
-    return {name: "" if each.content is None else each.text() for name, each in pairs(value).items()}
+    return {name: "" if each.content is None else scalar(each) for name, each in pairs(value).items()}
+
+
+def scalar(value: Value) -> str:
+    """Return text.  As in Compose, `True` without quotes is `true`; unlike there, a number stays as it is written."""
+    is_boolean = value.is_plain and not value.is_expanded and value.content in ("True", "TRUE", "False", "FALSE")
+    return value.text().lower() if is_boolean else value.text()
 
 
 def json_value(value: Value, depth: int = 0) -> Any:

@@ -101,6 +101,7 @@ BOMBS = {
     "extends": (doubling("sTHIS: {extends: sNEXT}\n", 2000), "in a row"),
     "includes": (doubling("include: [fNEXT]\n# file: fNEXT\n", 2000), "in a row"),
     "size": ("#" * (MAX_FILE_BYTES + 1), "more than 4 MiB"),
+    "quotes": ("a: {image: a, command: '" + '\\"' * 15_000 + '"' + '\\"' * 15_000 + "'}", "a closing quote"),
     "secret": (
         "services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {file: s}}\n# file: s\n" + "a" * 600_000,
         "500 KiB",
