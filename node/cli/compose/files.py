@@ -14,7 +14,7 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
 
-USUAL_FILES = (DOCKER_FILE, "docker-compose.yaml", "compose.yaml", "compose.yml")
+USUAL_FILES = ("compose.yaml", "compose.yml", DOCKER_FILE, "docker-compose.yaml")
 
 
 @dataclass(frozen=True, slots=True)

@@ -229,6 +229,12 @@ def test_files_come_from_standard_input_and_need_no_cluster(
     assert said == "name: x-1\nservices:\n  a:\n    image: a\n    user: ann\n"
 
 
+def test_file_of_today_comes_before_an_exported_one(compose: Compose) -> None:
+    write("new: {image: a}\n# file: docker-compose.yml\nold: {image: a}")
+    result = compose("config --services")
+    assert (result.out, "Using compose.yaml, not docker-compose.yml" in result.err) == ("new\n", True)
+
+
 def test_env_file_names_the_compose_files(compose: Compose, monkeypatch: pytest.MonkeyPatch) -> None:
     write(
         "usual: {image: a}\n# file: .env\nMORE=;b.yml\nCOMPOSE_PATH_SEPARATOR=;\nCOMPOSE_FILE=in/a.yml$MORE\nTAG=2\n"
