@@ -150,6 +150,8 @@ class Value:
 
     def read(self, *, is_required: bool = True) -> bytes:
         """Return the file that a scalar names; one that is missing and not required is empty."""
+        if self.source.reading.read_file is None and not is_required:
+            return b""
         path, read_file = self.path(), self.source.reading.read_file
         assert read_file is not None
         try:

@@ -152,6 +152,11 @@ def test_named_service_counts_with_what_it_needs_whatever_their_profiles() -> No
     assert list(read(text, profiles=["*"]).services) == ["a", "b", "c"]
 
 
+def test_optional_env_file_is_missing_where_there_are_no_files() -> None:
+    text = "services: {a: {image: a, env_file: [{path: .env, required: false}]}}"
+    assert read(text, read_file=None).services["a"].config.launch.environment == {}
+
+
 def test_variables_of_the_shell_count_most_and_those_of_the_stack_least() -> None:
     text = "a: {image: $A-$B-$C}\n# file: .env\nA=file\nB=file"
     project = read(text, variables={"A": "shell"}, stack_variables=lambda name: dict.fromkeys("ABC", name))
