@@ -56,6 +56,8 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     """`bridge`, `host`, `none`, the name of the overlay's network, or `container:` and the engine's id of another."""
     volumes_from: tuple[str, ...] = ()
     """The engine's ids of containers whose volumes it has as well."""
+    replaces: str | None = None
+    """The engine's id of a container whose volumes without a name it goes on with."""
     address: str | None = None
     ports: tuple[PortBinding, ...] = ()
     """The ports of `launch`, with their public ports decided."""

@@ -27,7 +27,7 @@ from node.engine.processes import find_containers
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
-from node.engine.volumes import ensure_volumes
+from node.engine.volumes import KEPT_LABEL, ensure_volumes, kept_by, kept_mounts, remove_unused
 from node.error_groups import first_error
 from node.model import EngineHealth
 from node.ports import (
@@ -215,6 +215,7 @@ class DockerEngine:
         def remove(client: docker.APIClient) -> None:
             found = client.inspect_container(external_id)
             client.remove_container(external_id, v=True, force=True)
+            remove_unused(client, kept_by(found))
             _delete(self._resolv_conf_of(found["Config"].get("Labels") or {}))
 
         try:
@@ -586,9 +587,15 @@ def _create(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | N
     launch = spec.launch
     said = msgspec.to_builtins(launch)
     host_config = _host_config(client, spec, resolv_conf)
-    inherited = [mount for other in spec.volumes_from for mount in client.inspect_container(other)["Mounts"]]
-    if mounts := secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited):
-        host_config["Mounts"] = mounts
+    lenders = [client.inspect_container(other) for other in spec.volumes_from]
+    inherited = [mount for other in lenders for mount in other["Mounts"]]
+    mounts = secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited)
+    kept = kept_mounts(client, spec, (*inherited, *mounts))
+    if mounts or kept:
+        host_config["Mounts"] = [*mounts, *kept]
+    # The last container that has such a volume removes it, also if it has it from another one.
+    if names := {each["Source"] for each in kept}.union(*map(kept_by, lenders)):
+        said["labels"] = {**launch.labels, KEPT_LABEL: " ".join(sorted(names))}
     ensure_volumes(client, launch)
     networking = None
     if spec.address is not None:

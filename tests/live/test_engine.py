@@ -395,3 +395,29 @@ async def test_engine_that_is_stopped_is_unavailable_and_found_again(engine: Doc
     finally:
         await trio.to_thread.run_sync(lab.start, "h1")
     assert await engine.list_containers() == ()
+
+
+async def test_volumes_without_a_name_go_from_container_to_container_and_end_with_the_last(
+    engine: DockerEngine, lab: Lab
+) -> None:
+    async def create(name: str, *volumes: str, **fields: Any) -> str:
+        said = {"data_volumes": volumes, "command": ("true",)}
+        return await engine.create(replace(spec_of("busybox:latest", f"r-{name}", CLUSTER, said=said), **fields))
+
+    def volumes_of(external_id: str) -> dict[str, str]:
+        mounts = json.loads(docker(lab, "inspect", external_id))[0]["Mounts"]
+        return {each["Destination"]: each["Name"] for each in mounts if each["Type"] == "volume"}
+
+    before, by_hand = set(docker(lab, "volume", "ls", "-q").split()), "a" * 64
+    first = await create("first", "/data", "/named-now", "/dropped", f"{by_hand}:/unnamed-now")
+    second = await create("second", "/data/", "kept-name:/named-now", "/unnamed-now", replaces=first)
+    old, new = volumes_of(first), volumes_of(second)
+    assert {place for place in new if new[place] == old[place]} == {"/data"}
+    await engine.remove(first)
+    third = await create("third", "/data", replaces=second)
+    user = await create("user", volumes_from=(third,))
+    for each in (second, third):
+        await engine.remove(each)
+    assert volumes_of(user) == {"/data": old["/data"]}
+    await engine.remove(user)
+    assert set(docker(lab, "volume", "ls", "-q").split()) - before == {by_hand, "kept-name"}

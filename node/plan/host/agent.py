@@ -28,7 +28,7 @@ from node.plan.host.agent_steps import (
     must_wait,
     time_to_stop,
 )
-from node.plan.host.bonds import Bond, bonds_of, with_bond
+from node.plan.host.bonds import Bond, bonds_of, predecessor_of, with_bond
 from node.plan.host.logins import pull_login, warn_of_login
 from node.plan.host.names import is_preferred, resolv_conf_of
 from node.plan.host.secret_files import HostSecrets
@@ -153,7 +153,8 @@ def host_steps(
                 if isinstance(step, Pull) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
                 if isinstance(step, Create):
-                    step = replace(step, spec=_with_details(step.spec, row, state, bond, host_search))
+                    spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
+                    step = replace(step, spec=_with_details(spec, row, state, bond, host_search))
                 actions.take(answering.delay(step, row, now))
             seen = observe(row, there, attempt, _warning(state, row, host, attempt))
             if state.feature_level < 3:

@@ -5,7 +5,7 @@ that it was made for.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 import msgspec
@@ -93,3 +93,21 @@ def with_bond(spec: ContainerSpec, bond: Bond) -> ContainerSpec:
         network=f"container:{bond.network.external_id}",
         resolv_conf="" if has_names else None,
     )
+
+
+def predecessor_of(row: Container, rows: Iterable[Container], known: Mapping[str, EngineContainer]) -> str | None:
+    """Return the engine's id of the sidekick whose volumes without a name a new one goes on with.
+
+    Rancher leaves a sidekick alone that an upgrade does not change, so people keep data in one.  A sidekick that gets
+    another image starts with new volumes: it is there to bring the files of that image.
+    """
+    if not row.sidekick:
+        return None
+    earlier = (
+        old
+        for old in rows
+        if (old.service_id, old.number, old.sidekick) == (row.service_id, row.number, row.sidekick)
+        if old.create_index < row.create_index and old.desired != "removed" and old.uuid in known
+    )
+    old = max(earlier, key=lambda each: each.create_index, default=None)
+    return None if old is None or old.launch.image != row.launch.image else known[old.uuid].external_id

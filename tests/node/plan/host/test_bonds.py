@@ -111,3 +111,14 @@ def test_sidekicks_of_a_new_unit_are_prepared_while_the_old_one_runs() -> None:
     old = [make(row) for row in rows.values()]
     made = [action for action in planned_steps(state, *old).actions if isinstance(action, Create)]
     assert [(each.spec.name, each.starts) for each in made] == [("r-shop_web_1", False), ("r-shop_web_data_1", False)]
+
+
+@pytest.mark.parametrize(("image", "keeps"), [(DATA.launch.image_uuid, True), ("docker:files:2", False)])
+def test_upgraded_sidekick_keeps_its_data_unless_it_brings_another_image(image: str, keeps: bool) -> None:
+    state, rows = unit(sidekicks=(DATA,))
+    data = Sidekick(name="data", launch=launch(image_uuid=image, data_volumes=("/data",)))
+    upgrade = UpgradeService(id=1, launch=launch(environment={"MODE": "fast"}), sidekicks=(data,))
+    state = planned(done(carried_out(state), upgrade), Random(2))
+    made = created(state, *map(make, rows.values()))
+    assert made["r-shop_web_data_1"].spec.replaces == (make(rows["data"]).external_id if keeps else None)
+    assert made["r-shop_web_1"].spec.replaces is None
