@@ -33,6 +33,8 @@ from node.api.calls.privileges import check_command
 from node.api.calls.times import format_time
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
 from node.api.definitions.definition import Definition, Role
+from node.api.definitions.stack_plans import DRY_RUN, IF_PLAN, STACK_PLAN, asks_for_plan, no_plan, plan_stack
+from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
 from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import Request, Response
@@ -43,7 +45,7 @@ from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_package
 from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
-from node.api.resources.output import Json, check_revision, is_listable, is_visible
+from node.api.resources.output import Json, check_revision, is_listable, is_visible, render
 from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path
 from node.api.resources.session_tokens import answer_token
 from node.api.resources.transform import transform
@@ -247,7 +249,7 @@ class Api:
             exchange.is_html = exchange.is_html and ("Content-Type", JSON) in answer.headers
             return answer
         caller = asked.caller = self._caller(request, query)
-        if await self._waits_for_latest(request):
+        if await self._waits_for_latest(request, query):
             caller = self._caller(request, query)
         is_project = _is_project(path)
         call = exchange.call = self._scoped(request, caller, path.scope, query, base=urls, is_unscoped=is_project)
@@ -324,10 +326,10 @@ class Api:
         urls = Urls((base or urls_of(request, scope)).base, scope.prefix)
         return self._call(caller, scope, urls, role, query=query, client=request.client)
 
-    async def _waits_for_latest(self, request: Request) -> bool:
+    async def _waits_for_latest(self, request: Request, query: Mapping[str, str]) -> bool:
         """Wait until this node has applied everything confirmed before the request, if it is a linearizable read or a
         change that depends on what it replaces."""
-        wish = "linearizable" if request.header("if-match") else request.header("x-corral-read")
+        wish = "linearizable" if request.header("if-match") or IF_PLAN in query else request.header("x-corral-read")
         if wish in (None, "local"):
             return False
         if wish != "linearizable":
@@ -387,6 +389,7 @@ class Api:
         data = parse_body(request, list(params))
         action = next((value for name, value in params if name == "action"), None)
         planned = _plan(call, definition, path, method, data, action)
+        _check_has_plan(call, planned)
         if isinstance(planned, methods.Operation):
             answer = await methods.operate(call, planned, self._operations)
             return (200 if planned.action.output != definition.id else 202), answer
@@ -411,6 +414,10 @@ class Api:
         command = await change.command(self._access) if callable(change.command) else change.command
         check_command(call, command)
         try:
+            if asks_for_plan(call):
+                plan = await plan_stack(call, command)
+                if DRY_RUN in call.query:
+                    return 200, render(call, STACK_PLAN, plan)
             done = await self._replica.submit(self._signed(call, command))
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None
@@ -472,6 +479,11 @@ def _plan(
     if method == "PUT":
         return methods.plan_update(call, definition, path.id, data)
     return methods.plan_delete(call, definition, path.id)
+
+
+def _check_has_plan(call: Call, planned: methods.Change | methods.Operation | Json) -> None:
+    if asks_for_plan(call) and not (isinstance(planned, methods.Change) and planned.definition is STACK):
+        raise no_plan()
 
 
 def _read_root(call: Call, path: ResourcePath, method: str, request: Request) -> Json:

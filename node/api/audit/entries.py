@@ -17,6 +17,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions import BY_ID, BY_PATH, definition_of_row
 from node.api.definitions.definition import Definition
+from node.api.definitions.stack_plans import STACK_PLAN
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Request, Response
 from node.api.resources.output import link_named
@@ -62,7 +63,7 @@ def entry_of(asked: Asked, response: Response, state: State, host: Host | None, 
     if (asked.path.type or "").lower() in ("token", "tokens"):
         return _entry_of_login(asked, body, response.status, state, now)
     found = _subject(asked)
-    if found is None:
+    if found is None or body.get("type") == STACK_PLAN.id:
         return None
     definition, verb, taken = found
     caller = asked.caller

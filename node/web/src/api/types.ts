@@ -1605,6 +1605,13 @@ export interface Snapshot extends Resource {
   readonly volumeId: string;
 }
 
+export interface StackPlan extends Resource {
+  readonly digest: string;
+  readonly services: readonly unknown[];
+  readonly unplaced: readonly unknown[];
+  readonly warnings: readonly string[];
+}
+
 export interface StatsAccess extends Resource {
   readonly token: string;
   readonly url: string;

@@ -107,3 +107,73 @@ async def test_upgrade_that_fails_for_one_service_changes_none(last: str) -> Non
     files = {"dockerCompose": SHOP + last, "environment": {"TAG": "2"}}
     assert (await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)).status == 422
     assert (services(replica), replica.state.stacks) == before
+
+
+def changes(plan: Any) -> dict[str, tuple[str, list[tuple[str, Any, Any]]]]:
+    return {
+        each["name"]: (each["change"], [(one["field"], one["old"], one["new"]) for one in each["differences"]])
+        for each in plan["services"]
+    }
+
+
+async def test_dry_run_of_a_new_stack_makes_nothing_and_is_not_audited() -> None:
+    replica = FakeReplica()
+    client, before = Client(replica, is_local=True), replica.state
+    files = "web: {image: a, ports: [80], links: [db], mac_address: a}\ndb: {image: rancher/dns-service}"
+    plan = (await client.post(f"{STACKS}?dryRun=true", {"name": "shop", "dockerCompose": files})).body
+    web = [("image", None, "a"), ("ports", None, ["49153:80/tcp"]), ("links", None, ["db"])]
+    assert changes(plan) == {"web": ("add", web), "db": ("add", [])}
+    assert [each["name"] for each in plan["unplaced"]] == ["web"]
+    assert "mac_address is ignored" in plan["warnings"][0]
+    assert (replica.state, client.audited) == (before, [])
+
+
+async def test_dry_run_of_an_upgrade_names_what_happens_to_each_service() -> None:
+    replica, client, stack = await shop(startOnCreate=True)
+    before, url = services(replica), f"{STACKS}/{stack['id']}?action=upgrade&dryRun=true"
+    assert {change for change, _ in changes((await client.post(url, {})).body).values()} == {"none"}
+    text = SHOP.replace("\ncache: {image: a}", "\nnew: {image: b}").replace(", 'cache:data'", "")
+    files = {"dockerCompose": text.replace("image: db", "image: db, scale: 3"), "environment": {"TAG": "2"}}
+    assert changes((await client.post(url, files)).body) == {
+        "web": ("upgrade", [("image", "web:1", "web:2"), ("links", ["cache:data", "db:data"], ["db:data"])]),
+        "db": ("update", [("scale", 1, 3)]),
+        "cache": ("unnamed", []),
+        "new": ("add", [("image", None, "b")]),
+    }
+    assert services(replica) == before
+
+
+@pytest.mark.parametrize(("name", "text"), [("shop", "a: {image: a}"), ("new", "a: {image: a, external_links: [n/o]}")])
+async def test_dry_run_is_refused_like_the_change(name: str, text: str) -> None:
+    _, client, _ = await shop()
+    body = {"name": name, "dockerCompose": text}
+    tried, real = [await client.post(url, body) for url in (f"{STACKS}?dryRun=true", STACKS)]
+    assert (tried.status, tried.body["detail"]) == (422, real.body["detail"])
+
+
+async def test_plan_is_applied_only_while_it_holds() -> None:
+    replica, client, stack = await shop(startOnCreate=True)
+    url, files = f"{STACKS}/{stack['id']}?action=upgrade", {"environment": {"TAG": "2"}}
+    first = (await client.post(f"{url}&dryRun=true", files)).body["digest"]
+    await client.put(f"/v1/projects/1a5/services/1s{services(replica)['web'].id}", {"scale": 5})
+    assert (await client.post(f"{url}&ifPlan={first}", files)).status == 412
+    assert services(replica)["web"].launch.image == "web:1"
+    second = (await client.post(f"{url}&dryRun=true", files)).body["digest"]
+    assert (await client.post(f"{url}&ifPlan={second}", files)).body["state"] == "upgraded"
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "environments/1e1?action=remove&dryRun=true",
+        "environments/1e1?action=upgrade&dryRun=1",
+        "environments/1e1?action=logs&dryRun=true",
+        "services/1s1?action=deactivate&dryRun=true",
+        "services/1s1?action=deactivate&ifPlan=a",
+    ],
+)
+async def test_request_without_a_plan_is_refused_and_not_run_instead(path: str) -> None:
+    replica, client, _ = await shop(startOnCreate=True)
+    before = replica.state
+    assert (await client.post(f"/v1/projects/1a5/{path}", {})).body["code"] == "InvalidOption"
+    assert replica.state is before

@@ -1,0 +1,137 @@
+"""The plan of a stack that is made or upgraded, Corral's own: `dryRun=true` shows it, `ifPlan=DIGEST` insists on it.
+
+The command is applied to a copy of this node's state, so a plan has the same refusals as the change itself.
+"""
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import Any
+
+import msgspec
+import trio
+
+from node.api.calls.call import Call
+from node.api.definitions.definition import Definition, Values, define
+from node.api.http_server.errors import ApiError
+from node.api.http_server.turns import finish
+from node.commands import AnyCommand, CreateStack, UpgradeStack
+from node.compose.project import described
+from node.model import Refused, RefusedError, Service, State
+from node.plan.leader.explaining import allocations_of
+from node.plan.leader.scheduler import NoPlace, Scheduler
+from node.state.affinity import is_global
+from node.state.apply import apply
+
+DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
+_PLANNERS = trio.CapacityLimiter(1)
+
+
+@dataclass(frozen=True, slots=True)
+class StackPlan:
+    """What a command would do to the services of a stack."""
+
+    services: list[Values]
+    unplaced: list[Values]
+    warnings: tuple[str, ...]
+
+    @property
+    def digest(self) -> str:
+        """Identifies the changes.  Free places are left out: they come and go with every container."""
+        return hashlib.sha256(msgspec.json.encode(self.services)).hexdigest()[:32]
+
+
+def _values(call: Call, row: StackPlan) -> Values:
+    return {"digest": row.digest, "services": row.services, "unplaced": row.unplaced, "warnings": list(row.warnings)}
+
+
+_SERVICES = (
+    "each service of the stack with `name`, `scale` (null: one on each host, or an alias), `change` (add, upgrade, "
+    "update, none, or unnamed if the files do not have it) and `differences`: `field`, `old`, `new`"
+)
+STACK_PLAN = Definition(
+    id="stackPlan",
+    plural="stackPlans",
+    fields={
+        "digest": define("string", description="for `ifPlan`"),
+        "services": define("array[json]", description=_SERVICES, is_private=True),
+        "unplaced": define("array[json]", description="new services for which no host fits now: `name`, `why`"),
+        "warnings": define("array[string]", description="what the files say that has no effect", is_private=True),
+    },
+    acl={"admin": "", "project": ""},
+    values=_values,
+    is_fleeting=True,
+)
+
+
+def asks_for_plan(call: Call) -> bool:
+    """Whether a request wants to see its plan, or to insist on one."""
+    if call.query.get(DRY_RUN, "true") != "true":
+        raise ApiError("InvalidOption", f"{DRY_RUN} is `true`, or left out", field=DRY_RUN)
+    return DRY_RUN in call.query or IF_PLAN in call.query
+
+
+def no_plan() -> ApiError:
+    """Return the error for a request that has no plan: it must not take effect instead."""
+    return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
+
+
+async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
+    """Return what a command would do; raises its refusal, or 412 if the caller expects another plan."""
+    if not isinstance(command, CreateStack | UpgradeStack):
+        raise no_plan()
+    # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
+    at = max(call.now, call.state.last_at)
+    applied = await trio.to_thread.run_sync(lambda: apply(call.state, command, at=at), limiter=_PLANNERS)
+    result = applied.result
+    if isinstance(result, Refused):
+        raise RefusedError(result.code, result.message, result.field)
+    stack = applied.state.stacks[result.id]
+    rows = [row for row in applied.state.services.values() if row.stack_id == stack.id and row.removed is None]
+    plan = StackPlan([], [], stack.warnings)
+    await finish(_fill(plan, call.state, applied.state, rows, command))
+    if call.query.get(IF_PLAN, plan.digest) != plan.digest:
+        detail = "the stack or the cluster has changed since this plan was made: look at the new plan, then try again"
+        raise ApiError("PreconditionFailed", detail, status=412)
+    return plan
+
+
+def _fill(
+    plan: StackPlan, before: State, after: State, rows: list[Service], command: CreateStack | UpgradeStack
+) -> Iterator[None]:
+    for row in rows:
+        is_named = isinstance(command, CreateStack) or row.name.lower() in map(str.lower, command.links)
+        change, differences = _change(before, after, row) if is_named else ("unnamed", [])
+        scale = row.scale if row.kind == "service" and not is_global(row.launch.labels) else None
+        plan.services.append({"name": row.name, "scale": scale, "change": change, "differences": differences})
+        yield
+    added = [row for row in rows if row.id not in before.services and row.kind == "service" and row.scale]
+    if added:
+        scheduler = Scheduler(after, (yield from allocations_of(after, added[0].environment_id)))
+        for row in added:
+            if not _follows_containers(row) and isinstance(found := scheduler.search_for(row).place(), NoPlace):
+                plan.unplaced.append({"name": row.name, "why": found.why})
+            yield
+
+
+def _follows_containers(row: Service) -> bool:
+    """Its place may depend on containers of the same files, which do not exist yet."""
+    return any(name.startswith("io.rancher.scheduler.affinity:container") for name in row.launch.labels)
+
+
+def _change(before: State, after: State, row: Service) -> tuple[str, list[Values]]:
+    # Imported late, as the reader is in node.api.definitions.stack_files.
+    from node.compose.diff import compare
+
+    new = described(after, row)
+    if row.id not in before.services:
+        image = row.launch.image if row.kind == "service" else None
+        said = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
+        return "add", [_difference(name, None, value) for name, value in said.items() if value]
+    found = compare(described(before, before.services[row.id]), replace(new, sets_scale=True))
+    change = "upgrade" if any(each.effect == "upgrade" for each in found) else "update" if found else "none"
+    return change, [_difference(each.field, each.old, each.new) for each in found]
+
+
+def _difference(field: str, old: Any, new: Any) -> Values:
+    return {"field": field, "old": old, "new": new}
