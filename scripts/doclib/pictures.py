@@ -58,7 +58,7 @@ def take_pictures() -> None:
         cluster.join()
         ids = _fill(node)
         FOLDER.mkdir(exist_ok=True)
-        program = shutil.which("chromium") or shutil.which("google-chrome")
+        program = next(filter(None, map(shutil.which, ("chromium", "chromium-headless-shell", "google-chrome"))), None)
         flags = ["--no-sandbox"] if os.geteuid() == 0 else []
         with sync_playwright() as playwright:
             browser = playwright.chromium.launch(executable_path=program, args=flags)

@@ -33,7 +33,7 @@ PROGRAMS: Mapping[str, str] = {
 TEST_PROGRAMS: Mapping[str, str] = {
     "shellcheck": "shellcheck",
     "docker-registry": "docker-registry",
-    "chromium": "chromium",
+    "chromium-headless-shell": "chromium-headless-shell",
 }
 """What some tests look at scripts with, what they have private images in, and the browser for the web pages."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}

@@ -1,21 +1,26 @@
-"""A browser, and light clusters whose pages it opens.  Each test has a fresh profile; nothing may break the policy."""
+"""A browser, and a light cluster whose pages it opens.  Each test has a fresh profile; nothing may break the policy.
+
+A failed test leaves a picture.  Traces slow each step down: only `--last-failed` and CORRAL_TRACE=1 record them.
+"""
 
 import os
 import shutil
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Error, Page, expect, sync_playwright
 
-from scripts.lightlib.cluster import LightCluster, LightNode
+from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
 
 NETWORK = "127.0.8"
 PATIENCE_MS = 20_000
 expect.set_options(timeout=PATIENCE_MS)
-# Names make the pages insecure for the browser, as for users: it trusts loopback addresses more than `http://h1:8080`.
 EXPECTED = ("Failed to load resource", "WebSocket", "Framing ")
 """Begin what the browser says of requests that are refused, and of connections that break: tests cause both."""
+# Names make the pages insecure for the browser, as for users: it trusts loopback addresses more than `http://h1:8080`.
 NAMES = ", ".join(f"MAP h{number} {NETWORK}.{number}" for number in range(1, 6))
 FLAGS = (
     "--disable-gpu",
@@ -26,6 +31,10 @@ FLAGS = (
     "--no-first-run",
     f"--host-resolver-rules={NAMES}",
 )
+PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
+"""The first has the same engine without windows, and opens a page in half the time."""
+AXE = ROOT / "node" / "web" / "node_modules" / "axe-core" / "axe.min.js"
+PROJECT = "/v1/projects/1a5"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -35,10 +44,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.light)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def browser() -> Iterator[Browser]:
     """The browser of the distribution."""
-    program = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+    program = next(filter(None, map(shutil.which, PROGRAMS)), None)
     assert program is not None, "no Chromium on PATH: scripts/test installs it"
     flags = [*FLAGS, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
     with sync_playwright() as playwright:
@@ -47,25 +56,40 @@ def browser() -> Iterator[Browser]:
         browser.close()
 
 
-@pytest.fixture
-def context(browser: Browser, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[BrowserContext]:
-    """A fresh profile; fails the test for each error in a page and each violation of the policy."""
-    context = browser.new_context(viewport={"width": 1280, "height": 800}, locale="en-GB")
-    context.set_default_timeout(PATIENCE_MS)
-    faults: list[str] = []
+@contextmanager
+def profile(browser: Browser, faults: list[str], **options: Any) -> Iterator[BrowserContext]:
+    """Open a fresh profile, and note each error in its pages and each violation of the policy."""
+    # A post that breathes has the browser paint sixty pictures a second.
+    usual = {"viewport": {"width": 1280, "height": 800}, "locale": "en-GB", "reduced_motion": "reduce"}
 
     def note(message: ConsoleMessage) -> None:
         if message.type == "error" and not message.text.startswith(EXPECTED):
             faults.append(message.text)
 
-    context.on("console", note)
-    context.on("weberror", lambda error: faults.append(str(error.error)))
-    context.tracing.start(screenshots=True, snapshots=True)
-    yield context
-    kept = tmp_path / "trace.zip"
-    context.tracing.stop(path=kept)
-    context.close()
-    print(f"what the browser did: playwright show-trace {kept}")
+    with browser.new_context(**usual | options) as context:
+        context.set_default_timeout(PATIENCE_MS)
+        context.on("console", note)
+        context.on("weberror", lambda error: faults.append(str(error.error)))
+        yield context
+
+
+@pytest.fixture
+def context(browser: Browser, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[BrowserContext]:
+    """A fresh profile; fails the test for each error in a page and each violation of the policy."""
+    faults: list[str] = []
+    failures = request.session.testsfailed
+    is_traced = bool(os.environ.get("CORRAL_TRACE") or request.config.getoption("lf", False))
+    with profile(browser, faults) as context:
+        if is_traced:
+            context.tracing.start(screenshots=True, snapshots=True)
+        yield context
+        if request.session.testsfailed > failures and context.pages:
+            with suppress(Error):
+                context.pages[0].screenshot(path=tmp_path / "failed.png")
+                print(f"what the browser showed: {tmp_path / 'failed.png'}")
+        if is_traced:
+            context.tracing.stop(path=tmp_path / "trace.zip")
+            print(f"what the browser did: playwright show-trace {tmp_path / 'trace.zip'}")
     assert not faults
 
 
@@ -75,15 +99,57 @@ def page(context: BrowserContext) -> Page:
     return context.new_page()
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
-    """A cluster of two hosts with access control off, for tests that leave it as they found it."""
+@pytest.fixture(scope="package")
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
+    """Started once for all files."""
     with LightCluster(tmp_path_factory.mktemp("ui"), network=NETWORK) as cluster:
         cluster.found()
         cluster.join()
         yield cluster
 
 
+@pytest.fixture(scope="module")
+def cluster(shared_cluster: LightCluster) -> LightCluster:
+    """Two hosts with access control off, without what other files have made; the first one leads."""
+    for node in shared_cluster.nodes:
+        if not node.is_running():
+            shared_cluster.start(node)
+    eventually(lambda: not _tidy(shared_cluster.nodes[0]), "the cluster is empty", step=0.2)
+    return shared_cluster
+
+
+def _tidy(node: LightNode) -> bool:
+    """Remove what tests make, and take back what they do to hosts; tell whether there was anything."""
+
+    def rows(path: str) -> list[Any]:
+        return list(node.ask("GET", f"{path}?removed_null=true&limit=-1").body["data"])
+
+    left = [row for row in rows("/v1/projects") if row["id"] != "1a5"]
+    left += rows(f"{PROJECT}/environments") or rows(f"{PROJECT}/containers")
+    for row in left:
+        node.ask("DELETE", row["links"]["self"].removeprefix(node.url))
+    for host in rows(f"{PROJECT}/hosts"):
+        path = f"{PROJECT}/hosts/{host['id']}"
+        if host["description"] or any(not name.startswith("io.rancher.") for name in host["labels"]):
+            node.ask("PUT", path, {"description": "", "labels": {}})
+        if (host["state"], host["transitioning"]) != ("active", "no"):
+            node.ask("POST", f"{path}?action=activate")
+            left.append(host)
+    return bool(left)
+
+
 def address_of(node: LightNode, path: str = "/") -> str:
     """Return a page's address by the host's name, as users know it."""
     return f"http://{node.name}:{node.api_port}{path}"
+
+
+def findings_of(page: Page) -> list[str]:
+    """Return what axe finds, each with the first place."""
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(f"() => {{ {AXE.read_text()} }}")
+    return list(
+        page.evaluate("""async () => {
+            const { violations } = await axe.run({ resultTypes: ["violations"], selectors: false });
+            return violations.map((each) => `${each.id}: ${each.nodes[0].html.slice(0, 200)}`);
+        }""")
+    )

@@ -4,41 +4,82 @@ import gzip
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Browser, Page, Request, expect
 
 from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
-from tests.ui.conftest import NETWORK, address_of
+from tests.ui.conftest import PATIENCE_MS, address_of, findings_of, profile
 
 WEB = ROOT / "node" / "web"
 ROUTES = re.findall(r'path: "(/[^"]+)",\s+load', (WEB / "src" / "routes.ts").read_text())
-AXE = WEB / "node_modules" / "axe-core" / "axe.min.js"
 CHINESE = re.compile(r"[\u4e00-\u9fff]")
+GO = "(path) => { history.pushState(null, '', path); dispatchEvent(new PopStateEvent('popstate')) }"
 LONG = "a-name-that-is-as-long-as-people-really-make-them-in-the-end"
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightNode]:
+def node(cluster: LightCluster) -> LightNode:
     """A cluster with one of everything, some of it with a long name."""
-    with LightCluster(tmp_path_factory.mktemp("pages"), network=NETWORK) as cluster:
-        node = cluster.found()
-        cluster.join()
-        project = "/v1/projects/1a5"
-        stack = node.ask("POST", f"{project}/environments", {"name": LONG}).body["id"]
-        launch = {"imageUuid": f"docker:registry.example.com:5000/{LONG}:1", "ports": ["10086:80"]}
-        wish = {"name": LONG, "environmentId": stack, "scale": 2, "startOnCreate": True, "launchConfig": launch}
-        service = node.ask("POST", f"{project}/services", wish).body["id"]
-        eventually(lambda: node.ask("GET", f"{project}/services/{service}").body["state"] == "active" or None, "runs")
-        yield node
+    node, project = cluster.nodes[0], "/v1/projects/1a5"
+    stack = node.ask("POST", f"{project}/environments", {"name": LONG}).body["id"]
+    launch = {"imageUuid": f"docker:registry.example.com:5000/{LONG}:1", "ports": ["10086:80"]}
+    wish = {"name": LONG, "environmentId": stack, "scale": 2, "startOnCreate": True, "launchConfig": launch}
+    service = node.ask("POST", f"{project}/services", wish).body["id"]
+    eventually(lambda: node.ask("GET", f"{project}/services/{service}").body["state"] == "active" or None, "runs")
+    return node
+
+
+class Tab:
+    """A tab that goes from page to page as links do: to load axe again costs more than to run it."""
+
+    def __init__(self, page: Page, node: LightNode) -> None:
+        self.page = page
+        self._open: set[Request] = set()
+        self._requests = 0
+        page.on("request", self._begin)
+        page.on("requestfinished", lambda request: self._open.discard(request))
+        page.on("requestfailed", lambda request: self._open.discard(request))
+        page.goto(address_of(node))
+        expect(page.get_by_role("link", name=LONG).first).to_be_visible()
+
+    def _begin(self, request: Request) -> None:
+        self._open.add(request)
+        self._requests += 1
+
+    def show(self, path: str) -> None:
+        """Go to a page by way of none, and wait until it has all that it asks for."""
+        self.page.evaluate(GO, "/nowhere")
+        expect(self.page.locator("main > .empty > h2")).to_be_visible()
+        self.page.evaluate(GO, path)
+        expect(self.page.locator("main h1")).to_be_visible()
+        for _ in range(PATIENCE_MS // 100):
+            before, was_busy = self._requests, bool(self._open)
+            self.page.evaluate("new Promise((done) => requestAnimationFrame(() => setTimeout(done, 100)))")
+            if not was_busy and self._requests == before:
+                return
+        pytest.fail(f"{path} does not stop loading: {self._open}")
+
+
+@pytest.fixture(scope="module")
+def faults() -> list[str]:
+    """Errors in the pages of all tabs."""
+    return []
+
+
+@pytest.fixture(scope="module")
+def tabs(browser: Browser, node: LightNode, faults: list[str]) -> Iterator[tuple[Tab, Tab, Page]]:
+    """A wide and light tab in English, a narrow and dark one in Chinese, and one that loads each address."""
+    small = {"viewport": {"width": 360, "height": 740}, "locale": "zh-CN", "color_scheme": "dark"}
+    with profile(browser, faults) as wide, profile(browser, faults, **small) as narrow:
+        yield Tab(wide.new_page(), node), Tab(narrow.new_page(), node), wide.new_page()
 
 
 def path_of(route: str, node: LightNode) -> str:
     """Return a route with the ids of what the cluster has."""
 
     def first(plural: str) -> str:
-        return str(node.ask("GET", f"/v1/projects/1a5/{plural}").body["data"][0]["id"])
+        return str(node.ask("GET", f"/v1/projects/1a5/{plural}?removed_null=true").body["data"][0]["id"])
 
     if route.endswith(("/container-log", "/console")):
         route += f"?instanceId={first('containers')}"
@@ -46,31 +87,27 @@ def path_of(route: str, node: LightNode) -> str:
     return re.sub(r":(\w+)", lambda found: first(lists[found[1]]) if found[1] in lists else "1a5", route)
 
 
-def findings_of(page: Page) -> list[str]:
-    """Return what axe finds, each with the first place."""
-    page.evaluate(AXE.read_text())
-    found: Any = page.evaluate("axe.run({ resultTypes: ['violations'] })")
-    return [f"{each['id']}: {each['nodes'][0]['html'][:200]}" for each in found["violations"]]
-
-
 @pytest.mark.parametrize("route", ROUTES)
-def test_page_can_be_used_by_everybody(route: str, browser: Browser, node: LightNode) -> None:
-    wide = browser.new_page(viewport={"width": 1280, "height": 800}, locale="en-GB")
-    narrow = browser.new_page(viewport={"width": 360, "height": 740}, locale="zh-CN", color_scheme="dark")
-    faults: list[str] = []
-    for page in (wide, narrow):
-        page.on("pageerror", lambda error: faults.append(str(error)))
-        page.goto(address_of(node, path_of(route, node)))
-        expect(page.locator("main")).to_be_visible()
-        page.wait_for_load_state("networkidle")
-        assert not findings_of(page)
-        width = page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
+def test_page_can_be_used_by_everybody(
+    route: str, tabs: tuple[Tab, Tab, Page], node: LightNode, faults: list[str]
+) -> None:
+    (wide, narrow, direct), path = tabs, path_of(route, node)
+    faults.clear()
+    for tab in (wide, narrow):
+        tab.show(path)
+        assert not findings_of(tab.page)
+        width = tab.page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
         assert width <= 0, "the page can be scrolled sideways"
-        assert not faults
-    assert CHINESE.search(narrow.locator("main").inner_text())
-    assert not CHINESE.search(wide.locator("main").inner_text())
-    wide.close()
-    narrow.close()
+    assert CHINESE.search(narrow.page.locator("main").inner_text())
+    assert not CHINESE.search(wide.page.locator("main").inner_text())
+    title = wide.page.locator("main h1").text_content() or ""
+    direct.goto(address_of(node, path))
+    expect(direct.locator("main h1")).to_have_text(title)
+    wide.page.go_back()
+    expect(wide.page.locator("main h1")).to_have_count(0)
+    wide.page.go_forward()
+    expect(wide.page.locator("main h1")).to_have_text(title)
+    assert not faults
 
 
 def test_scripts_before_the_first_picture_are_small() -> None:

@@ -55,7 +55,7 @@ def test_hostile_texts_stay_text_and_within_a_narrow_page(page: Page, cluster: L
     assert node.ask("PUT", f"{PROJECT}/hosts/1h2", {"description": text, "labels": {"a": text}}).status == 200
     assert node.ask("POST", f"{PROJECT}/apikeys", {"name": name, "description": text}).status == 201
     page.set_viewport_size({"width": 360, "height": 740})
-    of_stack = (f"apps/stacks/{stack}{rest}" for rest in ("?tab=compose", f"/services/{service}?tab=settings"))
+    of_stack = (f"apps/stacks/{stack}{rest}" for rest in ("?tab=compose", f"/services/{service}?tab=labels"))
     too_wide = []
     for path in (*of_stack, f"infra/containers/{container}?tab=labels", "infra/hosts", "infra/hosts/1h2", "api"):
         page.goto(address_of(node, f"/env/1a5/{path}"))

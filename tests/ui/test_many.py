@@ -1,23 +1,20 @@
 """Lists of 10,000 containers: the page has only the rows that can be seen, and all of them can be reached."""
 
-from collections.abc import Iterator
-
 import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.benchlib.pages import Many, ManyRows
 from scripts.lightlib.cluster import LightCluster, LightNode
-from tests.ui.conftest import NETWORK, address_of
+from tests.ui.conftest import address_of
 
 MANY = Many()
 CONTAINERS = "/env/1a5/infra/containers"
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightNode]:
+@pytest.fixture
+def node(cluster: LightCluster) -> LightNode:
     """A host whose few rows the pages see many times."""
-    with LightCluster(tmp_path_factory.mktemp("many"), network=NETWORK) as cluster:
-        yield cluster.found()
+    return cluster.nodes[0]
 
 
 def test_long_list_is_drawn_in_part_and_reached_as_a_whole(page: Page, node: LightNode) -> None:

@@ -29,7 +29,8 @@ ODD = {
 def add_service(cluster: LightCluster, name: str, launch: dict[str, object], *sidekicks: dict[str, object]) -> str:
     """Make a service in the stack `web`, and return its id."""
     node = cluster.nodes[0]
-    stack = node.ask("GET", f"{STACKS}?name=web").body["data"] or [node.ask("POST", STACKS, {"name": "web"}).body]
+    found = node.ask("GET", f"{STACKS}?name=web&removed_null=true").body["data"]
+    stack = found or [node.ask("POST", STACKS, {"name": "web"}).body]
     body = {"name": name, "environmentId": stack[0]["id"], "startOnCreate": True, "launchConfig": launch}
     body["secondaryLaunchConfigs"] = sidekicks
     made = node.ask("POST", SERVICES, body)
@@ -61,7 +62,8 @@ def test_service_is_added_by_keyboard_in_the_default_stack(page: Page, cluster: 
 def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page: Page, cluster: LightCluster) -> None:
     service = add_service(cluster, "odd", ODD, {"name": "data", **ODD, "ports": []})
     before = service_named(cluster, "odd")
-    page.goto(address_of(cluster.nodes[0], f"/env/1a5/apps/stacks/1e1/services/{service}/upgrade"))
+    stack = f"/env/1a5/apps/stacks/{before['environmentId']}"
+    page.goto(address_of(cluster.nodes[0], f"{stack}/services/{service}/upgrade"))
     expect(page.get_by_role("button", name="Upgrade")).to_be_disabled()
     page.get_by_label("Image").focus()
     page.keyboard.press("End")
