@@ -5,7 +5,7 @@ import re
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster, LightNode
-from tests.ui.conftest import address_of
+from tests.ui.conftest import address_of, findings_of
 
 
 def test_first_visit_leads_to_the_stacks_of_the_first_environment(page: Page, cluster: LightCluster) -> None:
@@ -51,12 +51,18 @@ def test_stack_is_added_from_files_once_their_error_is_corrected(page: Page, clu
     page.get_by_label("Value 1").fill("1.8")
     page.get_by_label("Start services").uncheck()
     page.reload()
+    expect(page.get_by_role("complementary", name="What will happen")).to_contain_text("unknown key")
     page.get_by_role("button", name="Create").click()
     expect(text).to_be_focused()
     assert text.evaluate("area => area.value.slice(area.selectionStart, area.selectionEnd)") == "    prots: [80]"
     chooser = page.get_by_label("Choose a file: docker-compose.yml")
     chooser.set_input_files({"name": "a.yml", "mimeType": "text/yaml", "buffer": COMPOSE.encode()})
     expect(text).to_have_value(COMPOSE)
+    plan = page.get_by_role("region", name="Plan")
+    expect(plan).to_contain_text(re.compile("web.*new, 1 container.*nginx:1.8.*without effect"))
+    expect(page.get_by_role("alert")).to_have_count(0)
+    assert not findings_of(page)
+    assert not node.ask("GET", "/v1/projects/1a5/environments?name=files").body["data"]
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("row", name="web")).to_contain_text("nginx:1.8")
     expect(page.get_by_role("button", name="Start all")).to_be_visible()
@@ -74,6 +80,15 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     page.get_by_role("menuitem", name="Upgrade from files").click()
     expect(page.get_by_label("docker-compose.yml", exact=True)).to_have_value(COMPOSE)
     page.get_by_label("Value 1").fill("1.9")
+    plan = page.get_by_role("region", name="Plan")
+    expect(plan.get_by_role("table", name="What changes: 1 change")).to_contain_text(re.compile("1.8.*1.9"))
+    # The plan does not follow this change of a colleague, but it is not applied any more.
+    [web] = node.ask("GET", f"/v1/projects/1a5/environments/{stack}/services").body["data"]
+    link = {"serviceLink": {"serviceId": web["id"], "name": "itself"}}
+    assert node.ask("POST", f"/v1/projects/1a5/services/{web['id']}?action=addservicelink", link).status < 300
+    page.get_by_role("button", name="Upgrade", exact=True).click()
+    expect(page.get_by_role("alert")).to_contain_text("look at the new plan")
+    expect(plan.get_by_role("table", name="What changes: 2 changes")).to_contain_text("web:itself")
     page.get_by_role("button", name="Upgrade", exact=True).click()
     expect(page.get_by_role("row", name="web")).to_contain_text("nginx:1.9")
     expect(page.get_by_role("button", name="Finish")).to_be_visible()

@@ -1,7 +1,7 @@
 /** What differs between two settings of a service. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { differences } from "../../../node/web/src/api/differences.ts";
+import { differences, planText } from "../../../node/web/src/api/differences.ts";
 
 test("another image is one line", () => {
   const before = { type: "launchConfig", imageUuid: "docker:nginx:1.8", tty: false, ports: ["80:80"] };
@@ -31,4 +31,9 @@ test("zero is a value, and a label may be called as what is ignored", () => {
     { field: "cpuShares", before: "0", after: null },
     { field: "labels.version", before: null, after: "2" },
   ]);
+});
+
+test("values of a plan are shown also if they are 0 or false", () => {
+  const values = [null, [], 0, false, ["80:80", { a: 1 }]];
+  assert.deepEqual(values.map(planText), [null, null, "0", "false", '80:80\n{"a":1}']);
 });

@@ -37,3 +37,9 @@ function flatten(config: object, prefix = ""): Map<string, string> {
 }
 
 const textOf = (value: unknown): string => (typeof value === "string" ? value : JSON.stringify(value));
+
+/** Return a value of a plan as it is shown: a line for each entry of a list; null for nothing. */
+export function planText(value: unknown): string | null {
+  const lines = value === null || value === undefined ? [] : Array.isArray(value) ? value : [value];
+  return lines.length === 0 ? null : lines.map(textOf).join("\n");
+}

@@ -2,7 +2,6 @@
 import { post } from "../api/client.ts";
 import type { Environment } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
-import { useAction } from "../parts/action.tsx";
 import { useDraft } from "../parts/draft.ts";
 import { TextField } from "../parts/form.tsx";
 import { Flag } from "../parts/inputs.tsx";
@@ -11,6 +10,7 @@ import { go } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { bodyOf, FileFields, fileWords, type StackFiles } from "./stack-files.tsx";
+import { Plan, usePlan, useSending } from "./stack-plan.tsx";
 
 const words = speak(
   {
@@ -63,13 +63,14 @@ function Form() {
   const { value, change } = draft;
   const hasFiles = value.dockerCompose.trim() !== "";
   const lacksFile = !hasFiles && value.rancherCompose.trim() !== "";
-  const action = useAction(async () => {
-    const { name, description, startOnCreate } = value;
-    const made = await post<Environment>(listUrl("environments"), {
-      name: name.trim(),
-      ...(description && { description }),
-      ...(hasFiles && { ...bodyOf(value), startOnCreate }),
-    });
+  const { description, startOnCreate } = value;
+  const name = value.name.trim();
+  const body = { name, ...(description && { description }), ...(hasFiles && { ...bodyOf(value), startOnCreate }) };
+  const url = listUrl("environments");
+  const planned = usePlan(name && hasFiles ? url : undefined, body);
+  const action = useSending(body, async () => {
+    const made = await (hasFiles ? planned.apply<Environment>() : post<Environment>(url, body));
+    if (!made) return;
     draft.drop();
     go(inEnvironment(`apps/stacks/${made.id}`));
   });
@@ -79,12 +80,13 @@ function Form() {
       parent={{ href: inEnvironment("apps/stacks"), label: common.stacks }}
       verb={common.create}
       action={action}
-      why={!value.name.trim() ? words.needsName : lacksFile ? fileWords.needsFile : null}
+      why={!name ? words.needsName : lacksFile ? fileWords.needsFile : planned.why}
       draft={draft}
       aside={
         <>
           <p>{!hasFiles ? words.says : value.startOnCreate ? words.starts : words.waits}</p>
-          <p class="soft">{hasFiles ? words.checked : words.service}</p>
+          {!planned.plan && <p class="soft">{hasFiles ? words.checked : words.service}</p>}
+          <Plan planned={planned} said={action[1]} />
         </>
       }
     >

@@ -1,13 +1,12 @@
 /** Upgrades a stack from compose files; the form begins with those that the stack was last given. */
-import { post } from "../api/client.ts";
 import type { Environment } from "../api/types.ts";
 import { inEnvironment, store } from "../context.ts";
-import { useAction } from "../parts/action.tsx";
 import { useDraft } from "../parts/draft.ts";
 import { Known, LongForm } from "../parts/long-form.tsx";
 import { go, type PageProps } from "../router.ts";
 import { speak } from "../words/index.ts";
 import { bodyOf, FileFields, fileWords, type StackFiles } from "./stack-files.tsx";
+import { Plan, usePlan, useSending } from "./stack-plan.tsx";
 
 const words = speak(
   {
@@ -45,8 +44,14 @@ function Form({ stack }: { stack: Environment }) {
   });
   const href = inEnvironment(`apps/stacks/${stack.id}`);
   const { upgrade } = stack.actions;
-  const action = useAction(async () => {
-    await post(upgrade ?? "", bodyOf(draft.value));
+  const hasFile = draft.value.dockerCompose.trim() !== "";
+  // Not the whole rows: those of a service that fails change all the time.
+  const services = store.value?.where("services", "environmentId", stack.id) ?? [];
+  const version = JSON.stringify(services.map((each) => [each.name, each.scale, each.launchConfig]));
+  const body = bodyOf(draft.value);
+  const planned = usePlan(hasFile ? upgrade : undefined, body, version);
+  const action = useSending(body, async () => {
+    if (!(await planned.apply())) return;
     draft.drop();
     go(href);
   });
@@ -56,11 +61,12 @@ function Form({ stack }: { stack: Environment }) {
       parent={{ href, label: stack.name ?? stack.id }}
       verb={words.verb}
       action={action}
-      why={!upgrade ? words.busy : draft.value.dockerCompose.trim() ? null : fileWords.needsFile}
+      why={!upgrade ? words.busy : hasFile ? planned.why : fileWords.needsFile}
       draft={draft}
       aside={
         <>
-          <p>{words.says}</p>
+          {!planned.plan && <p>{words.says}</p>}
+          <Plan planned={planned} said={action[1]} />
           <p class="soft">{words.kept}</p>
         </>
       }

@@ -1,6 +1,6 @@
 /** What differs between two settings of a service: one line for each field, with both values. */
 import { useState } from "preact/hooks";
-import { differences } from "../api/differences.ts";
+import { type Difference, differences } from "../api/differences.ts";
 import { common } from "../words/common.ts";
 import { count, speak } from "../words/index.ts";
 
@@ -35,11 +35,20 @@ interface Props {
 }
 
 /** Variables, options of volumes and health commands may hold secrets: their values are shown when asked for. */
-const isSecret = (field: string): boolean => /(^|\.)(environment\.|volumeOptions|healthCmd)/.test(field);
+const isSecret = (field: string): boolean =>
+  /(^|\.)(environment\.|volume_?options|healthCmd|healthcheck\.test)/i.test(field);
 
-export function Diff({ before, after, heads = [words.before, words.after] }: Props) {
+export function Diff({ before, after, heads }: Props) {
+  return <DiffTable found={differences(before, after)} heads={heads} />;
+}
+
+interface TableProps {
+  readonly found: readonly Difference[];
+  readonly heads?: Props["heads"];
+}
+
+export function DiffTable({ found, heads = [words.before, words.after] }: TableProps) {
   const [isOpen, setOpen] = useState(false);
-  const found = differences(before, after);
   if (found.length === 0) return <p class="soft">{words.same}</p>;
   const cell = (field: string, text: string | null, kind: string, head: string) => (
     <td role="cell" data-head={head} class={text === null ? "" : kind}>
