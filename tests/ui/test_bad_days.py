@@ -17,25 +17,16 @@ LATE = 30_000
 """The page waits up to 10 s between two tries."""
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
-    """Two hosts whose daemons the tests kill and start; the first one leads."""
-    with LightCluster(tmp_path_factory.mktemp("bad"), network=NETWORK) as cluster:
-        cluster.found()
-        cluster.join()
-        yield cluster
-
-
 def test_page_of_a_dead_host_says_so_and_catches_up_when_it_returns(page: Page, cluster: LightCluster) -> None:
     first, second = cluster.nodes
     made = first.ask("POST", f"{PROJECT}/environments", {"name": "old"}).body["id"]
-    page.goto(address_of(second, STACKS))
+    page.goto(address_of(second, f"{STACKS}?kept=1"))
     expect(page.get_by_role("link", name="old")).to_be_visible()
     # Until then, the page may not know the other host.
     page.wait_for_load_state("networkidle")
     cluster.kill(second)
     expect(page.get_by_text("has not answered since")).to_be_visible(timeout=LATE)
-    expect(page.get_by_role("link", name=first.name)).to_have_attribute("href", re.compile(first.address))
+    expect(page.get_by_role("link", name=first.name)).to_have_attribute("href", re.compile(f"{first.address}.*kept=1"))
     first.ask("DELETE", f"{PROJECT}/environments/{made}")
     first.ask("POST", f"{PROJECT}/environments", {"name": "new"})
     cluster.start(second)
@@ -83,9 +74,18 @@ def test_page_of_another_site_changes_nothing_and_shows_nothing(
 
 
 def test_times_are_right_although_the_browsers_clock_is_off(page: Page, cluster: LightCluster) -> None:
-    page.clock.install(time="2020-01-01T00:00:00Z")
-    page.goto(address_of(cluster.nodes[0], "/env/1a5/infra/hosts/1h1?tab=timeline"))
-    page.clock.run_for(20_000)
-    expect(page.get_by_role("heading", name="h1")).to_be_visible()
-    expect(page.locator("main")).not_to_contain_text("in 6 yr")
-    expect(page.locator("main")).not_to_contain_text("in 2")
+    node = cluster.nodes[0]
+    stack = node.ask("POST", f"{PROJECT}/environments", {"name": "clock"}).body["id"]
+    # Without its timers, so that the page cannot wait for one to get the time right.
+    page.add_init_script("{ const now = Date.now; Date.now = () => now() + 3600e3; setInterval = () => 0 }")
+    page.goto(address_of(node, f"{STACKS}/{stack}?tab=timeline"))
+    expect(page.locator("time").first).to_contain_text(re.compile(r"now|sec\.? ago"))
+
+
+def test_change_whose_answer_is_lost_may_have_happened(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], f"{STACKS}/add"))
+    page.route("**/environments", lambda route: route.abort())
+    page.get_by_label("Name").fill("lost")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_role("alert")).to_contain_text("It may have happened")
+    expect(page.get_by_label("Name")).to_have_value("lost")

@@ -1,5 +1,5 @@
 /** What all pages share: the environment that is open, who is using it, and whether changes are possible now. */
-import { computed, signal } from "@preact/signals";
+import { computed, effect, signal } from "@preact/signals";
 import { ApiError, get, isSignedOut } from "./api/client.ts";
 import { clusterNow } from "./api/clock.ts";
 import { Store } from "./api/store.ts";
@@ -134,6 +134,9 @@ export const isReadOnly = computed(() => {
 
 /** The time, for all that says how long ago something was; grows every ten seconds. */
 export const clock = signal(clusterNow());
-setInterval(() => {
+const tick = () => {
   clock.value = clusterNow();
-}, 10_000);
+};
+setInterval(tick, 10_000);
+// Also as soon as the browser's clock turns out to be wrong.
+effect(tick);

@@ -8,6 +8,8 @@ export class ApiError extends Error {
   /** The name of the field that is wrong, as in the request. */
   readonly field: string | null;
   readonly retryAfter: number | null;
+  /** It was a change, and nothing says that it failed: the answer is lost, or the leader is. */
+  mayHaveHappened = false;
 
   constructor(
     status: number,
@@ -63,7 +65,7 @@ export async function request<T>(
       continue;
     }
     const content: unknown = await response.json().catch(() => null);
-    if (!response.ok) throw errorOf(response, content);
+    if (!response.ok) throw marked(errorOf(response, content), method, path);
     return { body: content as T, index: Number(response.headers.get("X-Corral-Index") ?? 0) };
   }
 }
@@ -89,8 +91,18 @@ async function send(method: Method, path: string, body: unknown, key?: string): 
   try {
     return await fetch(path, { method, headers, body: body === undefined ? null : JSON.stringify(body) });
   } catch {
-    throw new ApiError(0, "Unreachable", `${location.host} does not answer`);
+    throw marked(new ApiError(0, "Unreachable", `${location.host} does not answer`), method, path);
   }
+}
+
+/** Without an answer, and from proxies that got none. */
+const UNDECIDED: ReadonlySet<number> = new Set([0, 502, 503, 504]);
+/** Requests that are sent by POST, but only read, or log in. */
+const READS = /^\/v1\/token|[?&](dryRun=|action=(logs|execute|exportconfig|doctor)\b)/;
+
+function marked(error: ApiError, method: Method, path: string): ApiError {
+  error.mayHaveHappened = method !== "GET" && !READS.test(path) && UNDECIDED.has(error.status);
+  return error;
 }
 
 function errorOf(response: Response, content: unknown): ApiError {

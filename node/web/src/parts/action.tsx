@@ -24,7 +24,7 @@ export function Problem({ error }: { error: Error | null }) {
   return (
     <div class="problem" role="alert">
       <p>{error.message}</p>
-      {api?.status === 503 && <p>{actionWords.mayHaveHappened}</p>}
+      {api?.mayHaveHappened && <p>{actionWords.mayHaveHappened}</p>}
       {api && api.code !== api.message && <code class="soft">{api.code}</code>}
     </div>
   );

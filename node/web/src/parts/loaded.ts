@@ -22,11 +22,11 @@ export function useLoaded<T>(
     error: null,
     turn: 0,
   });
-  const last = useRef({ at: 0, turn: 0 });
+  const last = useRef({ at: -PAUSE, turn: 0 });
   useEffect(() => {
     if (!path) return;
     const ask = async () => {
-      last.current.at = Date.now();
+      last.current.at = performance.now();
       const turn = ++last.current.turn;
       const answer = await load(path).then(
         (value) => ({ value, error: null }),
@@ -34,7 +34,7 @@ export function useLoaded<T>(
       );
       setShown((known) => (turn < known.turn ? known : { value: null, ...keep(known, path), ...answer, path, turn }));
     };
-    const timer = setTimeout(() => void ask(), Math.max(0, last.current.at + PAUSE - Date.now()));
+    const timer = setTimeout(() => void ask(), Math.max(0, last.current.at + PAUSE - performance.now()));
     return () => clearTimeout(timer);
   }, [path, ...versions]);
   return shown.path === path ? shown : { value: null, error: null };

@@ -104,8 +104,8 @@ function useCountdown(seconds: number | null): number {
   useEffect(() => {
     setLeft(seconds ?? 0);
     if (!seconds) return;
-    const end = Date.now() + seconds * 1000;
-    const timer = setInterval(() => setLeft(Math.max(0, Math.ceil((end - Date.now()) / 1000))), 250);
+    const end = performance.now() + seconds * 1000;
+    const timer = setInterval(() => setLeft(Math.max(0, Math.ceil((end - performance.now()) / 1000))), 250);
     return () => clearInterval(timer);
   }, [seconds]);
   return left;

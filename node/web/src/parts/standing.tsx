@@ -87,11 +87,12 @@ function OtherHosts({ all }: { all: readonly Host[] }) {
   const hosts = all.filter((host) => host.agentIpAddress && host.agentIpAddress !== location.hostname);
   if (hosts.length === 0) return null;
   const port = location.port ? `:${location.port}` : "";
+  const path = location.pathname + location.search;
   return (
     <span>
       {words.others}{" "}
       {hosts.slice(0, 5).map((host) => (
-        <a key={host.id} href={`${location.protocol}//${host.agentIpAddress}${port}${location.pathname}`}>
+        <a key={host.id} href={`${location.protocol}//${host.agentIpAddress}${port}${path}`}>
           {host.name ?? host.hostname}{" "}
         </a>
       ))}
