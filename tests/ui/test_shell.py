@@ -20,6 +20,10 @@ def test_shell_takes_all_keys_and_tells_how_it_ended(page: Page, cluster: LightC
     below = "screen => screen.closest('.card').getBoundingClientRect().bottom - screen.getBoundingClientRect().bottom"
     assert screen.evaluate(below) > 0
 
+    light = screen.evaluate("screen => getComputedStyle(screen).color")
+    page.emulate_media(color_scheme="dark")
+    expect(screen).not_to_have_css("color", light)
+
     page.keyboard.type("stty size\r")
     expect(screen).to_contain_text("stty size")
     before = screen.inner_text()

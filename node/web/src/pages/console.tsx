@@ -7,7 +7,7 @@ import { Power } from "../parts/containers.tsx";
 import { useRest } from "../parts/rest.ts";
 import { State } from "../parts/state.tsx";
 import { type OpenTerminal, openTerminal } from "../parts/terminal.ts";
-import { theme } from "../parts/theme.ts";
+import { isDark } from "../parts/theme.ts";
 import { useTitle } from "../parts/title.ts";
 import { queryId } from "../router.ts";
 import { common } from "../words/common.ts";
@@ -99,7 +99,7 @@ function useShell(
     opened.current = open;
     return open.close;
   }, [id]);
-  useEffect(() => opened.current?.paint(), [theme.value]);
+  useEffect(() => opened.current?.paint(), [isDark.value]);
   useEffect(() => {
     const terminal = opened.current?.terminal;
     if (!terminal) return;

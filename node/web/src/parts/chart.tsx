@@ -1,8 +1,10 @@
 /** Live charts of what a host or a container uses.  Only pages that import this load uPlot. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
+import { clusterNow } from "../api/clock.ts";
 import { followStats, type Sample } from "../api/stats.ts";
 import { formatBytes, formatHour, formatNumber, speak } from "../words/index.ts";
+import { isDark } from "./theme.ts";
 
 const words = speak(
   {
@@ -89,7 +91,7 @@ function optionsOf(width: number, { lines, format, total, steps }: ChartProps): 
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     scales: {
-      x: { range: (_, from, to) => lastMinutes(from, to || Date.now() / 1000) },
+      x: { range: (_, from, to) => lastMinutes(from, to || clusterNow() / 1000) },
       y: { range: (_, __, most) => [0, Math.max(most * 1.15, least)] },
     },
     axes: [
@@ -135,7 +137,7 @@ function Chart(props: ChartProps) {
     };
   }, []);
   const data = dataOf(samples, lines);
-  useEffect(() => chart.current?.setData(data), [samples]);
+  useEffect(() => chart.current?.setData(data), [samples, isDark.value]);
   const shown = at ?? data[0].length - 1;
   const time = at === null ? undefined : data[0][at];
   return (
