@@ -1,5 +1,7 @@
 """Pages for administrators, and what belongs to an environment beside its containers."""
 
+import re
+
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -77,7 +79,7 @@ def test_audit_log_shows_who_did_what(page: Page, cluster: LightCluster) -> None
     made = cluster.nodes[1].ask("POST", "/v1/projects/1a5/environments", {"name": "traced"}).body
     cluster.nodes[1].ask("DELETE", f"/v1/projects/1a5/environments/{made['id']}")
     page.goto(address_of(cluster.nodes[0], "/admin/audit-logs?filter=stack.create"))
-    page.get_by_role("row", name="stack create").get_by_role("button", name="Details").click()
+    page.get_by_role("row", name=f"stack create {made['id']} ").get_by_role("button", name="Details").click()
     expect(page.get_by_role("dialog")).to_contain_text("traced")
 
 
@@ -87,3 +89,10 @@ def test_cluster_page_tells_who_leads_and_checks_the_hosts(page: Page, cluster: 
     expect(page.get_by_role("row", name="h2")).to_contain_text("alive")
     page.get_by_role("button", name="Check now").click()
     expect(page.get_by_text("checks passed")).to_be_visible(timeout=60_000)
+
+
+def test_help_names_the_release_and_leads_to_the_command_line(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[1], "/env/1a5/help"))
+    expect(page.get_by_role("region", name="About")).to_contain_text(re.compile(r"Corral \d\S+ on h2"))
+    page.get_by_role("link", name="Get the command line").click()
+    expect(page.get_by_text("pipx install")).to_contain_text(".whl")

@@ -13,6 +13,7 @@ import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { When } from "../parts/timeline.tsx";
 import { useTitle } from "../parts/title.ts";
+import { queryOf } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 
@@ -130,7 +131,7 @@ export default function ApiKeys() {
           <Fold title={words.own}>
             <OwnKeys onAsk={setAsked} />
           </Fold>
-          <Fold title={words.program}>
+          <Fold title={words.program} isOpen={queryOf("open") === "command-line"}>
             <CommandLine />
           </Fold>
         </div>

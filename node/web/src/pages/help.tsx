@@ -1,6 +1,8 @@
 /** The first steps, with what is done already, and the words that the pages use. */
 import type { ComponentChildren } from "preact";
+import type { Cluster } from "../api/types.ts";
 import { inEnvironment, mayCreate, store } from "../context.ts";
+import { useLoaded } from "../parts/loaded.ts";
 import { useTitle } from "../parts/title.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
@@ -25,6 +27,9 @@ const words = speak(
     containerIs:
       "A post of the fence: whole if it runs, half while it starts, broken if it is in trouble, hollow if stopped.",
     container: "Container",
+    about: "About",
+    version: (version: string, host: string) => `These pages come from Corral ${version} on ${host}.`,
+    program: "Get the command line",
     keys: "Press ? for the keys that work on all pages, and Ctrl K to go to anything by its name.",
   },
   {
@@ -43,6 +48,9 @@ const words = speak(
     scaleIs: "服务的容器数量。出故障的容器会被替换，必要时换到其他主机。",
     containerIs: "栅栏上的一根柱子：完整表示运行中，一半表示启动中，断开表示异常，空心表示已停止。",
     container: "容器",
+    about: "关于",
+    version: (version: string, host: string) => `这些页面来自 ${host} 上的 Corral ${version}。`,
+    program: "获取命令行工具",
     keys: "按 ? 查看所有页面可用的快捷键，按 Ctrl K 可按名称跳转到任意对象。",
   },
 );
@@ -88,7 +96,22 @@ export default function Help() {
         </dl>
         <p class="soft">{words.keys}</p>
       </section>
+      <About />
     </>
+  );
+}
+
+function About() {
+  const { value } = useLoaded<Cluster>("/v1/clusters/cluster?fields=members,nodeId");
+  const here = value?.members?.find((member) => member.nodeId === value.nodeId);
+  return (
+    <section class="help" aria-label={words.about}>
+      <h2>{words.about}</h2>
+      {here && <p>{words.version(here.version ?? "", here.hostName ?? "")}</p>}
+      <p>
+        <a href={inEnvironment("api?open=command-line")}>{words.program}</a>
+      </p>
+    </section>
   );
 }
 
