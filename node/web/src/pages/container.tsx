@@ -225,7 +225,14 @@ function Overview({ container }: { container: Container }) {
           [common.address, container.primaryIpAddress],
           [common.ports, (container.ports ?? []).map(portText).join(", ")],
           [words.health, container.healthState && stateWord(container.healthState)],
-          [words.command, container.command && <code key="command">{container.command.map(quote).join(" ")}</code>],
+          [
+            words.command,
+            container.command && (
+              <code key="command" class="is-long">
+                {container.command.map(quote).join(" ")}
+              </code>
+            ),
+          ],
           [common.created, container.createdTS && <When at={container.createdTS} />],
           [words.started, container.startedAtTS && <When at={container.startedAtTS} />],
           [words.ended, container.exitReason && container.finishedAtTS && <When at={container.finishedAtTS} />],

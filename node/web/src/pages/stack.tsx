@@ -240,6 +240,7 @@ const columns = (): readonly Column<Service>[] => [
   {
     id: "containers",
     head: common.containers,
+    class: "nowrap",
     by: (row) => containersOf(row).length,
     cell: (row) => <ServiceFence service={row} />,
   },
@@ -247,6 +248,7 @@ const columns = (): readonly Column<Service>[] => [
     id: "image",
     head: common.image,
     by: (row) => imageOf(row.launchConfig),
+    class: "image",
     cell: (row) => <code>{imageOf(row.launchConfig)}</code>,
   },
   {

@@ -11,7 +11,7 @@ import { ServiceFence } from "../parts/service-fence.tsx";
 import { State } from "../parts/state.tsx";
 import { queryOf, setQuery } from "../router.ts";
 import { common } from "../words/common.ts";
-import { speak } from "../words/index.ts";
+import { localTimes, speak } from "../words/index.ts";
 import { ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
 import { DeleteStack, StopStack, stackWords } from "./stack-dialogs.tsx";
 
@@ -279,14 +279,20 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
 
 function ServiceLine({ service }: { service: Service }) {
   const ports = new Map((service.publicEndpoints ?? []).map((each) => [each.port, endpointUrl(each)]));
+  const message = localTimes(service.transitioningMessage ?? "", Date.now());
   return (
     <li class="service-line">
       <a class="service-name" href={servicePath(service)}>
         {service.name}
       </a>
       <State row={service} />
-      <span>
+      <span class="service-posts">
         <ServiceFence service={service} />
+        {message && (
+          <span class="soft clip" title={message}>
+            {message}
+          </span>
+        )}
       </span>
       <code class="soft clip" title={imageOf(service.launchConfig)}>
         {imageOf(service.launchConfig)}

@@ -176,9 +176,8 @@ function Box({ id, isOutside = false, hasStack = false, place }: BoxProps) {
       href={inEnvironment(`apps/stacks/${service.environmentId}/services/${id}`)}
       {...(place && { style: place })}
     >
-      <b>
-        {stack}
-        {service.name}
+      <b title={`${stack}${service.name}`}>
+        <bdi>{`${stack}${service.name}`}</bdi>
       </b>
       <span>
         <ServiceFence service={service} />

@@ -177,7 +177,7 @@ function Help() {
     ["Ctrl K", words.palette],
     ["/", words.filter],
     ["↑ ↓ Enter", words.rows],
-    ["g s", common.stack],
+    ["g s", common.stacks],
     ["g h", common.hosts],
     ["g c", common.containers],
     ["Esc", words.close],

@@ -152,6 +152,7 @@ function Body<T>({ rows, columns, keyOf }: Pick<Props<T>, "rows" | "columns" | "
               key={column.id}
               class={`${column.isNumber ? "number " : ""}${column.class ?? ""}`}
               data-head={column.head}
+              data-column={column.id}
             >
               {column.cell(row)}
             </td>
@@ -170,7 +171,13 @@ function Head<T>({ column, sort, onSort }: { column: Column<T>; sort: string; on
   const isDown = sort.startsWith("-");
   const order = isSorted ? (isDown ? "descending" : "ascending") : undefined;
   return (
-    <th role="columnheader" scope="col" class={column.isNumber ? "number" : ""} {...(order && { "aria-sort": order })}>
+    <th
+      role="columnheader"
+      scope="col"
+      data-column={column.id}
+      class={column.isNumber ? "number" : ""}
+      {...(order && { "aria-sort": order })}
+    >
       {column.by ? (
         <button
           type="button"
