@@ -3,9 +3,9 @@
 from typing import Any
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Locator, Page, Route, expect
 
-from scripts.lightlib.cluster import LightCluster, LightNode
+from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 from tests.ui.conftest import address_of
 
 PROJECT = "/v1/projects/1a5"
@@ -62,7 +62,12 @@ def test_one_container_more_goes_to_the_other_host(page: Page, shop: Shop) -> No
     service = shop.add_service("web")
     page.goto(shop.page_of(service))
     expect(rows_of(page)).to_have_count(1)
+    held: list[Route] = []
+    page.route(f"**/services/{service}", lambda route: held.append(route), times=1)
     page.get_by_role("button", name="One more container").click()
+    expect(page.get_by_text("asked")).to_be_visible()
+    expect(page.get_by_role("textbox", name="Scale")).to_have_value("1")
+    eventually(lambda: page.evaluate("0") or held, "the change is on its way")[0].continue_()
     expect(rows_of(page).filter(has_text="running")).to_have_count(2)
     expect(rows_of(page).filter(has_text="h1")).to_have_count(1)
     expect(rows_of(page).filter(has_text="h2")).to_have_count(1)
@@ -237,8 +242,10 @@ def test_service_is_found_scaled_and_finished_by_keyboard(page: Page, shop: Shop
 
 def tab_to(target: Locator) -> None:
     expect(target).to_be_enabled()
+    # To look for it by its role after each key takes longer than all the rest.
+    element = target.element_handle()
     for _ in range(80):
-        if target.evaluate("(element) => element === document.activeElement"):
+        if element.evaluate("(element) => element === document.activeElement"):
             return
         target.page.keyboard.press("Tab")
     pytest.fail(f"the Tab key does not lead to {target}")
