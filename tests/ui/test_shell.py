@@ -62,4 +62,10 @@ def test_container_without_a_shell_says_so(page: Page, cluster: LightCluster) ->
     made = node.ask("POST", CONTAINERS, {"name": "empty", "imageUuid": "docker:scratch"}).body
     page.goto(address_of(node, f"/env/1a5/infra/console?instanceId={made['id']}"))
     expect(page.get_by_text("There is no shell in this container")).to_be_visible()
+    # The page is still there while the next one loads.
+    asked: list[str] = []
+    page.on("request", lambda request: asked.append(request.method))
+    page.get_by_role("link", name="Hosts").click()
+    expect(page.get_by_role("heading", name="Hosts")).to_be_visible()
+    assert "POST" not in asked
     node.ask("DELETE", f"{CONTAINERS}/{made['id']}")

@@ -96,14 +96,19 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     expect(page.get_by_text("There is no such stack")).to_be_visible()
 
 
-def test_environment_without_hosts_leads_to_its_first(page: Page, cluster: LightCluster) -> None:
+def test_environment_leads_to_its_first_host_and_says_when_it_is_deleted(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     made = node.ask("POST", "/v1/projects", {"name": "test"}).body
-    page.goto(address_of(node, f"/env/{made['id']}/apps/stacks"))
+    page.goto(address_of(node, f"/env/{made['id']}"))
     expect(page.get_by_text("This environment has no hosts yet")).to_be_visible()
     page.get_by_role("link", name="Add host").click()
     expect(page.get_by_text("Paste this line on the new host")).to_be_visible()
     node.ask("DELETE", f"/v1/projects/{made['id']}")
+    expect(page.get_by_role("heading", name="This environment cannot be opened")).to_be_visible()
+    expect(page.get_by_text("has not answered")).to_have_count(0)
+    page.get_by_role("link", name="Go to another one").click()
+    expect(page).to_have_url(re.compile("/env/1a5/apps/stacks"))
+    expect(page.get_by_role("link", name="Add stack")).to_be_visible()
 
 
 def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -> None:

@@ -1,13 +1,13 @@
 /** Starts the pages: finds the environment and the page that the address names, and shows them in the frame. */
-import { effect, signal } from "@preact/signals";
+import { batch, effect, signal } from "@preact/signals";
 import { type ComponentType, render } from "preact";
-import { isSignedOut } from "./api/client.ts";
-import { defaultEnvironment, openAny, openEnvironment, projects, readMe, readProjects } from "./context.ts";
+import { ApiError, isSignedOut } from "./api/client.ts";
+import { defaultEnvironment, openAny, openEnvironment, projects, readMe, readProjects, store } from "./context.ts";
 import { Problem } from "./parts/action.tsx";
 import { Frame } from "./parts/frame.tsx";
 import { Login } from "./parts/login.tsx";
-import { go, matchPath, type PageProps, type Params, place } from "./router.ts";
-import { routes } from "./routes.ts";
+import { go, matchPath, type PageProps, type Params, place, shownPath } from "./router.ts";
+import { FIRST_PAGES, routes } from "./routes.ts";
 import { common } from "./words/common.ts";
 import { language, speak } from "./words/index.ts";
 
@@ -20,12 +20,18 @@ const words = speak(
   {
     noPage: "There is no page at this address",
     home: "Go to the stacks",
+    refused: "This environment cannot be opened",
+    refusedWhy: "It is deleted or deactivated, or you are not a member.",
+    another: "Go to another one",
     noEnvironment: "You are a member of no environment yet. Ask an administrator to add you to one.",
     otherRelease: "This part of the page could not be had: the host may run another release now. Load the page again.",
   },
   {
     noPage: "此地址没有页面",
     home: "前往应用栈",
+    refused: "无法打开此环境",
+    refusedWhy: "它已被删除或停用，或者你不是它的成员。",
+    another: "前往其他环境",
     noEnvironment: "你还不是任何环境的成员。请让管理员把你加入环境。",
     otherRelease: "无法加载页面的这一部分：该主机可能已运行其他版本。请重新加载页面。",
   },
@@ -41,19 +47,32 @@ async function show(path: string): Promise<void> {
     if (params === null) continue;
     const projectId = params["projectId"];
     const opened = projectId ? openEnvironment(projectId) : openAny();
-    void opened.catch((error: Error) => (trouble.value = error));
+    // Of an environment that is refused, the page says so itself.
+    void opened.catch((error: Error) => {
+      if (!(error instanceof ApiError && error.status === 403)) trouble.value = error;
+    });
     const page = await route.load().catch(() => null);
     if (place.value.path !== path) return;
     trouble.value = page === null ? new Error(words.otherRelease) : null;
-    if (page !== null) shown.value = { page: page.default, params };
+    if (page !== null) put(path, { page: page.default, params });
     return;
   }
-  if (path === "/" || path === "/login") await showFirst();
-  else shown.value = { page: NotFound, params: {} };
+  trouble.value = null;
+  const rest = Object.entries(FIRST_PAGES).find(([beginning]) => matchPath(beginning, path))?.[1];
+  if (rest) go(`${path.replace(/\/$/, "")}/${rest}`, true);
+  else if (path === "/" || path === "/login") await showFirst();
+  else put(path, { page: NotFound, params: {} });
+}
+
+function put(path: string, next: Shown): void {
+  batch(() => {
+    shownPath.value = path;
+    shown.value = next;
+  });
 }
 
 async function showFirst(): Promise<void> {
-  const known = projects.value ?? (await readProjects());
+  const known = (store.peek()?.isRefused.peek() ? null : projects.value) ?? (await readProjects());
   const project = defaultEnvironment(known);
   if (project) go(`/env/${project.id}/apps/stacks`, true);
   else trouble.value = new Error(words.noEnvironment);
@@ -70,15 +89,27 @@ function NotFound() {
   );
 }
 
+function Refused() {
+  return (
+    <div class="empty">
+      <h2>{words.refused}</h2>
+      <p>{words.refusedWhy}</p>
+      <p>
+        <a href="/">{words.another}</a>
+      </p>
+    </div>
+  );
+}
+
 function App() {
   const current = shown.value;
-  const Page = current?.page;
+  const Page = current?.params["projectId"] && store.value?.isRefused.value ? Refused : current?.page;
   return (
     <>
       {(Page || trouble.value) && (
         <Frame>
           <Problem error={trouble.value} />
-          {Page && <Page params={current.params} />}
+          {Page && current && <Page params={current.params} />}
         </Frame>
       )}
       {!Page && !trouble.value && !isSignedOut.value && <p class="loading">{common.loading}</p>}
@@ -93,6 +124,14 @@ effect(() => {
 effect(() => {
   const { path } = place.value;
   void show(path).catch((error: Error) => (trouble.value = error));
+});
+effect(() => {
+  if (!store.value?.isRefused.value) return;
+  // Pages outside of environments go on with any other one.
+  const goOn = () => (place.peek().path.startsWith("/env/") ? undefined : openAny());
+  void readProjects()
+    .then(goOn)
+    .catch((error: Error) => (trouble.value = error));
 });
 void readMe().catch(() => {});
 if (place.value.path !== "/") void readProjects().catch((error: Error) => (trouble.value = error));

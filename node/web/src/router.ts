@@ -65,9 +65,14 @@ export function matchPath(pattern: string, path: string): Params | null {
   return params;
 }
 
-/** Return a value from the address's query. */
+/** That of the page that is shown: it stays until the next one is loaded, and must not act on that one's query. */
+export const shownPath = signal(place.value.path);
+let shownQuery = place.value.query;
+
+/** Return a value from the query of the page that is shown. */
 export function queryOf(name: string, fallback = ""): string {
-  return place.value.query.get(name) ?? fallback;
+  if (place.value.path === shownPath.value) shownQuery = place.value.query;
+  return shownQuery.get(name) ?? fallback;
 }
 
 /**

@@ -43,6 +43,15 @@ export const routes: readonly Route[] = [
   { path: "/env/:projectId/api", load: () => import("./pages/api-keys.tsx") },
 ];
 
+/** Beginnings of addresses, and what is added to them to make a page. */
+export const FIRST_PAGES: Readonly<Record<string, string>> = {
+  "/env/:projectId": "apps/stacks",
+  "/env/:projectId/apps": "stacks",
+  "/env/:projectId/infra": "hosts",
+  "/admin": "access",
+  "/settings": "env",
+};
+
 const words = speak(
   {
     access: "Access control",

@@ -1,6 +1,6 @@
 /** All that the pages know of one environment: lists that stay current.  Thrown away when another one is opened. */
 import { computed, type ReadonlySignal, type Signal, signal } from "@preact/signals";
-import { request } from "./client.ts";
+import { ApiError, request } from "./client.ts";
 import { type Frame, Live } from "./live.ts";
 import { type Row, Table } from "./table.ts";
 import type {
@@ -112,6 +112,8 @@ function regroup<T>(
 export class Store {
   readonly projectId: string;
   readonly live: Live;
+  /** The node answers, but not for this environment: it is gone or inactive, or the user is no member. */
+  readonly isRefused = signal(false);
   readonly #lists = new Map<ListName, KeptList<never>>();
   /** Lists with changes that are not drawn yet.  No frame waits: the next picture may come only tomorrow. */
   readonly #changed = new Set<KeptList<never>>();
@@ -130,15 +132,18 @@ export class Store {
     this.live = new Live(
       `${base}/v1/projects/${projectId}/subscribe?${query}`,
       () => {
+        this.isRefused.value = false;
         this.#reload();
         if (!isFirst) onBreak(true);
         isFirst = false;
       },
       (frame) => this.#take(frame),
-      // Only a request can tell that the session is over.
+      // Only a request can tell that the session is over, or that the environment is.
       () => {
         if (!this.#mayRead) this.#reload();
-        void request("GET", `/v1/projects/${projectId}`).catch(() => {});
+        void request("GET", `/v1/projects/${projectId}/environments?limit=1&fields=name`).catch((error) => {
+          if (error instanceof ApiError && error.status === 403) this.isRefused.value = true;
+        });
         onBreak(false);
       },
     );

@@ -45,7 +45,7 @@ export function Standing() {
     const timer = setTimeout(() => setLong(true), PATIENCE);
     return () => clearTimeout(timer);
   }, [since === null]);
-  if (!standing || since === null || !isLong) return null;
+  if (!standing || since === null || !isLong || store.value?.isRefused.value) return null;
   const isLost = standing.lostSince !== null;
   return (
     <div class="standing" role="status">
