@@ -130,9 +130,10 @@ def drain(session: Session, hosts: Sequence[str], deadline: float | None) -> Non
 def _tell_rest(session: Session, name: str, row: Json) -> None:
     """Name what is still on a drained host."""
     rest = drain_of(row)["containers"]
-    for progress, verb in (("staying", "still run"), ("stopped", "stopped")):
+    for progress, one, several in (("staying", "still runs", "still run"), ("stopped", "stopped", "stopped")):
         named = [each for each in rest if each["progress"] == progress]
         if named:
+            verb = one if len(named) == 1 else several
             session.note(f"{count(len(named), 'container')} {verb} on {clean(name)}:")
             for each in named:
                 session.note(f"  {_tell(each)}")

@@ -13,10 +13,12 @@ from node.cli.session import Session
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
+OWN_DATA = ("--volume", "db:/db", "--label", "corral.volumes=per-host")
+
 
 def test_drained_host_names_what_still_runs_there_and_why(typed: Typed) -> None:
     typed("service", "create", "shop/web", "nginx", "--create-stack", "--scale", "3")
-    typed("service", "create", "shop/db", "postgres", "--scale", "3", "--volume", "db:/var/lib/db")
+    typed("service", "create", "shop/db", "postgres", "--scale", "3", *OWN_DATA)
     typed("container", "create", "box", "nginx", "--host", "h2")
     drained = typed("host", "drain", "h2", "--progress", "plain")
     assert drained.code == 0
@@ -30,6 +32,7 @@ def test_drained_host_names_what_still_runs_there_and_why(typed: Typed) -> None:
     assert "containers: 2 staying" in line
     assert typed("host", "activate", "h2").out == "activated h2\n"
     assert "drained" not in typed("host", "ls").out
+    assert "1 container still runs on h3:" in typed("host", "drain", "h3").err
 
 
 def test_deadline_of_a_drain_stops_what_is_left(typed: Typed, served: Served) -> None:
@@ -50,7 +53,7 @@ def test_deadline_of_a_drain_stops_what_is_left(typed: Typed, served: Served) ->
 def test_rebalance_shows_the_moves_asks_and_makes_them(typed: Typed, served: Served) -> None:
     typed("host", "deactivate", "h3")
     typed("service", "create", "shop/web", "nginx", "--create-stack", "--scale", "4")
-    typed("service", "create", "shop/db", "postgres", "--scale", "2", "--volume", "db:/db")
+    typed("service", "create", "shop/db", "postgres", "--scale", "2", *OWN_DATA)
     assert "nothing to move" in typed("rebalance").err
     typed("host", "activate", "h3")
     shown = typed("rebalance", "--dry-run")
