@@ -147,6 +147,8 @@ def test_slot_is_shared_only_with_a_container_that_leaves_its_host() -> None:
 
 Event = tuple[str, int, int]
 EVENTS = ("drain", "drain", "drain with a deadline", "activate", "activate", "down", "up", "delete", "delete")
+ONE_VOLUME = {"data_volumes": ("db:/db",)}
+VOLUME_PER_HOST = {**ONE_VOLUME, "labels": {VOLUMES_LABEL: "per-host"}}
 
 
 def happen(cluster: ServiceWorld, event: str, host_id: int) -> None:
@@ -167,7 +169,7 @@ def happen(cluster: ServiceWorld, event: str, host_id: int) -> None:
 
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
-    kind=st.sampled_from([{}, {"data_volumes": ("db:/db",)}, {"ports": ("8088:80/tcp",)}]),
+    kind=st.sampled_from([{}, ONE_VOLUME, VOLUME_PER_HOST, {"ports": ("8088:80/tcp",)}]),
     history=st.lists(st.tuples(st.sampled_from(EVENTS), st.integers(1, 4), st.integers(0, 12)), max_size=8),
     seed=st.integers(0, 99),
     forgets=st.sampled_from([0.0, 0.3, 0.7]),
@@ -197,8 +199,13 @@ def test_drains_end_well_and_cost_no_container_whatever_hosts_and_leaders_do(
     before = cluster.state.containers
     pass_time(cluster, 20)
     assert cluster.state.containers == before, "moves without end"
-    assert len(cluster.live(1)) == 3, describe(cluster, cluster.state.services[1])
-    assert numbers_twice(cluster.live(1)) == []
-    if "data_volumes" not in kind:
+    if "data_volumes" in kind:
+        # A container that was deleted on the drained host waits for its volume there.
+        assert len(cluster.live(1)) == 3 or "without the volume db" in (cluster.state.services[1].message or "")
+        cluster.try_(SetHostState(id=1, state="active"))
+        pass_time(cluster, 12)
+    else:
         assert on(cluster, 1) == [], describe(cluster, cluster.state.services[1])
-        assert len(cluster.serving(1)) == 3, describe(cluster, cluster.state.services[1])
+    assert len(cluster.serving(1)) == len(cluster.live(1)) == 3, describe(cluster, cluster.state.services[1])
+    assert numbers_twice(cluster.live(1)) == []
+    assert kind != ONE_VOLUME or len(on(cluster, 1)) == 3, "a container has left its volume"

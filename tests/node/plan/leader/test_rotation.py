@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import LaunchConfig, SealedSecret, SecretMount, State
+from node.plan.leader.volume_homes import VOLUMES_LABEL
 from node.sealing import file_purpose, seal_secret
 from node.state.health import START_ONCE
 from tests.fakes.service_world import ServiceWorld
@@ -76,7 +77,7 @@ def test_value_with_which_a_container_ends_goes_no_further_until_it_is_corrected
 
 
 def test_host_that_is_away_holds_up_nothing_and_follows_later() -> None:
-    world = running(replace(LAUNCH, data_volumes=("data:/data",)))
+    world = running(replace(LAUNCH, data_volumes=("data:/data",), labels={VOLUMES_LABEL: "per-host"}))
     world.dead.add(1)
     run(world)
     change(world)
