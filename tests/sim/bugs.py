@@ -886,8 +886,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "sidekicks left when their container goes",
         "node.state.containers",
-        "    for each in txn.allocations.unit_of(row):\n",
-        "    for each in (row,):\n",
+        "    unit = txn.allocations.unit_of(row)\n",
+        "    unit = (row,)\n",
         STATE,
     ),
     Bug(
