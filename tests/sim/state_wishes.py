@@ -6,6 +6,7 @@ enough, `OFTEN` what people do more than now and then.
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
+from itertools import permutations
 from random import Random
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
@@ -19,6 +20,7 @@ from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
 from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
 from node.plan.host.agent import PULL_LABEL
+from node.state.service_states import Move, states_before
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import node_id
 from tests.sim.state_parts import IMAGE, PRIVATE_IMAGE, admission
@@ -89,18 +91,21 @@ OFTEN: Mapping[type[Any], float] = {
     c.CreateContainer: 2,
     c.UpgradeService: 3,
     c.ContinueUpgrade: 6,
+    c.UpgradeToService: 2,
+    **dict.fromkeys((c.RemoveSecret, c.UpdateCertificate, c.SetPassword), 1),
     **dict.fromkeys((c.FinishUpgrade, c.RestartService), 3),
     c.CreatePullTask: 1,
     c.ChangeStackUpgrade: 4,
-    **dict.fromkeys((c.CancelUpgrade, c.RollBackUpgrade), 2),
+    **dict.fromkeys((c.CancelUpgrade, c.RollBackUpgrade), 3),
     **dict.fromkeys((c.CreateStack, c.ActivateService, c.DeactivateService, c.RestartContainer), 1),
     c.AdmitHost: 1,
     c.RemoveService: 0.4,
     c.SetHostState: 0.5,
     c.DrainHost: 0.3,
-    c.MoveContainer: 0.6,
+    c.MoveContainer: 1.5,
     c.RemoveHost: 0.2,
-    **dict.fromkeys((c.RemoveStack, c.InitCluster, c.DisableLocalAuth), 0.05),
+    **dict.fromkeys((c.RemoveStack, c.DisableLocalAuth), 0.15),
+    c.InitCluster: 0.05,
 }
 """Command → its weight; the others have USUALLY."""
 USUALLY = 0.4
@@ -232,6 +237,16 @@ def some(low: int, high: int) -> Draw:
     return lambda wisher: wisher.rng.randint(low, high)
 
 
+def ready_for(move: Move) -> Draw:
+    """Mostly a service whose state allows the move: chance alone seldom gets through all steps of an upgrade."""
+
+    def draw(wisher: Wisher) -> int:
+        ready = [row.id for row in wisher.state.services.values() if row.state in states_before(move)]
+        return wisher.rng.choice(ready) if ready and wisher.rng.random() < 0.8 else wisher.row("services")
+
+    return draw
+
+
 FIELDS: dict[str, Draw] = {
     "uuid": lambda wisher: f"u{wisher.rng.getrandbits(64):016x}",
     "why": one_of("a person"),
@@ -258,7 +273,12 @@ FIELDS: dict[str, Draw] = {
     "UpdateService.scale": some(0, 5),
     "batch_size": some(1, 3),
     "interval_ms": one_of(0, 1000),
-    "UpgradeService.roll_back_after_ms": one_of(None, None, None, 5000, 60_000),
+    "UpgradeService.roll_back_after_ms": one_of(None, None, 1000, 5000, 60_000),
+    "CancelUpgrade.id": ready_for("cancelupgrade"),
+    "ContinueUpgrade.id": ready_for("continueupgrade"),
+    "FinishUpgrade.id": ready_for("finishupgrade"),
+    "RollBackUpgrade.id": ready_for("rollback"),
+    "RestartService.id": ready_for("restart"),
     "UpgradeToService.to_id": lambda wisher: wisher.row("services"),
     "UpgradeToService.final_scale": some(1, 4),
     "CreateContainer.name": lambda wisher: f"one{wisher.rng.randint(1, 9)}",
@@ -332,9 +352,50 @@ def _use_secret(wisher: Wisher) -> SingleCommand:
     return type_value(state, wisher.rng) or wisher.make(c.CreateSecret)
 
 
+def _continue_upgrade(wisher: Wisher) -> SingleCommand:
+    """If no upgrade is canceled, often cancel one first."""
+    states = {row.state for row in wisher.state.services.values()}
+    is_early = "canceled-upgrade" not in states and wisher.rng.random() < 0.5
+    return wisher.make(c.CancelUpgrade if is_early else c.ContinueUpgrade)  # type: ignore[no-any-return]
+
+
+def _replace_service(wisher: Wisher) -> SingleCommand:
+    """Mostly by another one of its stack that runs."""
+    running = [row for row in wisher.state.services.values() if row.state in ("active", "updating-active")]
+    pairs = [(old, new) for old, new in permutations(running, 2) if old.stack_id == new.stack_id]
+    known = {}
+    if pairs and wisher.rng.random() < 0.8:
+        old, new = wisher.rng.choice(pairs)
+        known = {"id": old.id, "to_id": new.id}
+    return wisher.make(c.UpgradeToService, **known)  # type: ignore[no-any-return]
+
+
+def _move_container(wisher: Wisher) -> SingleCommand:
+    """Mostly one of a service, to another host."""
+    rows = [row for row in wisher.state.containers.values() if row.service_id and row.desired == "running"]
+    moves = [(row.id, host_id) for row in rows for host_id in wisher.state.hosts if host_id != row.host_id]
+    if not moves or wisher.rng.random() < 0.2:
+        return wisher.make(c.MoveContainer)  # type: ignore[no-any-return]
+    container_id, host_id = wisher.rng.choice(moves)
+    return c.MoveContainer(id=container_id, host_id=host_id)
+
+
+def _report_pull(wisher: Wisher) -> SingleCommand:
+    """From a host that is to pull, if there is one."""
+    pulls = [(row.id, each.host_id) for row in wisher.state.pull_tasks.values() for each in row.hosts]
+    nodes = [
+        {"id": task_id, "node": wisher.state.hosts[key].node} for task_id, key in pulls if key in wisher.state.hosts
+    ]
+    return wisher.make(c.ReportPull, **(nodes[-1] if nodes else {}))  # type: ignore[no-any-return]
+
+
 MAKERS: dict[type[Any], Callable[[Wisher], SingleCommand]] = {
     c.AdmitHost: lambda wisher: admission(wisher.rng.randint(1, wisher.hosts), wisher.environment()),
     c.EndSession: _end_session,
+    c.ContinueUpgrade: _continue_upgrade,
+    c.UpgradeToService: _replace_service,
+    c.MoveContainer: _move_container,
+    c.ReportPull: _report_pull,
     **dict.fromkeys((c.CreateSecret, c.UpdateSecret), _use_secret),
 }
 """Commands whose fields must fit each other."""
