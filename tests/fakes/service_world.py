@@ -101,11 +101,12 @@ class ServiceWorld:
 
     def _work(self, host: Host) -> None:
         rows = [row for row in self.state.containers.values() if row.host_id == host.id and row.removed is None]
-        seen = [
-            Observation(container_id=row.id, seen=status)
-            for row in rows
-            if (status := self._next(row, rows)) != row.seen and self.rng.random() < self.eager
-        ]
+        seen = list[Observation]()
+        for row in list(rows):
+            if (status := self._next(row, rows)) != row.seen and self.rng.random() < self.eager:
+                seen.append(Observation(container_id=row.id, seen=status))
+                if status.status == "running":  # The others of its slot wait for it from now on.
+                    rows.append(msgspec.structs.replace(row, seen=status))
         if seen:
             self.state = done(self.state, ReportContainers(node=host.node, observations=tuple(seen)), at=self.now)
 

@@ -4,7 +4,7 @@ Level-triggered: the plan depends on the state, the engine's list, the memory an
 it.  One step per container at a time; the next one follows when the engine's list shows the first.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -19,6 +19,7 @@ from node.plan.host.agent_steps import (
     AnyAction,
     Attempt,
     Create,
+    Launch,
     Pull,
     Remove,
     Restart,
@@ -136,7 +137,8 @@ def host_steps(
     rows = {row.uuid: as_its_host_runs_it(host, row) for row in state.containers.values() if row.host_id == host_id}
     yield
     known, strays = _sort(rows, pick_own(state, have))
-    held, bonds = _held_back(state, rows, known), bonds_of(rows, known)
+    slots = _Slots(state, (row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))))
+    bonds = bonds_of(rows, known)
     yield
     actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
     secrets = HostSecrets(state, host)
@@ -148,14 +150,14 @@ def host_steps(
         try:
             if actions.has_room_for(uuid):
                 bond = bonds.get(uuid)
-                step = _next_step(state, row, there, attempt, now, is_held=uuid in held, bond=bond)
+                step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), bond=bond)
                 step = _with_secrets(step, row, there, attempt, secrets)
                 if isinstance(step, Pull) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, bond, host_search))
-                actions.take(answering.delay(step, row, now))
+                slots.note(row, actions.take(answering.delay(step, row, now)))
             seen = observe(row, there, attempt, _warning(state, row, host, attempt))
             if state.feature_level < 3:
                 seen = msgspec.structs.replace(seen, **_NEW_IN_REPORTS)
@@ -237,24 +239,26 @@ class _Actions:
         """Whether the image is being pulled: one pull serves all containers that need it."""
         return image in self._pulling
 
-    def take(self, step: AnyAction | _Wait | None) -> None:
+    def take(self, step: AnyAction | _Wait | None) -> AnyAction | None:
+        """Return the step if it is taken now."""
         if step is None:
-            return
+            return None
         if isinstance(step, _Wait):
             self.waits.append(step.until)
-            return
+            return None
         if not self.has_room_for(step.key) or not (self._may_run or isinstance(step, Stop | Remove)):
-            return
+            return None
         attempt = self._memory.attempt(step.key)
         if must_wait(attempt, step, self._now):
             self.waits.append(attempt.retry_at)
-            return
+            return None
         if isinstance(step, Pull):
             if self.pulls(step.image):
-                return
+                return None
             self._pulling.add(step.image)
         self._under_way += 1
         self.chosen.append(step)
+        return step
 
 
 def pick_own(state: State, have: Sequence[EngineContainer]) -> tuple[EngineContainer, ...]:
@@ -281,21 +285,34 @@ def _sort(
     return known, strays
 
 
-def _held_back(state: State, rows: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> set[str]:
-    """Return the containers that must not start yet: an upgrade replaces another one here, which still runs."""
-    running: dict[tuple[int, int | None], set[str]] = {}
-    """Slot → units with containers that run."""
-    for uuid, row in rows.items():
-        if row.service_id is not None and uuid in known and known[uuid].status == "running":
-            running.setdefault((row.service_id, row.number), set()).add(row.deployment_unit)
-    held = set()
-    for uuid, row in rows.items():
-        if row.service_id is None or running.get((row.service_id, row.number), set()) <= {row.deployment_unit}:
-            continue
-        upgrade = state.services[row.service_id].upgrade
-        if upgrade is None or not upgrade.start_first:
-            held.add(uuid)
-    return held
+class _Slots:
+    """Keeps the old and the new container of a slot from running at once: they may share an address, ports and data."""
+
+    def __init__(self, state: State, rows: Iterable[Container]) -> None:
+        """`rows` run, or may start with a step that is under way."""
+        self._state = state
+        self._units: dict[tuple[int | None, int | None], set[str]] = {}
+        for row in rows:
+            self._give(row)
+
+    def note(self, row: Container, taken: AnyAction | None) -> None:
+        """A step of this plan may start a container as well."""
+        if isinstance(taken, Launch):
+            self._give(row)
+
+    def _give(self, row: Container) -> None:
+        self._units.setdefault((row.service_id, row.number), set()).add(row.deployment_unit)
+
+    def holds_back(self, row: Container) -> bool:
+        """Whether a container must not start yet, because another unit has its slot."""
+        if row.service_id is None or self._units.get((row.service_id, row.number), set()) <= {row.deployment_unit}:
+            return False
+        upgrade = self._state.services[row.service_id].upgrade
+        return upgrade is None or not upgrade.start_first
+
+
+def _may_be_running(there: EngineContainer | None, attempt: Attempt) -> bool:
+    return attempt.busy in (Create, Start, Restart) or (there is not None and there.status == "running")
 
 
 def _next_step(

@@ -618,3 +618,14 @@ def test_new_container_that_starts_first_does_not_wait_for_the_old_one() -> None
     assert isinstance(action, Create)
     assert action.starts
     assert kinds(planned_steps(state, make(old), make(new, "created"))) == [Start]
+
+
+def test_old_and_new_container_never_start_at_once() -> None:
+    """They may share a volume or an address: the old one has crashed, or a rollback comes in the middle of a swap."""
+    state, old, new = upgrading()
+    have = (exited(old, ago=60_000), make(new, "created"))
+    first = only(plan_host(state, 1, have, FRESH, NOW, state_is_current=True))
+    assert (type(first), first.key) == (Start, old.uuid)
+    for key in (old.uuid, new.uuid):
+        memory = note_begun(FRESH, Start(key=key, external_id="docker", why="test"))
+        assert plan_host(state, 1, have, memory, NOW, state_is_current=True).actions == ()
