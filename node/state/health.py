@@ -154,10 +154,9 @@ def service_health(rows: Iterable[Container]) -> ServiceHealth:
     if wanted and all(map(has_ended, wanted)):
         return "started-once"
     found = [container_health(row) for row in wanted]
-    if found and all(each == "unhealthy" for each in found):
-        return "unhealthy"
-    if "unhealthy" in found:
-        return "degraded"
+    # One unhealthy container makes its unit unhealthy: a sidekick without a check does not serve in its place.
+    if sick := {row.deployment_unit for row, health in zip(wanted, found, strict=True) if health == "unhealthy"}:
+        return "unhealthy" if all(row.deployment_unit in sick for row in wanted) else "degraded"
     return "initializing" if {"initializing", "reinitializing"} & set(found) else ""
 
 

@@ -29,7 +29,8 @@ def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Contai
     sick = [part for row in running if is_reachable(plan, row) for part in _sick_parts(plan, row)[:1]]
     if not sick:
         return None
-    busy = max(0, service.scale - len(running)) + sum(_is_starting(plan, row) for row in running)
+    starting = sum(any(_is_starting(plan, part) for part in plan.allocations.unit_of(row)) for row in running)
+    busy = max(0, service.scale - len(running)) + starting
     healthy = sum(has_settled(plan, row) for row in running)
     due = [each for each in sick if _may_go(each, healthy)]
     ripe = [each for each in due if not _is_too_soon(plan, each)]
@@ -64,9 +65,14 @@ def _is_sick(row: Container) -> bool:
 
 
 def _is_starting(plan: PlanBuilder, row: Container) -> bool:
-    if container_health(row) not in ("initializing", "reinitializing"):
+    """Whether a container is on its way: about to restart, not there yet, or not healthy yet."""
+    if row.desired != "running" or not is_reachable(plan, row):
         return False
-    return plan.now - (row.since or row.created) < STARTING_MS
+    is_due = row.restarts_wanted >= row.seen.starts
+    if is_due and row.seen.status == "running":
+        return True
+    is_early = is_due or container_health(row) in ("initializing", "reinitializing")
+    return is_early and plan.now - (row.since or row.created) < STARTING_MS
 
 
 def _may_go(row: Container, healthy: int) -> bool:

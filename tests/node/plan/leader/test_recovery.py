@@ -10,7 +10,7 @@ import pytest
 from node.commands import Batch, SetContainerDesired, UpgradeService
 from node.model import Container, ContainerStatus, EngineHealth, Quorum, Sidekick, State
 from node.plan.leader.rounds import Planner
-from node.state.health import START_ONCE, container_health
+from node.state.health import START_ONCE, container_health, service_health
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
 from tests.node.plan.leader import test_services as services
@@ -174,3 +174,25 @@ def test_health_of_a_service_is_not_told_while_an_earlier_release_is_in_the_clus
         ended = ContainerStatus(status="exited", exit_code=0, starts=1)
         state = planned(services.report(state, state.containers[1], ended))
         assert (state.services[1].state, state.services[1].health) == ("active", health)
+
+
+@pytest.mark.parametrize("labels", [{}, {"corral.move": "no"}])
+def test_next_unhealthy_container_waits_while_one_is_made_or_restarts(labels: dict[str, str]) -> None:
+    """Also if only Docker checks them: it says nothing of a container that does not run yet."""
+    state = settled(with_service(with_stack(grown(2)), scale=3, launch=launch(labels=labels)))
+    for row in live(state):
+        state = found_by_docker(state, "unhealthy", row.id)
+    state = planned(state)
+    if not labels:
+        state = services.report(state, state.containers[1], ContainerStatus(status="gone"))
+    for number in range(3):
+        state = planned(state, Random(200 + number))
+    assert [(state.containers[each].desired, state.containers[each].restarts_wanted) for each in (2, 3)] == [
+        ("running", 0)
+    ] * 2
+
+
+def test_service_whose_containers_are_all_unhealthy_is_so_whatever_their_sidekicks_do() -> None:
+    logs = Sidekick(name="logs", launch=launch())
+    state = settled(with_service(with_stack(grown(2)), scale=1, sidekicks=(logs,)))
+    assert service_health(live(found_by_docker(state, "unhealthy"))) == "unhealthy"
