@@ -39,6 +39,8 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     roll_back_after_ms: int | None = None
     """How long new containers may take to run and be healthy before the upgrade rolls back by itself; None: it waits
     for people."""
+    is_complete: bool = False
+    """Whether it was finished from `upgraded`: then no old container stays, as some do after a cancel."""
 
     def made(self, create_index: int) -> bool:
         """Whether a container is one of the new ones."""

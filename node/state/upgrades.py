@@ -174,7 +174,12 @@ def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
 
 @handles(FinishUpgrade)
 def finish_upgrade(txn: Txn, command: FinishUpgrade) -> Done:
-    return move_service(txn, changeable_service(txn, command.id), "finishupgrade")
+    row = changeable_service(txn, command.id)
+    done = move_service(txn, row, "finishupgrade")
+    if row.state == "upgraded" and row.upgrade is not None:
+        upgrade = msgspec.structs.replace(row.upgrade, is_complete=True)
+        txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade=upgrade))
+    return done
 
 
 @handles(CancelUpgrade)

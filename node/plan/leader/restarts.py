@@ -18,9 +18,7 @@ def plan_restart(plan: PlanBuilder, service: Service, restart: Restart, rows: li
     done = f"{len(kept.staying) - len(waiting)} of {service.scale} restarted"
     busy = [row for row in kept.staying if row not in waiting and not _is_ready(plan, row)]
     if busy or kept.is_lacking:
-        settle(
-            plan, service, service.state, trouble(plan, [row for row in busy if not _has_stopped(plan, row)]) or done
-        )
+        settle(plan, service, service.state, trouble(plan, busy) or done)
         return "change"
     if not waiting:
         settle(plan, service, "active", None)
@@ -47,11 +45,6 @@ def _running(plan: PlanBuilder, row: Container) -> list[Container]:
 def _is_ready(plan: PlanBuilder, row: Container) -> bool:
     """Whether a container and its sidekicks run again."""
     return has_settled(plan, row) and all(map(_has_restarted, _running(plan, row)))
-
-
-def _has_stopped(plan: PlanBuilder, row: Container) -> bool:
-    """Whether one of them has ended because it is being restarted, which is no trouble."""
-    return any(part.seen.status == "exited" and not _has_restarted(part) for part in _running(plan, row))
 
 
 def _has_restarted(row: Container) -> bool:

@@ -171,14 +171,21 @@ def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
         host = plan.state.hosts.get(row.host_id or 0)
         if host is not None and runs_nothing(host):
             return f"{row.title} is on {host.name}, which is drained: `node host activate {host.name}` starts it again"
-    for row in waiting:
-        if row.seen.message and row.seen.status in ("error", "exited") and is_reachable(plan, row):
+    telling = [row for row in waiting if row.seen.message and not _was_stopped(plan, row)]
+    for row in telling:
+        if row.seen.status in ("error", "exited") and is_reachable(plan, row):
             return f"{row.title}: {row.seen.message}"
     down = unreachable(plan, waiting)
     if down:
         return down
-    told = (f"{row.title}: {row.seen.message}" for row in waiting if row.seen.message)
+    told = (f"{row.title}: {row.seen.message}" for row in telling)
     return next(told, None) or next(filter(None, map(_tell_health, waiting)), None)
+
+
+def _was_stopped(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container only says that it has exited, and was told to start since: that is no trouble."""
+    is_due = plan.state.feature_level >= 3 and row.restarts_wanted >= row.seen.starts
+    return is_due and (row.seen.message or "").startswith("exited")
 
 
 def _tell_health(row: Container) -> str | None:

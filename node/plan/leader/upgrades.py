@@ -79,7 +79,7 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
         case "upgrading" | "rolling-back":
             return (yield from _replace(plan, service, upgrade, slots))
         case "finishing-upgrade":
-            return _finish(plan, service, rows, slots)
+            return _finish(plan, service, upgrade, rows, slots)
         case _:
             return (yield from _keep(plan, service, upgrade, slots))
 
@@ -121,7 +121,7 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     for slot in slots:
         if slot.has_begun and slot.wanted is not None:
             is_over = slot.other is None or (not slot.runs_other and service.state != "rolling-back")
-            is_swapping |= not has_settled(plan, slot.wanted) or not is_over or slot.is_ending
+            is_swapping |= not _serves(plan, slot.wanted) or not is_over or slot.is_ending
             if slot.other is not None and not is_over and _may_stop(plan, upgrade, slot.wanted, slot.other):
                 plan.emit(_stop(service, slot.other))
     yield
@@ -182,6 +182,12 @@ def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Awa
     return "change"
 
 
+def _serves(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a unit has settled and stays so: one that was told to stop and then to run is about to restart."""
+    parts = (part for part in plan.allocations.unit_of(row) if part.desired == "running")
+    return has_settled(plan, row) and all(part.seen.starts > part.restarts_wanted for part in parts)
+
+
 def _is_stuck(plan: PlanBuilder, slot: Slot) -> bool:
     """Whether the old container is on a host that does not answer: the others come first."""
     return slot.other is not None and not is_reachable(plan, slot.other)
@@ -192,7 +198,7 @@ def _begun(slots: Iterable[Slot]) -> list[Container]:
 
 
 def _progress(plan: PlanBuilder, service: Service, slots: list[Slot]) -> str:
-    done = sum(has_settled(plan, row) for row in _begun(slots))
+    done = sum(_serves(plan, row) for row in _begun(slots))
     return f"{done} of {service.scale} {'are back' if service.state == 'rolling-back' else 'replaced'}"
 
 
@@ -204,7 +210,7 @@ def _next_batch_at(upgrade: Upgrade, slots: Iterable[Slot]) -> int:
 def _may_stop(plan: PlanBuilder, upgrade: Upgrade, wanted: Container, other: Container) -> bool:
     """Whether the old container of a slot may stop now."""
     if wanted.desired == "stopped" or upgrade.start_first or wanted.host_id != other.host_id:
-        return has_settled(plan, wanted)
+        return _serves(plan, wanted)
     return all(_is_prepared(row) for row in plan.allocations.unit_of(wanted) if row.desired == "running")
 
 
@@ -289,13 +295,13 @@ def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slo
     return "change" if problem is None else "room"
 
 
-def _finish(plan: PlanBuilder, service: Service, rows: list[Container], slots: list[Slot]) -> Awaits:
+def _finish(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container], slots: list[Slot]) -> Awaits:
     """Remove the old containers.  Those that a canceled upgrade has left running stay, each alone in its slot."""
     why, extra = f"the upgrade of {service.name} is finished", set[int]()
     for slot in slots:
         if slot.other is None:
             continue
-        if not slot.runs_other or (slot.wanted is not None and has_settled(plan, slot.wanted)):
+        if upgrade.is_complete or not slot.runs_other or (slot.wanted is not None and _serves(plan, slot.wanted)):
             extra.add(slot.other.id)
             plan.emit(removal(slot.other, why))
         elif slot.wanted is not None:

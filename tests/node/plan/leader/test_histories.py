@@ -150,6 +150,7 @@ often = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCh
     eager=st.sampled_from([1.0, 0.5, 0.3]),
 )
 @example("plain", [("upgrade", 3, 8), ("upgrade", 0, 8), ("roll back", 0, 8)], 29, 0.7, 0.3)
+@example("plain", [("upgrade", 0, 4), ("roll back", 0, 1)], 9, 0.0, 0.5)
 @example("plain", [("upgrade", 2, 8), ("roll back", 0, 3)], 823, 0.0, 0.5)
 def test_upgrade_never_has_too_few_or_too_many_nor_loses_an_old_container(
     kind: str, history: list[Event], seed: int, forgets: float, eager: float
@@ -278,6 +279,20 @@ def test_host_that_is_away_does_not_take_an_upgrade_back() -> None:
     cluster.dead.clear()
     assert come_to_rest(cluster) == "upgraded"
     assert cluster.state.services[1].upgrade_failure == ""
+
+
+@pytest.mark.parametrize("steps", [1, 2])
+def test_finish_leaves_no_old_container_on_a_host_that_has_just_returned(steps: int) -> None:
+    cluster = world("global", 1, 2)
+    cluster.dead.add(1)
+    cluster.try_(UpgradeService(id=1, launch=launch(image_uuid="docker:nginx:2", **KINDS["global"])))
+    assert come_to_rest(cluster) == "upgraded"
+    cluster.dead.clear()
+    for _ in range(steps):
+        cluster.step()
+    assert cluster.try_(FinishUpgrade(id=1))
+    assert come_to_rest(cluster) == "active"
+    assert [row.launch.image for row in cluster.serving(1)] == ["nginx:2"] * 3
 
 
 def test_upgrade_rolls_back_by_itself_with_another_leader_after_each_single_command() -> None:

@@ -22,6 +22,7 @@ from node.commands import (
     Observation,
     RemoveService,
     ReportContainers,
+    RestartService,
     RollBackUpgrade,
     SetContainerDesired,
     SetHostState,
@@ -137,6 +138,41 @@ def test_rollback_at_any_moment_brings_back_the_same_containers(after_seconds: i
     assert cluster.images() == [OLD_IMAGE] * 3
     assert cluster.state.services[1].launch == launch()
     assert cluster.fewest >= 2
+
+
+def test_rollback_takes_no_next_batch_while_an_old_container_may_still_be_stopping() -> None:
+    cluster = Cluster(scale=2)
+    cluster.upgrade()
+    while len(cluster.rows) < 4:
+        cluster.step()
+        cluster.now += 250
+    last = cluster.rows[-1]
+    made = Observation(container_id=last.id, seen=ContainerStatus(status="created"))
+    cluster.do(ReportContainers(node=cluster.state.hosts[last.host_id or 0].node, observations=(made,)))
+    cluster.step(acts=False)
+    cluster.do(RollBackUpgrade(id=1))
+    for _ in range(10):
+        cluster.step(acts=False)
+        cluster.now += INTERVAL
+    assert [row.desired for row in cluster.rows] == ["stopped", "running", "running", "removed"]
+    assert cluster.run() == "active"
+
+
+@pytest.mark.parametrize("message", ["exited with code 0", "port is already allocated"])
+@pytest.mark.parametrize("command", [RollBackUpgrade(id=1), RestartService(id=1)])
+def test_container_that_is_to_start_again_is_trouble_only_if_it_cannot(command: Command, message: str) -> None:
+    cluster = Cluster(scale=1)
+    if isinstance(command, RollBackUpgrade):
+        cluster.upgrade()
+        cluster.run(5)
+    cluster.now += 1000
+    cluster.do(command)
+    cluster.step(acts=False)
+    row = cluster.state.containers[1]
+    ended = Observation(container_id=1, seen=msgspec.structs.replace(row.seen, status="exited", message=message))
+    cluster.do(ReportContainers(node=cluster.state.hosts[1].node, observations=(ended,)))
+    cluster.step(acts=False)
+    assert (message in str(cluster.state.services[1].message)) == ("port" in message)
 
 
 def test_canceled_upgrade_stays_as_it_is_and_can_go_on() -> None:
