@@ -11,7 +11,7 @@ from node.model import Container, Service
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.recovery import CALM, SHARE
 from node.plan.leader.scheduler import NoPlace
-from node.plan.leader.service_steps import Awaits, add, has_settled, removal
+from node.plan.leader.service_steps import Awaits, add, has_settled, is_reachable, removal
 from node.plan.leader.staying import why_none_moves
 from node.state.drains import is_leaving
 
@@ -23,6 +23,7 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
     """
     counting = {row.id: row for row in rows}
     moving = set[int]()
+    """Containers whose move has begun; it ends when they have stopped."""
     for new in rows:
         old = counting.get(new.replaces or 0)
         if old is None:
@@ -30,11 +31,11 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
         if old.desired == "removed" or new.desired == "removed":
             is_over = old.desired == "removed" and new.desired != "removed"
             del counting[old.id if is_over else new.id]
+            moving |= {old.id} if is_over and _still_runs(plan, old) else set()
             continue
         extra = _extra(plan, old, new)
-        if extra is None:
-            moving.add(old.id)
-        else:
+        moving.add(old.id)
+        if extra is not None:
             why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
             plan.emit(removal(extra, f"{extra.title} {why}"))
         del counting[old.id if extra is old else new.id]
@@ -54,6 +55,10 @@ def _extra(plan: PlanBuilder, old: Container, new: Container) -> Container | Non
     if old.desired == "running" and is_leaving(plan.state.hosts, old):
         return old if has_settled(plan, new) else None
     return old if old.desired == "running" and has_settled(plan, new) and not has_settled(plan, old) else new
+
+
+def _still_runs(plan: PlanBuilder, row: Container) -> bool:
+    return row.seen.status == "running" and is_reachable(plan, row)
 
 
 def _host_of(plan: PlanBuilder, row: Container) -> str:

@@ -36,10 +36,11 @@ def test_containers_of_a_drained_host_run_elsewhere_first_and_keep_their_names()
     cluster = world(scale=6)
     names = sorted(row.name for row in cluster.live(1))
     cluster.try_(DrainHost(id=1))
-    for _ in range(40):
+    cluster.eager = 0.5
+    for _ in range(60):
         cluster.step()
         assert len(cluster.serving(1)) >= 6, "fewer than the scale"
-        assert len(cluster.live(1)) <= 8, "more than one at a time, and one on its way out"
+        assert sum(row.seen.status == "running" for row in cluster.live(1)) <= 7, "more than one at a time"
         assert cluster.state.services[1].state == "active"
     assert on(cluster, 1) == []
     assert sorted(row.name for row in cluster.live(1)) == names
