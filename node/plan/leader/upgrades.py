@@ -59,8 +59,10 @@ class Slot:
 
     @property
     def is_down(self) -> bool:
-        """Whether replacing the other container takes nothing away."""
-        return not self.runs_other or self.other is None or self.other.seen.status != "running"
+        """Whether replacing the other container takes nothing away: it does not run, or is not healthy."""
+        if self.other is None or not self.runs_other or self.other.seen.status != "running":
+            return True
+        return container_health(self.other) not in (None, "healthy")
 
 
 def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container]) -> Steps[Awaits]:

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.commands import Batch, SetContainerDesired, UpgradeService
+from node.commands import Batch, RollBackUpgrade, SetContainerDesired, UpgradeService
 from node.model import Container, ContainerStatus, EngineHealth, Quorum, Sidekick, State
 from node.plan.leader.rounds import Planner
 from node.state.health import START_ONCE, container_health, service_health
@@ -196,3 +196,13 @@ def test_service_whose_containers_are_all_unhealthy_is_so_whatever_their_sidekic
     logs = Sidekick(name="logs", launch=launch())
     state = settled(with_service(with_stack(grown(2)), scale=1, sidekicks=(logs,)))
     assert service_health(live(found_by_docker(state, "unhealthy"))) == "unhealthy"
+
+
+def test_rollback_begins_with_the_new_container_that_is_not_healthy() -> None:
+    """The one that is healthy is all that serves."""
+    new = launch(image_uuid="docker:nginx:2", health_check=CHECK)
+    state = settled(done(healthy_shop(2), UpgradeService(id=1, launch=new, interval_ms=0)))
+    state = settled(judged(state, healthy=True, row=3))
+    assert [row.id for row in wanted(state)] == [3, 4]
+    state = planned(done(state, RollBackUpgrade(id=1)))
+    assert [row.id for row in wanted(state)] == [2, 3]
