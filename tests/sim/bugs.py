@@ -30,6 +30,8 @@ ELECTION = "protocol.raft.election"
 CLUSTER, GOSSIP, ENTRY = ("cluster",), ("gossip",), ("entry",)
 DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
+SERVICES = ("services",)
+UPGRADES, RECOVERY = "node.plan.leader.upgrades", "node.plan.leader.recovery"
 
 BUGS: tuple[Bug, ...] = (
     # Elections.
@@ -814,6 +816,182 @@ BUGS: tuple[Bug, ...] = (
         'is_unhealthy = "unhealthy" in',
         'is_unhealthy = row.seen.health == "starting" or "unhealthy" in',
         STATE,
+    ),
+    # What upgrades, restarts, moves and repairs promise.
+    Bug(
+        "upgrade takes all containers in one batch",
+        UPGRADES,
+        "batch = waiting[: upgrade.batch_size]",
+        "batch = waiting",
+        SERVICES,
+    ),
+    Bug(
+        "next batch begins before the last one serves",
+        UPGRADES,
+        "not _serves(plan, slot.wanted) or not is_over",
+        "not is_over",
+        SERVICES,
+    ),
+    Bug(
+        "old container stops before the new one is made",
+        UPGRADES,
+        "return row.seen.status in PREPARED or row.seen.external_id is not None",
+        "return True",
+        SERVICES,
+    ),
+    Bug(
+        "upgrade that is to start first stops first",
+        UPGRADES,
+        "        return _serves(plan, wanted)\n",
+        "        return True\n",
+        SERVICES,
+    ),
+    Bug(
+        "canceled upgrade goes on",
+        UPGRADES,
+        '(service.state == "upgraded" or not slot.runs_other)]',
+        'service.state != "canceling-upgrade"]',
+        SERVICES,
+    ),
+    Bug(
+        "rollback makes the old containers again",
+        UPGRADES,
+        'plan.emit(SetContainerDesired(id=slot.wanted.id, desired="running", why=why))',
+        "plan.emit(removal(slot.wanted, why))",
+        SERVICES,
+    ),
+    Bug(
+        "rollback begins with containers that are healthy",
+        UPGRADES,
+        'return container_health(self.other) not in (None, "healthy")',
+        "return False",
+        SERVICES,
+    ),
+    Bug(
+        "failed upgrade never rolls back by itself",
+        "node.plan.leader.failed_upgrades",
+        "    if late:\n",
+        "    if False:\n",
+        SERVICES,
+    ),
+    Bug(
+        "new container starts beside the old one of its host",
+        "node.plan.host.agent",
+        "is_held=slots.holds_back(row)",
+        "is_held=False",
+        SERVICES,
+    ),
+    Bug(
+        "container counts before it is healthy",
+        "node.plan.leader.service_steps",
+        'return container_health(row) in (None, "healthy")',
+        "return True",
+        SERVICES,
+    ),
+    Bug(
+        "restart takes all containers in one batch",
+        "node.plan.leader.restarts",
+        "waiting[: restart.batch_size]",
+        "waiting",
+        SERVICES,
+    ),
+    Bug(
+        "restart goes on before the last batch serves",
+        "node.plan.leader.restarts",
+        "if busy or kept.is_lacking:",
+        "if kept.is_lacking:",
+        SERVICES,
+    ),
+    Bug(
+        "service shrinks before its successor serves",
+        "node.plan.leader.successions",
+        "if not is_ready or _shrinks(plan, going):",
+        "if _shrinks(plan, going):",
+        SERVICES,
+    ),
+    Bug(
+        "successor grows before the old service has shrunk",
+        "node.plan.leader.successions",
+        "if new < final and old + new <= final:",
+        "if new < final:",
+        SERVICES,
+    ),
+    Bug(
+        "host given up at the first silence",
+        "node.plan.leader.hosts",
+        "dead is not None and dead >= down_after",
+        "dead is not None",
+        SERVICES,
+    ),
+    Bug(
+        "containers stay on a dead host",
+        "node.plan.leader.moving",
+        "if host.up else plan.is_lost(row)",
+        "if host.up else False",
+        SERVICES,
+    ),
+    Bug(
+        "host that returns keeps what was replaced",
+        "node.plan.host.agent",
+        'if row.desired == "removed" or row.removed is not None:\n        return None if',
+        'if row.removed is not None:\n        return None\n    if row.desired == "removed":\n        return None if',
+        SERVICES,
+    ),
+    Bug(
+        "container stays on a host that cannot start it",
+        "node.plan.leader.failing",
+        "return turn > 0 and turn & (turn - 1) == 0",
+        "return False",
+        SERVICES,
+    ),
+    Bug(
+        "error of Docker kept from the service",
+        "node.plan.leader.service_steps",
+        "if row.seen.message and not _was_stopped(plan, row)]",
+        "if False]",
+        SERVICES,
+    ),
+    Bug(
+        "drain moves all containers at once",
+        "node.plan.leader.migration",
+        "max(1, service.scale // SHARE) - len(moving))",
+        "service.scale)",
+        SERVICES,
+    ),
+    Bug(
+        "host that returns gets no share",
+        "node.plan.leader.balancing",
+        "STEADY_MS <= now - host.since < RECENT_MS",
+        "False",
+        SERVICES,
+    ),
+    Bug(
+        "one observer decides on health",
+        "node.state.health",
+        "if 2 * (len(said) - up) > len(observers):",
+        "if len(said) > up:",
+        SERVICES,
+    ),
+    Bug(
+        "unhealthy containers replaced all at once",
+        RECOVERY,
+        "ripe[: max(0, max(1, service.scale // SHARE) - busy)]",
+        "ripe",
+        SERVICES,
+    ),
+    Bug(
+        "unhealthy container restarts while another one does",
+        RECOVERY,
+        'if is_due and row.seen.status == "running":\n        return True',
+        'if is_due and row.seen.status == "running":\n        return False',
+        SERVICES,
+    ),
+    Bug(
+        "unhealthy container leaves its data",
+        RECOVERY,
+        "if why_unit_stays(plan, part) is None:",
+        "if True:",
+        SERVICES,
     ),
     # What compose files ask for.
     Bug(

@@ -17,7 +17,10 @@ from tests.sim.bugs import BUGS, ROOT, Bug
 
 PATIENCE = 120.0
 """Seconds for one scenario with a bug in it: some of them never end."""
-CHEAP_FIRST = ("copies", "disk", "entry", "state", "limits", "gossip", "lies", "group", "releases", "cluster")
+CHEAP_FIRST = (
+    *("copies", "disk", "entry", "services", "state", "limits"),
+    *("gossip", "lies", "group", "releases", "cluster"),
+)
 
 _planted: dict[str, Bug] = {}
 """By module, what this process has loaded or will."""

@@ -7,7 +7,10 @@ from dataclasses import dataclass
 
 from tests.sim.faults import Scenario
 
-SCENES = ("cluster", "group", "gossip", "disk", "state", "entry", "limits", "noise", "lies", "releases", "copies")
+SCENES = (
+    *("cluster", "group", "gossip", "disk", "state", "services"),
+    *("entry", "limits", "noise", "lies", "releases", "copies"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +33,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "gossip": _play_gossip,
         "disk": _play_disk,
         "state": _play_state,
+        "services": _play_services,
         "entry": _play_entry,
         "limits": _play_limits,
         "noise": _play_noise,
@@ -92,6 +96,14 @@ def _play_state(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.state_scene import StateStory
 
     story = StateStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_services(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.services_scene import ServicesStory
+
+    story = ServicesStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

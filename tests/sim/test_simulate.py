@@ -63,6 +63,11 @@ def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what() -> None
     pytest.fail(f"no seed has any of these take effect, see FIELDS and OFTEN in tests/sim/state_wishes.py: {never}")
 
 
+@pytest.mark.parametrize("seed", range(10))
+def test_service_keeps_its_promises_on_bad_days(seed: int) -> None:
+    assert play(short(seed, scene="services")).failure is None
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_nobody_comes_in_who_should_not_and_all_others_can(seed: int) -> None:
     assert play(short(seed, scene="entry")).failure is None
@@ -84,7 +89,9 @@ def test_copied_host_is_one_host(seed: int) -> None:
     assert play(short(seed, scene="copies")).failure is None
 
 
-@pytest.mark.parametrize("scene", ["disk", "state", "entry", "limits", "noise", "lies", "releases", "copies"])
+@pytest.mark.parametrize(
+    "scene", ["disk", "state", "services", "entry", "limits", "noise", "lies", "releases", "copies"]
+)
 def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
     assert play(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace
 

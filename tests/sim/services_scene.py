@@ -1,0 +1,379 @@
+"""The scene of one service on bad days: it is upgraded, taken back, restarted, moved and healed, one act after another.
+
+Each act promises how few containers may serve and how many may run, and how it ends.  That is checked in the engines,
+not in the state.  A slot that a fault has hit may cost one container; all others must keep the promise.
+"""
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any
+
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
+from node.state.affinity import GLOBAL_LABEL
+from node.state.units import PRIMARY_LAUNCH_CONFIG
+from tests.sim.cluster import run_seeded
+from tests.sim.services_world import AWAY, HOSTS, IMAGES, START_MS, TROUBLES, Machine, World
+from tests.sim.state_placement import APART
+
+ACTS = 3
+PATIENCE = 400
+"""Ticks in which anything must come about."""
+STORM_MS = 30_000
+"""How long faults begin in an act that has any."""
+KINDS: dict[str, dict[str, Any]] = {
+    "plain": {},
+    "balanced": {"labels": {"corral.rebalance": "yes"}},
+    "with a port": {"ports": ("8088:80/tcp",)},
+    "kept apart": {"labels": APART},
+    "with data": {"data_volumes": ("data:/data",), "labels": {"corral.volumes": "per-host"}},
+    "global": {"labels": {GLOBAL_LABEL: "true"}},
+}
+STAYING = ("with data", "global")
+"""Kinds whose containers wait for their host."""
+_BESIDE = LaunchConfig(
+    image_uuid=f"docker:{IMAGES[0]}", network_mode="container", network_launch_config=PRIMARY_LAUNCH_CONFIG
+)
+
+Slot = tuple[int | None, int | None]
+
+
+@dataclass(slots=True)
+class Promise:
+    """What holds at each moment of an act."""
+
+    fewest: int = 0
+    """Slots that serve."""
+    most: int = 1000
+    """Units that run."""
+    kept: list[Container] = field(default_factory=list)
+    """Containers that stay on their hosts, with their addresses."""
+    overlaps: bool = False
+    """Whether two containers of a slot may run on one host."""
+    harmed: set[Slot] = field(default_factory=set)
+
+
+class ServicesStory:
+    """One life of a service from one seed."""
+
+    def __init__(self, seed: int, show: Callable[[str], None]) -> None:
+        self.seed = seed
+        self.rng = Random(f"{seed} services")
+        self.world = World(self.rng, show)
+        self.kind = self.rng.choice(list(KINDS))
+        self._promise = Promise()
+        self._storm_until = 0
+        self._act = "start"
+        self._known: dict[str, Container] = {}
+        """By uuid, also those that the state has forgotten."""
+
+    @property
+    def trace(self) -> str:
+        return self.world.trace.hexdigest()
+
+    @property
+    def lived(self) -> float:
+        return (self.world.now - START_MS) / 1000
+
+    @property
+    def service(self) -> Service:
+        return self.world.state.services[1]
+
+    @property
+    def scale(self) -> int:
+        return HOSTS if self.kind == "global" else self.service.scale
+
+    def run(self) -> None:
+        run_seeded(self.seed, self._live)
+
+    async def _live(self) -> None:
+        self._create()
+        await self._rest()
+        acts = [self._upgrade, self._upgrade, self._take_back, self._take_back, self._fail_to_upgrade, self._restart]
+        acts += [self._drain, self._lose_host, self._refuse]
+        acts += [self._replace] if self.kind != "global" else []
+        acts += [self._sicken] * 2 if self.service.launch.health_check else []
+        # Containers that move by themselves would break the promises of later acts.
+        for act in [self._lose_host] if self.kind == "balanced" else self.rng.choices(acts, k=ACTS):
+            self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
+            self.world.note("==", self._act, "with leaders killed by", self.world.kills)
+            await act()
+            await self._rest()
+
+    def _create(self) -> None:
+        rng = self.rng
+        check = HealthCheck(port=80, strategy=rng.choice(["recreate", "recreate", "none"]))
+        launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=rng.choice([None, check]))
+        create = c.CreateService(
+            uuid="web",
+            stack_id=1,
+            name="web",
+            launch=replace(launch, **KINDS[self.kind]),
+            sidekicks=(Sidekick(name="logs", launch=_BESIDE),) if rng.random() < 0.25 else (),
+            scale=rng.choice([2, 3, 5, 8] if self.kind in ("plain", "balanced") else [2, HOSTS - 1]),
+            retain_ip=rng.random() < 0.2,
+            start_on_create=True,
+        )
+        self._ask(create)
+
+    # Acts.
+
+    async def _upgrade(self) -> None:
+        """To the end, perhaps with a pause; until it is finished the old containers are kept."""
+        image = self._begin_upgrade()
+        await self._wait(self.rng.randint(0, 12))
+        if self.rng.random() < 0.4 and self.world.ask(c.CancelUpgrade(id=1)):
+            await self._until_state("canceled-upgrade")
+            replaced = self._slots_with(image)
+            await self._wait(5)
+            self._require(self._slots_with(image) - self._promise.harmed <= replaced, "a canceled upgrade goes on")
+            self._ask(c.ContinueUpgrade(id=1))
+        await self._until_state("upgraded")
+        await self._until(lambda: len(self._slots_with(image)) == self.scale, "not all containers are new")
+        self._promise.kept = []
+        self._ask(c.FinishUpgrade(id=1))
+        await self._rest()
+        self._require_image(image)
+
+    async def _take_back(self) -> None:
+        """At any moment; the same containers run again."""
+        before = self.service.launch.image
+        self._begin_upgrade()
+        await self._wait(self.rng.choice([0, 1, 2, 3, 5, 8, 13, 21, 34]))
+        if self.rng.random() < 0.3 and self.world.ask(c.CancelUpgrade(id=1)):
+            await self._wait(self.rng.randint(0, 5))
+        self._ask(c.RollBackUpgrade(id=1))
+        await self._rest()
+        self._require_image(before)
+
+    async def _fail_to_upgrade(self) -> None:
+        """An image that does not exist stops the upgrade at its first batch, with the reason, and costs nothing."""
+        before, patience = self.service.launch.image, self.rng.choice([None, 40_000])
+        self._begin_upgrade("web:missing", patience)
+        self._promise.fewest = self.scale
+        batch = self.service.upgrade.batch_size if self.service.upgrade else 0
+        if patience is None:
+            await self._until(lambda: "not found" in (self.service.message or ""), "the service gives no reason")
+            await self._wait(10)
+            self._require(len(self._slots_with("web:missing") - self._promise.harmed) <= batch, "it goes on")
+            self._ask(c.RollBackUpgrade(id=1))
+        await self._rest()
+        self._require_image(before)
+
+    async def _restart(self) -> None:
+        """Each container once, a batch at a time."""
+        batch, starts = self.rng.randint(1, 2), {row.id: row.seen.starts for row in self._units()}
+        self._begin(self.scale - batch, self.scale, keeps=True)
+        self._ask(c.RestartService(id=1, batch_size=batch, interval_ms=self.rng.choice([0, 2000])))
+        await self._rest()
+        for row in self._unharmed(self._units()):
+            self._require(row.seen.starts == starts.get(row.id, 0) + 1, f"{row.name} has not restarted once")
+
+    async def _replace(self) -> None:
+        """By another service and back: together they never have fewer than the scale."""
+        scale, batch, name = self.scale, self.rng.randint(1, 2), f"next{self.world.now}"
+        launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=self.service.launch.health_check)
+        self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, scale=0, start_on_create=True))
+        successor = max(self.world.state.services)
+        self._begin(scale, scale + batch)
+        self._ask(c.UpgradeToService(id=1, to_id=successor, final_scale=scale, batch_size=batch, interval_ms=0))
+        await (self._until_state("upgraded") if self.rng.random() < 0.5 else self._wait(self.rng.randint(0, 20)))
+        self._ask(c.RollBackUpgrade(id=1))
+        await self._until_state("active")
+        self._ask(c.RemoveService(id=successor))
+        self._require(self.scale == scale, f"the scale is {self.scale} after the rollback")
+
+    async def _drain(self) -> None:
+        """Each replacement serves before the old container stops."""
+        machine = self._busy_machine()
+        self._begin(self.scale, self.scale + 1, keeps=self.kind in STAYING)
+        self._ask(c.DrainHost(id=machine.id))
+        if self.kind in STAYING or self.rng.random() < 0.3:
+            await self._wait(self.rng.randint(0, 10))
+        else:
+            await self._until(lambda: not machine.engine.held(), f"h{machine.id} is not empty")
+        self._ask(c.SetHostState(id=machine.id, state="active"))
+
+    async def _lose_host(self) -> None:
+        """A moment of silence costs nothing.  After a longer one containers move, unless they must wait."""
+        machine = self._busy_machine()
+        self._begin(self.scale, self.scale, keeps=True, may_storm=False)
+        self.world.afflict(machine, "cut off", 3)
+        await self._wait(6, harms=False)
+        self.world.afflict(machine, self.rng.choice(sorted(AWAY)), PATIENCE)
+        if self.kind in STAYING:
+            self._promise.fewest = 0
+            await self._wait(20, harms=False)
+        else:
+            await self._until(lambda: len(self._serving(machine)) == self.scale, "containers do not move", 40)
+        machine.trouble_until = 0
+        await self._until(lambda: self._running() == self.scale, "containers run twice", 8)
+        if self.kind == "balanced" and not self.service.retain_ip:
+            await self._rest()
+            self._begin(self.scale, self.scale + 1, may_storm=False)
+            await self._until(self._is_even, "the hosts do not get equal shares")
+
+    async def _refuse(self) -> None:
+        """A host that cannot start a container says why, and the container starts elsewhere unless it must wait."""
+        machine = self._busy_machine()
+        trouble, words = ("short of its ports", "in use") if self.service.launch.ports else ("full", "no space")
+        self._begin(self.scale, self.scale, may_storm=False)
+        self.world.afflict(machine, trouble, PATIENCE)
+        row = next(row for row in self._units() if row.host_id == machine.id)
+        self._promise.harmed.add(_slot(row))
+        await machine.engine.remove(row.seen.external_id or "")
+        await self._until(lambda: words in (self.service.message or ""), "the service gives no reason", 20)
+        if self.kind not in STAYING:
+            await self._until(lambda: len(self._serving()) == self.scale, "the container does not move", 90)
+        machine.trouble_until = 0
+
+    async def _sicken(self) -> None:
+        """One observer alone decides nothing.  Unhealthy containers are replaced one at a time, if they are to be."""
+        self._begin(self.scale, self.scale, keeps=True, may_storm=False)
+        self.world.afflict(self.rng.choice(self.world.machines), "blind", 6)
+        await self._wait(8)
+        sick = self.world.sick = {(one.uuid, one.started) for _, one in self.world.held()}
+        if self.service.launch.health_check is not None and self.service.launch.health_check.strategy == "none":
+            await self._wait(10)
+            self._require(self.service.health == "unhealthy", f"the service is {self.service.health or 'healthy'}")
+            sick.clear()
+            return
+        self._begin(self.scale - 1, self.scale, keeps=self.kind in STAYING, may_storm=False)
+        await self._until(lambda: all((row.uuid, row.seen.started) not in sick for row in self._units()), "still sick")
+
+    # What acts have in common.
+
+    def _begin(self, fewest: int, most: int, *, keeps: bool = False, may_storm: bool = True) -> None:
+        self._promise = Promise(fewest, most, self.world.rows() if keeps else [])
+        self._storm_until = self.world.now + STORM_MS if may_storm and self.rng.random() < 0.6 else 0
+
+    def _begin_upgrade(self, image: str | None = None, patience: int | None = None) -> str:
+        service, batch = self.service, self.rng.randint(1, 2)
+        image = image or self.rng.choice([each for each in IMAGES if each != service.launch.image])
+        start_first = self.rng.random() < 0.5 and not service.retain_ip and not service.launch.ports
+        self._begin(self.scale - (0 if start_first else batch), self.scale + batch, keeps=True)
+        self._promise.overlaps = start_first
+        upgrade = c.UpgradeService(
+            id=1,
+            launch=replace(service.launch, image_uuid=f"docker:{image}"),
+            batch_size=batch,
+            interval_ms=self.rng.choice([0, 2000]),
+            start_first=start_first,
+            roll_back_after_ms=patience,
+        )
+        self._ask(upgrade)
+        return image
+
+    def _ask(self, command: c.SingleCommand) -> None:
+        self._require(self.world.ask(command), f"{type(command).__name__} is refused")
+
+    def _units(self) -> list[Container]:
+        return [row for row in self.world.rows() if row.service_id == 1 and not row.sidekick]
+
+    def _unharmed(self, rows: list[Container]) -> list[Container]:
+        return [row for row in rows if _slot(row) not in self._promise.harmed]
+
+    def _slots_with(self, image: str) -> set[Slot]:
+        return {_slot(row) for row in self._units() if row.launch.image == image and row.desired == "running"}
+
+    def _busy_machine(self) -> Machine:
+        return self.rng.choice([each for each in self.world.machines if each.engine.held()])
+
+    def _is_even(self) -> bool:
+        counts = Counter(row.host_id for row in self._units())
+        return max(counts.values()) - min(counts[each.id] for each in self.world.machines) <= 1
+
+    def _serving(self, besides: Machine | None = None) -> set[Slot]:
+        held = ((self._known[one.uuid], one) for machine, one in self.world.held() if machine is not besides)
+        return {_slot(row) for row, one in held if not row.sidekick and self.world.is_warm(row, one)}
+
+    def _running(self) -> int:
+        return sum(one.status == "running" and not self._known[one.uuid].sidekick for _, one in self.world.held())
+
+    # Time, and what holds meanwhile.
+
+    async def _wait(self, ticks: int, *, harms: bool = True) -> None:
+        for _ in range(ticks):
+            if self.world.now < self._storm_until and self.rng.random() < 0.15:
+                await self._strike()
+            await self.world.tick()
+            self._known |= {row.uuid: row for row in self.world.state.containers.values()}
+            if harms:
+                silent = {each.id for each in self.world.machines if each.trouble in (*AWAY, "hanging")}
+                rows = (row for row in self.world.rows() if row.host_id in silent)
+                self._promise.harmed.update(map(_slot, rows))
+            self._check()
+
+    async def _until(self, holds: Callable[[], bool], otherwise: str, ticks: int = PATIENCE) -> None:
+        for _ in range(ticks):
+            if holds():
+                return
+            await self._wait(1)
+        self._require(False, f"{otherwise} after {ticks} s")
+
+    async def _until_state(self, state: str) -> None:
+        await self._until(lambda: self.service.state == state, f"it is not {state}")
+
+    async def _rest(self) -> None:
+        await self._until(self._is_at_rest, "it does not come to rest")
+        self._storm_until = 0
+
+    async def _strike(self) -> None:
+        """Let one thing go wrong; a host that is struck again at once flaps."""
+        world, machine = self.world, self.rng.choice(self.world.machines)
+        held = machine.engine.held()
+        if self.rng.random() < 0.3 and held:
+            one = self.rng.choice(held)
+            world.note(f"h{machine.id} loses", one.given_name, one.uuid[:8])
+            self._promise.harmed.add(_slot(self._known[one.uuid]))
+            machine.engine.exit(one.external_id, 1)
+            if self.rng.random() < 0.7:
+                await machine.engine.remove(one.external_id)
+        elif not machine.trouble and (trouble := self.rng.choice(TROUBLES)) != "blind":
+            self._promise.harmed.update(_slot(self._known[one.uuid]) for one in held if trouble in AWAY)
+            world.afflict(machine, trouble, self.rng.choice([2, 5, 5, 12, 40]))
+
+    def _check(self) -> None:
+        promise, held = self._promise, {one.uuid: one for _, one in self.world.held()}
+        serving = len(self._serving())
+        self._require(serving >= promise.fewest - len(promise.harmed), f"{serving} serve, not {promise.fewest}")
+        running = self._running()
+        # A host that is away may have both containers of a slot.
+        self._require(running <= promise.most + 2 * len(promise.harmed), f"{running} run, not {promise.most}")
+        if not promise.overlaps:
+            runs = [self._known[uuid] for uuid, one in held.items() if one.status == "running"]
+            beside = Counter((row.host_id, _slot(row)) for row in runs if not row.sidekick)
+            self._require(max(beside.values(), default=0) <= 1, "a slot runs twice on a host")
+        for row in self._unharmed(promise.kept):
+            now = self._known[row.uuid]
+            is_kept = now.desired != "removed" and now.address == row.address and row.uuid in held
+            self._require(is_kept and held[row.uuid].external_id == row.seen.external_id, f"{row.name} is lost")
+
+    def _is_at_rest(self) -> bool:
+        """Whether the hosts are well, and run one unit for each slot and nothing else."""
+        world, service = self.world, self.service
+        if service.state != "active" or service.message or any(each.trouble or each.busy for each in world.machines):
+            return False
+        rows, held = world.rows(), [one for _, one in world.held()]
+        is_whole = len(self._serving()) == self.scale and len(rows) == self.scale * (1 + len(service.sidekicks))
+        is_calm = all(row.desired == row.seen.status == "running" and row.moves_to is None for row in rows)
+        runs_all = sorted(one.uuid for one in held if one.status == "running") == sorted(row.uuid for row in rows)
+        return is_whole and is_calm and runs_all and len(held) == len(rows)
+
+    def _require_image(self, image: str) -> None:
+        images = {row.launch.image for row in self._units()}
+        self._require(images == {image}, f"it ends with {sorted(images)}, not {image}")
+
+    def _require(self, holds: bool, what: str) -> None:
+        if not holds:
+            service = self.world.state.services.get(1)
+            said = "" if service is None else f" ({service.state}: {service.message})"
+            raise AssertionError(f"seed {self.seed}, {self.kind}, {self._act}, at {self.lived:.0f} s: {what}{said}")
+
+
+def _slot(row: Container) -> Slot:
+    return row.service_id, row.number

@@ -1,0 +1,212 @@
+"""The world of the scene `services`: real planners, state and agents, with hosts and leaders that have bad days.
+
+Time passes in ticks.  There is no Raft: a command counts at once, or is lost with its leader.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from hashlib import sha256
+from random import Random
+
+from node.commands import HealthVerdict, ReportContainers, ReportHealth, ReportHost, SingleCommand
+from node.engine.memory import MemoryEngine
+from node.host.agent import carry_out
+from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, State
+from node.plan.host.agent import plan_host
+from node.plan.host.agent_steps import AgentMemory, AnyAction, Pull, note_begun, note_done, note_failed
+from node.plan.leader.rounds import ClusterView, Planner
+from node.ports import ContainerSpec, EngineContainer, EngineError
+from node.state import apply
+from node.state.health import ObserverRing, health_now, observing_hosts
+from tests.fakes.invariants import check_invariants
+from tests.fakes.states import grown, node_id, with_stack
+
+TICK_MS = 1000
+START_MS = 1_460_440_800_000
+HOSTS = 4
+IMAGES = tuple(f"web:{number}" for number in range(10))
+WARM_MS = 6000
+"""A container with a health check answers only so long after its start."""
+AWAY = frozenset({"cut off", "without power"})
+"""Troubles for which gossip holds a host dead."""
+TROUBLES = (*sorted(AWAY), "hanging", "pulling slowly", "short of its ports", "full", "blind")
+"""What can be wrong with a host.  A blind one gets no answer from the containers that it checks."""
+
+
+class TroubledEngine(MemoryEngine):
+    """Refuses what Docker would refuse on a host with this trouble."""
+
+    trouble = ""
+
+    async def create(self, spec: ContainerSpec) -> str:
+        if self.trouble == "full":
+            raise EngineError("failed", "no space left on device")
+        return await super().create(spec)
+
+    async def start(self, external_id: str) -> None:
+        if self.trouble == "short of its ports" and self._find(external_id).spec.ports:
+            raise EngineError("port-taken", "address already in use")
+        await super().start(external_id)
+
+    def held(self) -> tuple[EngineContainer, ...]:
+        return tuple(each.seen for each in self._held.values())
+
+
+@dataclass(slots=True)
+class Machine:
+    """One host with its agent."""
+
+    id: int
+    engine: TroubledEngine
+    state: State
+    """What it knows: a host that is cut off goes on with what it has heard last."""
+    trouble_from: int = 0
+    trouble_until: int = 0
+    memory: AgentMemory = field(default_factory=AgentMemory)
+    busy: list[tuple[int, AnyAction]] = field(default_factory=list)
+    """Steps under way, and when they end."""
+    planned_for: object = None
+    wake_at: int | None = None
+
+    @property
+    def trouble(self) -> str:
+        return self.engine.trouble
+
+
+class World:
+    """Hosts, a state, and a leader that is killed after a command with the chance `kills`."""
+
+    def __init__(self, rng: Random, show: Callable[[str], None]) -> None:
+        self.rng, self.now = rng, START_MS
+        self.state = with_stack(grown(HOSTS))
+        self.machines = [
+            Machine(each, TroubledEngine(lambda: self.now, images=(), pullable=set(IMAGES)), self.state)
+            for each in self.state.hosts
+        ]
+        self.kills = 0.0
+        self.sick: set[tuple[str, int | None]] = set()
+        """Uuids and start times of containers that fail their health check."""
+        self.trace = sha256()
+        self._show = show
+        self._planner = Planner()
+
+    def note(self, *what: object) -> None:
+        line = f"{(self.now - START_MS) // 1000:5} {' '.join(map(str, what))}"
+        self._show(line)
+        self.trace.update(line.encode())
+
+    def ask(self, command: SingleCommand) -> bool:
+        """Apply a command; return whether it was taken."""
+        applied = apply(self.state, command, at=self.now)
+        self.state = applied.state
+        self.note(command, "" if isinstance(applied.result, Done) else applied.result)
+        return isinstance(applied.result, Done)
+
+    def rows(self) -> list[Container]:
+        return [row for row in self.state.containers.values() if row.removed is None]
+
+    def held(self) -> Iterator[tuple[Machine, EngineContainer]]:
+        return ((machine, one) for machine in self.machines for one in machine.engine.held())
+
+    def is_warm(self, row: Container, one: EngineContainer) -> bool:
+        """Whether a container runs, and has done so long enough to answer."""
+        is_early = row.launch.health_check is not None and self.now - (one.started or 0) < WARM_MS
+        return one.status == "running" and not is_early
+
+    def afflict(self, machine: Machine, trouble: str, seconds: int) -> None:
+        self.note(f"h{machine.id} is {trouble} for {seconds} s")
+        machine.engine.trouble, machine.trouble_from, machine.trouble_until = (
+            trouble,
+            self.now,
+            self.now + seconds * 1000,
+        )
+        if trouble == "without power":
+            machine.busy, machine.memory = [], AgentMemory()
+            for one in machine.engine.held():
+                machine.engine.exit(one.external_id, 255)
+
+    async def tick(self) -> None:
+        before = self.state
+        self.now += TICK_MS
+        for machine in self.machines:
+            self._mind_trouble(machine)
+        # A leader that is killed early costs an election, not a whole tick.
+        for _ in range(4):
+            if self._lead():
+                break
+        for machine in self.machines:
+            if machine.trouble not in ("without power", "hanging"):
+                await self._work(machine)
+        self._check_health()
+        if self.state is not before:
+            check_invariants(self.state)
+
+    def _mind_trouble(self, machine: Machine) -> None:
+        if self.now >= machine.trouble_until:
+            machine.engine.trouble = ""
+        hangs = machine.trouble == "hanging" and self.now - machine.trouble_from >= 5000
+        if machine.trouble not in AWAY and hangs != bool(self.state.hosts[machine.id].engine_trouble):
+            self.ask(ReportHost(node=node_id(machine.id), engine_trouble="hangs" if hangs else ""))
+
+    def _lead(self) -> bool:
+        """Plan once; return whether the leader has lived through it."""
+        away = (each for each in self.machines if each.trouble in AWAY)
+        dead_for = {node_id(each.id): (self.now - each.trouble_from) / 1000 for each in away}
+        planned = self._planner.round(self.state, ClusterView(dead_for, frozenset(dead_for)), self.now, self.rng)
+        assert not planned.failures, planned.failures
+        for command in planned.commands:
+            self.ask(command)
+            if self.rng.random() < self.kills:
+                self._planner = Planner()
+                return False
+        return True
+
+    async def _work(self, machine: Machine) -> None:
+        due = [action for at, action in machine.busy if at <= self.now]
+        machine.busy = [each for each in machine.busy if each[0] > self.now]
+        for action in due:
+            self.note(f"h{machine.id}", type(action).__name__, action.key[:8], action.why)
+            try:
+                await carry_out(machine.engine, action)
+            except EngineError as error:
+                machine.memory = note_failed(machine.memory, action, error.code, str(error), self.now)
+            else:
+                machine.memory = note_done(machine.memory, action)
+        self._look(machine)
+
+    def _look(self, machine: Machine) -> None:
+        """Plan as a daemon does: when something has changed, or at the time that the last plan has named."""
+        is_heard = machine.trouble not in AWAY
+        if is_heard:
+            machine.state = self.state
+        have = machine.engine.held()
+        picture = machine.state, have, machine.memory, is_heard
+        if picture == machine.planned_for and (machine.wake_at is None or self.now < machine.wake_at):
+            return
+        plan = plan_host(machine.state, machine.id, have, machine.memory, self.now, state_is_current=is_heard)
+        assert not plan.failures, plan.failures
+        machine.planned_for, machine.wake_at = picture, plan.wake_at
+        if plan.observations and is_heard:
+            self.ask(ReportContainers(node=node_id(machine.id), observations=plan.observations))
+        for action in plan.actions:
+            is_slow = isinstance(action, Pull) and machine.trouble == "pulling slowly"
+            ends_at = machine.trouble_until if is_slow else self.now + self.rng.choice([1, 1, 1, 3]) * TICK_MS
+            machine.memory = note_begun(machine.memory, action)
+            machine.busy.append((ends_at, action))
+
+    def _check_health(self) -> None:
+        """Each observer says what it finds, if that is news."""
+        rows = [row for row in self.rows() if row.launch.health_check is not None and row.seen.status == "running"]
+        if not rows:
+            return
+        ring = ObserverRing(observing_hosts(self.state.hosts, DEFAULT_ENVIRONMENT_ID))
+        held = {one.uuid: one for machine, one in self.held() if machine.trouble not in AWAY}
+        for row in rows:
+            one = held.get(row.uuid)
+            if one is None or not self.is_warm(row, one):
+                continue
+            for machine in (self.machines[each - 1] for each in ring.observers_of(row)):
+                answers = machine.trouble != "blind" and (one.uuid, one.started) not in self.sick
+                if machine.trouble not in AWAY and health_now(row).verdicts.get(str(machine.id)) != answers:
+                    verdict = HealthVerdict(container_id=row.id, starts=row.seen.starts, is_healthy=answers)
+                    self.ask(ReportHealth(node=node_id(machine.id), verdicts=(verdict,)))
