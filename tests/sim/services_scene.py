@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any
+from typing import Any, Literal
 
 from msgspec.structs import replace
 
@@ -35,6 +35,7 @@ KINDS: dict[str, dict[str, Any]] = {
 }
 STAYING = ("with data", "global")
 """Kinds whose containers wait for their host."""
+BY_HAND: tuple[Literal["stopped", "removed"], ...] = ("stopped", "removed")
 _BESIDE = LaunchConfig(
     image_uuid=f"docker:{IMAGES[0]}", network_mode="container", network_launch_config=PRIMARY_LAUNCH_CONFIG
 )
@@ -326,7 +327,11 @@ class ServicesStory:
         """Let one thing go wrong; a host that is struck again at once flaps."""
         world, machine = self.world, self.rng.choice(self.world.machines)
         held = machine.engine.held()
-        if self.rng.random() < 0.3 and held:
+        if self.rng.random() < 0.15 and (rows := world.rows()):
+            row, desired = self.rng.choice(rows), self.rng.choice(BY_HAND)
+            self._promise.harmed.add(_slot(row))
+            world.ask(c.SetContainerDesired(id=row.id, desired=desired, why="a person"))
+        elif self.rng.random() < 0.3 and held:
             one = self.rng.choice(held)
             world.note(f"h{machine.id} loses", one.given_name, one.uuid[:8])
             self._promise.harmed.add(_slot(self._known[one.uuid]))
