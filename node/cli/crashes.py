@@ -104,7 +104,7 @@ def tell_end(row: Json) -> str:
     """Return how a container has ended, such as `web_nginx_1 exited with code 3, after 4 starts`."""
     if cannot_run(row):
         return clean(f"{row.get('name')}: {row['transitioningMessage']}")
-    how = str(row["transitioningMessage"]) if is_ended(row) else "has ended by itself"
+    how = str(row["transitioningMessage"]).partition("; ")[0] if is_ended(row) else "has ended by itself"
     starts = int(row.get("startCount") or 0)
     return f"{clean(str(row.get('name')))} {clean(how)}" + (f", after {starts} starts" if starts > 1 else "")
 

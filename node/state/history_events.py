@@ -220,7 +220,8 @@ def _note_seen(notes: Notes, of: int, old: Container, new: Container) -> None:
         notes.end(of, "stopped", about=new)
     elif is_new and now.status == "exited" and new.desired == "running" and not _must_wait(notes, new):
         lasts = new.launch.labels.get(START_ONCE) != "true" and new.service_id is not None
-        notes.add(of, "exit", about=new, detail=f"code {now.exit_code}", why=now.message or "", lasts=lasts)
+        how = (now.message or "").partition("; ")[0]  # Without the wait for its next start, which grows.
+        notes.add(of, "exit", about=new, detail=f"code {now.exit_code}", why=how, lasts=lasts)
     elif is_new and now.status == "error":
         notes.add(of, "error", about=new, why=now.message or "", lasts=True)
     elif is_new and now.status == "none" and before.status in ("created", "running", "exited"):

@@ -41,6 +41,8 @@ from node.state.health import starts_again
 
 STEADY_MS = 30_000
 """After a run of this length, earlier quick exits no longer count."""
+TOLD_BACKOFF_MS = 4_000
+"""A shorter wait is over before people have read of it."""
 LEFT_MS = 5_000
 """This long after it was to end, clients have forgotten a container: its host was away.  Clocks may differ by less."""
 MAX_UNDER_WAY = 64
@@ -161,6 +163,8 @@ def host_steps(
             seen = observe(row, there, attempt, _warning(state, row, host, attempt))
             if state.feature_level < 3:
                 seen = msgspec.structs.replace(seen, **_NEW_IN_REPORTS)
+            else:
+                seen = _with_backoff(seen, row, there, attempt)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
@@ -434,14 +438,30 @@ def _start_again(row: Container, there: EngineContainer, attempt: Attempt, now: 
     """Start a service's container again after it ended; wait longer each time if it ended soon."""
     if not starts_again(row, there.exit_code, count_starts(row, there)):
         return None
-    steady = there.started is not None and there.finished is not None and there.finished - there.started >= STEADY_MS
-    quick_exits = 0 if steady else attempt.quick_exits
+    quick_exits = _quick_exits(there, attempt)
     start_at = (there.finished or 0) + backoff_ms(quick_exits)
     # If the clock was set back, the container must still not wait longer than the back-off.
     if now < start_at <= now + backoff_ms(quick_exits):
         return _Wait(start_at)
     why = f"{row.title} {_ending(there)}"
     return Start(key=row.uuid, external_id=there.external_id, quick_exits=quick_exits + 1, why=why)
+
+
+def _quick_exits(there: EngineContainer, attempt: Attempt) -> int:
+    steady = there.started is not None and there.finished is not None and there.finished - there.started >= STEADY_MS
+    return 0 if steady else attempt.quick_exits
+
+
+def _with_backoff(
+    seen: ContainerStatus, row: Container, there: EngineContainer | None, attempt: Attempt
+) -> ContainerStatus:
+    """Say how long a container that keeps ending has to wait."""
+    if there is None or seen.message != _ending(there) or not starts_again(row, seen.exit_code, seen.starts):
+        return seen
+    wait = backoff_ms(_quick_exits(there, attempt))
+    if wait < TOLD_BACKOFF_MS or row.restarts_wanted >= seen.starts:
+        return seen
+    return msgspec.structs.replace(seen, message=f"{seen.message}; it keeps ending, so it waits {wait // 1000} s")
 
 
 def count_starts(row: Container, there: EngineContainer) -> int:

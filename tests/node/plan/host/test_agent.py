@@ -287,6 +287,18 @@ def test_exit_in_the_future_of_a_clock_set_back_holds_nobody() -> None:
     assert kinds(planned_steps(state, exited(row, ago=-3_600_000), memory=memory)) == [Start]
 
 
+@pytest.mark.parametrize(("level", "more"), [(2, ""), (3, "; it keeps ending, so it waits 16 s")])
+def test_container_that_keeps_ending_says_how_long_it_waits(level: int, more: str) -> None:
+    state, row = one()
+    state = msgspec.structs.replace(state, feature_level=level)
+    memory = note_done(FRESH, Start(key=row.uuid, external_id="docker", quick_exits=5, why="test"))
+    plan = planned_steps(state, exited(row), memory=memory)
+    assert (plan.observations[0].seen.message, plan.wake_at) == (f"exited with code 1{more}", NOW + 16_000)
+    assert planned_steps(state, exited(row, ran=STEADY_MS), memory=memory).observations[0].seen.message == (
+        "exited with code 1"
+    )
+
+
 def test_exited_container_says_its_exit_code() -> None:
     state, row = one()
     seen = planned_steps(state, exited(row)).observations[0].seen
