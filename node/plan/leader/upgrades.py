@@ -45,7 +45,7 @@ class Slot:
     """The one that is to run when the upgrade, or the rollback, is over."""
     other: Container | None = None
     is_blocked: bool = False
-    """Whether the new container has to wait until one like it is gone."""
+    """Whether the new container has to wait until one like it, or the last one of its slot, is gone."""
     is_ending: bool = False
     """Whether a container that is to stop still runs."""
 
@@ -68,6 +68,10 @@ class Slot:
 def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container]) -> Steps[Awaits]:
     """Plan for a service with containers of two launch configs; `rows` are all of them, oldest first."""
     slots = _slots_of(plan, service, upgrade, rows)
+    # A slot whose containers are all being removed must not push out one that serves.
+    empty = [slot for slot in reversed(slots) if slot.wanted is None and slot.other is None]
+    spare = {slot.number for slot in empty[: max(0, len(slots) - service.scale)]}
+    slots = [slot for slot in slots if slot.number not in spare]
     for slot in slots[service.scale :]:
         for row in filter(None, (slot.wanted, slot.other)):
             plan.emit(removal(row, f"scale of {service.name} is {service.scale}"))
@@ -99,11 +103,18 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
         is_wanted = upgrade.made(row.create_index) != goes_back
         if row.desired != "removed":
             found.setdefault(row.number or 0, {})[is_wanted] = row
-        elif is_wanted and is_reachable(plan, row):
+        elif is_reachable(plan, row):
             found.setdefault(row.number or 0, {})
-            blocked.add(row.number)
+            if is_wanted:
+                blocked.add(row.number)
     return [
-        Slot(number, both.get(True), both.get(False), is_blocked=number in blocked, is_ending=number in ending)
+        Slot(
+            number,
+            both.get(True),
+            both.get(False),
+            is_blocked=number in blocked or not both,
+            is_ending=number in ending,
+        )
         for number, both in sorted(found.items())
     ]
 

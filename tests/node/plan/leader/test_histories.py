@@ -295,6 +295,16 @@ def test_finish_leaves_no_old_container_on_a_host_that_has_just_returned(steps: 
     assert [row.launch.image for row in cluster.serving(1)] == ["nginx:2"] * 3
 
 
+def test_host_that_a_label_excludes_from_an_upgraded_service_costs_the_others_nothing() -> None:
+    cluster = world("global on some hosts", 1, 2)
+    cluster.try_(UpgradeService(id=1, launch=launch(image_uuid="docker:nginx:2", **KINDS["global on some hosts"])))
+    assert come_to_rest(cluster) == "upgraded"
+    others = {row.id for row in cluster.live(1) if row.host_id != 1}
+    assert cluster.try_(UpdateHost(id=1, labels={"ssd": "true"}))
+    assert come_to_rest(cluster) == "upgraded"
+    assert {row.id for row in cluster.live(1)} == others
+
+
 def test_upgrade_rolls_back_by_itself_with_another_leader_after_each_single_command() -> None:
     """The first two containers are replaced; then the host of the third has no place for a new one."""
     cluster = world("with data", 3, 1)

@@ -189,6 +189,17 @@ def test_canceled_upgrade_stays_as_it_is_and_can_go_on() -> None:
     assert cluster.images() == [NEW_IMAGE] * 4
 
 
+def test_old_container_that_is_deleted_during_an_upgrade_is_replaced_in_its_slot_once_it_is_gone() -> None:
+    cluster = Cluster(scale=2)
+    cluster.upgrade()
+    cluster.do(CancelUpgrade(id=1))
+    cluster.do(SetContainerDesired(id=1, desired="removed", why="a person"))
+    cluster.step(acts=False)
+    assert len(cluster.rows) == 2
+    assert cluster.run(2) == "canceled-upgrade"
+    assert sorted(row.name for row in cluster.rows) == ["shop_web_1", "shop_web_2"]
+
+
 def test_image_that_does_not_exist_costs_no_container() -> None:
     """The new container is made before the old one of its host stops."""
     cluster = Cluster(scale=2)
