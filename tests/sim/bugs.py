@@ -30,7 +30,7 @@ ELECTION = "protocol.raft.election"
 CLUSTER, GOSSIP, ENTRY = ("cluster",), ("gossip",), ("entry",)
 DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
-SERVICES = ("services",)
+SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.upgrades", "node.plan.leader.recovery"
 
 BUGS: tuple[Bug, ...] = (
@@ -652,7 +652,7 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.upgrades",
         """(not slot.runs_other and service.state != "rolling-back")""",
         "not slot.runs_other",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "rollback gives up at once and leaves the new containers",
@@ -666,35 +666,35 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.upgrades",
         """    if service.state == "rolling-back":\n        return removal(""",
         """    if True:\n        return removal(""",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "rollback keeps the new launch config",
         "node.state.upgrades",
         "with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)",
         "moved",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "stack finished while one of its services is upgraded",
         "node.state.upgrades",
         """command.move == "finishupgrade" and busy is not None""",
         "False",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "upgrade rolls back by itself after people have canceled it",
         "node.state.upgrades",
         """row.state != "upgrading" or row.upgrade is None""",
         "row.upgrade is None",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "address given on while the old container still uses it",
         "node.state.containers",
         "if not service.retain_ip or service.upgrade is None or service.upgrade.start_first:",
         "if service.upgrade is None:",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "launch config of a service kept twice in its history",
@@ -708,7 +708,7 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.moving",
         " or why_unit_stays(plan, row) is not None:",
         ":",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     # Two releases in one cluster.
     Bug(
@@ -801,21 +801,21 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.global_services",
         "return len(hosts), counting",
         "return service.scale, counting",
-        STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "replacement of unhealthy containers ignores the strategy",
         "node.plan.leader.recovery",
         "if _may_go(each, healthy)]",
         "]",
-        STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "replacement of containers that are still starting",
         "node.plan.leader.recovery",
         'is_unhealthy = "unhealthy" in',
         'is_unhealthy = row.seen.health == "starting" or "unhealthy" in',
-        STATE,
+        STATE_AND_SERVICES,
     ),
     # What upgrades, restarts, moves and repairs promise.
     Bug(
@@ -1006,7 +1006,7 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.volume_homes",
         "return None if host.id in self.hosts else",
         "return None if self.hosts else",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     # Drained hosts.
     Bug(
@@ -1014,14 +1014,14 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.migration",
         "return old if has_settled(plan, new) else None",
         "return old",
-        STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "drained host runs containers past its deadline",
         "node.state.drains",
         'replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row',
         "replace(row)",
-        STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "reservations not checked",
@@ -1066,7 +1066,7 @@ BUGS: tuple[Bug, ...] = (
         "node.state.containers",
         "    unit = txn.allocations.unit_of(row)\n",
         "    unit = (row,)\n",
-        STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "container made before the one whose volumes it has",
@@ -1080,7 +1080,7 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.service_steps",
         "found = {row.deployment_unit or row.uuid: row for",
         "found = {row.uuid: row for",
-        STATE,
+        STATE_AND_SERVICES,
     ),
 )
 

@@ -35,7 +35,6 @@ KINDS: dict[str, dict[str, Any]] = {
 }
 STAYING = ("with data", "global")
 """Kinds whose containers wait for their host."""
-BY_HAND: tuple[Literal["stopped", "removed"], ...] = ("stopped", "removed")
 _BESIDE = LaunchConfig(
     image_uuid=f"docker:{IMAGES[0]}", network_mode="container", network_launch_config=PRIMARY_LAUNCH_CONFIG
 )
@@ -95,7 +94,8 @@ class ServicesStory:
         self._create()
         await self._rest()
         acts = [self._upgrade, self._upgrade, self._take_back, self._take_back, self._fail_to_upgrade, self._restart]
-        acts += [self._drain, self._lose_host, self._refuse]
+        acts += [self._finish_stack, self._drain, self._lose_host, self._refuse]
+        acts += [self._drain_in_time] * 3 if self.kind in STAYING else []
         acts += [self._replace] if self.kind != "global" else []
         acts += [self._sicken] * 2 if self.service.launch.health_check else []
         # Containers that move by themselves would break the promises of later acts.
@@ -143,8 +143,11 @@ class ServicesStory:
     async def _take_back(self) -> None:
         """At any moment; the same containers run again."""
         before = self.service.launch.image
-        self._begin_upgrade()
-        await self._wait(self.rng.choice([0, 1, 2, 3, 5, 8, 13, 21, 34]))
+        image, replaced = self._begin_upgrade(), self.rng.randint(0, self.scale)
+        await self._until(lambda: len(self._slots_with(image)) >= replaced, "the upgrade does not go on")
+        await self._wait(self.rng.randint(0, 10))
+        if self.rng.random() < 0.3:
+            self._by_hand(self._units()[-1], "stopped")
         if self.rng.random() < 0.3 and self.world.ask(c.CancelUpgrade(id=1)):
             await self._wait(self.rng.randint(0, 5))
         self._ask(c.RollBackUpgrade(id=1))
@@ -162,8 +165,27 @@ class ServicesStory:
             await self._wait(10)
             self._require(len(self._slots_with("web:missing") - self._promise.harmed) <= batch, "it goes on")
             self._ask(c.RollBackUpgrade(id=1))
+        elif self.rng.random() < 0.5:
+            self._ask(c.CancelUpgrade(id=1))
+            late = c.RollBackFailedUpgrade(id=1, why="a leader that did not know of the cancel")
+            self._require(not self.world.ask(late), "a canceled upgrade rolls back by itself")
+            self._ask(c.RollBackUpgrade(id=1))
         await self._rest()
         self._require_image(before)
+
+    async def _finish_stack(self) -> None:
+        """Only as a whole: not while one of its services is on its way."""
+        other, launch = self._create_other(), LaunchConfig(image_uuid=f"docker:{IMAGES[1]}")
+        await self._until(lambda: self.world.state.services[other].state == "active", "the other one does not start")
+        self._ask(c.UpgradeService(id=other, launch=launch))
+        await self._until(lambda: self.world.state.services[other].state == "upgraded", "the other one is behind")
+        image, finish = self._begin_upgrade(), c.ChangeStackUpgrade(id=1, move="finishupgrade")
+        self._require(not self.world.ask(finish), "half a stack is finished")
+        await self._until_state("upgraded")
+        self._promise.kept = []
+        self._ask(finish)
+        await self._rest()
+        self._require_image(image)
 
     async def _restart(self) -> None:
         """Each container once, a batch at a time."""
@@ -176,10 +198,7 @@ class ServicesStory:
 
     async def _replace(self) -> None:
         """By another service and back: together they never have fewer than the scale."""
-        scale, batch, name = self.scale, self.rng.randint(1, 2), f"next{self.world.now}"
-        launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=self.service.launch.health_check)
-        self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, scale=0, start_on_create=True))
-        successor = max(self.world.state.services)
+        scale, batch, successor = self.scale, self.rng.randint(1, 2), self._create_other()
         self._begin(scale, scale + batch)
         self._ask(c.UpgradeToService(id=1, to_id=successor, final_scale=scale, batch_size=batch, interval_ms=0))
         await (self._until_state("upgraded") if self.rng.random() < 0.5 else self._wait(self.rng.randint(0, 20)))
@@ -197,6 +216,19 @@ class ServicesStory:
             await self._wait(self.rng.randint(0, 10))
         else:
             await self._until(lambda: not machine.engine.held(), f"h{machine.id} is not empty")
+        self._ask(c.SetHostState(id=machine.id, state="active"))
+
+    async def _drain_in_time(self) -> None:
+        """What cannot move stops at the deadline.  If it is deleted, the next one waits for the host with its data."""
+        machine, homes = self._busy_machine(), {row.host_id for row in self._units()}
+        self._begin(self.scale - 1, self.scale, keeps=True, may_storm=False)
+        self._ask(c.DrainHost(id=machine.id, deadline_ms=5000))
+        await self._wait(15)
+        self._require(all(one.status != "running" for one in machine.engine.held()), "the deadline stops nothing")
+        if self.rng.random() < 0.5:
+            self._by_hand(next(row for row in self._units() if row.host_id == machine.id), "removed")
+            await self._wait(8)
+            self._require({row.host_id for row in self._units()} <= homes, "a container starts without its data")
         self._ask(c.SetHostState(id=machine.id, state="active"))
 
     async def _lose_host(self) -> None:
@@ -236,7 +268,10 @@ class ServicesStory:
         """One observer alone decides nothing.  Unhealthy containers are replaced one at a time, if they are to be."""
         self._begin(self.scale, self.scale, keeps=True, may_storm=False)
         self.world.afflict(self.rng.choice(self.world.machines), "blind", 6)
-        await self._wait(8)
+        engine = self._busy_machine().engine
+        for health in ("starting", "healthy"):  # Nor does a HEALTHCHECK that has not run yet.
+            engine.set_health(engine.held()[0].external_id, health)
+            await self._wait(4)
         sick = self.world.sick = {(one.uuid, one.started) for _, one in self.world.held()}
         if self.service.launch.health_check is not None and self.service.launch.health_check.strategy == "none":
             await self._wait(10)
@@ -268,6 +303,17 @@ class ServicesStory:
         )
         self._ask(upgrade)
         return image
+
+    def _create_other(self) -> int:
+        """Add a service without containers to the stack."""
+        name = f"other{len(self.world.state.services)}-{self.world.now}"
+        launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=self.service.launch.health_check)
+        self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, scale=0, start_on_create=True))
+        return max(self.world.state.services)
+
+    def _by_hand(self, row: Container, desired: Literal["stopped", "removed"]) -> None:
+        self._promise.harmed.add(_slot(row))
+        self.world.ask(c.SetContainerDesired(id=row.id, desired=desired, why="a person"))
 
     def _ask(self, command: c.SingleCommand) -> None:
         self._require(self.world.ask(command), f"{type(command).__name__} is refused")
@@ -328,9 +374,7 @@ class ServicesStory:
         world, machine = self.world, self.rng.choice(self.world.machines)
         held = machine.engine.held()
         if self.rng.random() < 0.15 and (rows := world.rows()):
-            row, desired = self.rng.choice(rows), self.rng.choice(BY_HAND)
-            self._promise.harmed.add(_slot(row))
-            world.ask(c.SetContainerDesired(id=row.id, desired=desired, why="a person"))
+            self._by_hand(self.rng.choice(rows), "stopped" if self.rng.random() < 0.5 else "removed")
         elif self.rng.random() < 0.3 and held:
             one = self.rng.choice(held)
             world.note(f"h{machine.id} loses", one.given_name, one.uuid[:8])
