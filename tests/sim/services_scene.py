@@ -145,7 +145,9 @@ class ServicesStory:
         before = self.service.launch.image
         image, replaced = self._begin_upgrade(), self.rng.randint(0, self.scale)
         await self._until(lambda: len(self._slots_with(image)) >= replaced, "the upgrade does not go on")
-        await self._wait(self.rng.randint(0, 10))
+        if self.rng.random() < 0.7:  # The last batch is why it is taken back.
+            self.world.cold = {row.uuid for row in self._units() if not row.seen.starts and row.launch.image == image}
+        await self._wait(self.rng.randint(0, 15))
         if self.rng.random() < 0.3:
             self._by_hand(self._units()[-1], "stopped")
         if self.rng.random() < 0.3 and self.world.ask(c.CancelUpgrade(id=1)):

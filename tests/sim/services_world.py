@@ -86,6 +86,8 @@ class World:
         self.kills = 0.0
         self.sick: set[tuple[str, int | None]] = set()
         """Uuids and start times of containers that fail their health check."""
+        self.cold: set[str] = set()
+        """Uuids of containers that never answer their health check."""
         self.trace = sha256()
         self._show = show
         self._planner = Planner()
@@ -110,8 +112,8 @@ class World:
 
     def is_warm(self, row: Container, one: EngineContainer) -> bool:
         """Whether a container runs, and has done so long enough to answer."""
-        is_early = row.launch.health_check is not None and self.now - (one.started or 0) < WARM_MS
-        return one.status == "running" and not is_early
+        answers = self.now - (one.started or 0) >= WARM_MS and one.uuid not in self.cold
+        return one.status == "running" and (answers or row.launch.health_check is None)
 
     def afflict(self, machine: Machine, trouble: str, seconds: int) -> None:
         self.note(f"h{machine.id} is {trouble} for {seconds} s")
