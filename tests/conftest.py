@@ -45,7 +45,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Leave out tests of the other kind whose file was named, and begin with the long ones."""
     items[:] = [item for item in items if not _is_left_out(item.path, config)]
     # What begins last keeps a processor waiting.
-    items.sort(key=lambda item: item.path.parent.name in ("light", "ui"))
+    items.sort(key=lambda item: item.path.parent.name == "light")
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -58,11 +58,11 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadScope
 
 
 class ByLab(LoadScopeScheduling):  # type: ignore[misc]
-    """Gives each process whole files, or all files that share a lab."""
+    """Gives each process whole files, or all files that share a lab or a browser."""
 
     def _split_scope(self, nodeid: str) -> str:
         path = Path(nodeid.partition("::")[0])
         folder = path.parent.name
         if folder == "e2e":
             return "e2e-2" if path.name in SECOND_LAB else "e2e-1"
-        return folder if folder == "live" else str(path)
+        return folder if folder in ("live", "ui") else str(path)
