@@ -3,8 +3,6 @@
 node.plan.leader.dependencies decides when a service has waited long enough.
 """
 
-from collections.abc import Iterator
-
 from node.model import RefusedError, Service
 from node.state.rules import check_name
 from node.state.txn import Txn
@@ -32,27 +30,31 @@ def check_dependencies(txn: Txn, row: Service) -> None:
         raise RefusedError("InvalidReference", message, "dependsOn")
 
 
-def _find_cycle(txn: Txn, row: Service) -> tuple[str, ...] | None:
-    paths: dict[int, tuple[str, ...]] = {row.id: (row.name,)}
+def _find_cycle(txn: Txn, row: Service) -> list[str] | None:
+    """Return the names on a way from a service back to it.  A new stack runs this for hundreds of services."""
+    services, named = txn.table(Service), txn.named
+    reached_from: dict[int, Service] = {}
     left, followed = [row], 0
     while left:
         service = left.pop()
-        path = paths[service.id]
         followed += len(service.depends_on)
         if followed > MAX_FOLLOWED:
             message = f"{row.name} has over {MAX_FOLLOWED} dependencies, with those of others: split the stack"
             raise RefusedError("MaxLimitExceeded", message, "dependsOn")
-        for other in _dependencies_of(txn, service):
-            if other.id == row.id:
-                return *path, row.name
-            if other.id not in paths:
-                paths[other.id] = (*path[:MAX_NAMED], other.name if len(path) < MAX_NAMED else "…")
-                left.append(other)
+        for name in sorted(service.depends_on):
+            key = row.stack_id, name.lower()
+            other = named.services.get(key) or named.sidekicks.get(key)
+            if other == row.id:
+                return [*_way_to(service, reached_from), row.name]
+            if other and other not in reached_from:
+                reached_from[other] = service
+                left.append(services[other])
     return None
 
 
-def _dependencies_of(txn: Txn, service: Service) -> Iterator[Service]:
-    for name in sorted(service.depends_on):
-        key = service.stack_id, name.lower()
-        if found := txn.named.services.get(key) or txn.named.sidekicks.get(key):
-            yield txn.table(Service)[found]
+def _way_to(last: Service, reached_from: dict[int, Service]) -> list[str]:
+    way = [last]
+    while way[-1].id in reached_from:
+        way.append(reached_from[way[-1].id])
+    names = [each.name for each in reversed(way)]
+    return names if len(names) <= MAX_NAMED else [*names[:MAX_NAMED], "…"]
