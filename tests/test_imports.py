@@ -1,6 +1,7 @@
 """Who may import whom: pure code stays pure, each outside library has one home."""
 
 import ast
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,7 @@ OUTSIDE = {
 }
 
 
+@cache
 def imported_roots(path: Path) -> set[str]:
     """Return the first parts of all that a file imports at run time."""
     roots: set[str] = set()
