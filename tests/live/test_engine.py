@@ -384,19 +384,6 @@ async def test_removing_a_network_that_is_gone_is_no_error(engine: DockerEngine)
     await engine.remove_network("corral-never-made")
 
 
-async def test_engine_that_is_stopped_is_unavailable_and_found_again(engine: DockerEngine, lab: Lab) -> None:
-    assert await engine.list_containers() == ()
-    await trio.to_thread.run_sync(lab.stop_engine, "h1")
-    try:
-        with pytest.raises(EngineError) as refused:
-            await engine.list_containers()
-        assert refused.value.code == "unavailable"
-        assert "systemctl status docker" in str(refused.value)
-    finally:
-        await trio.to_thread.run_sync(lab.start, "h1")
-    assert await engine.list_containers() == ()
-
-
 async def test_volumes_without_a_name_go_from_container_to_container_and_end_with_the_last(
     engine: DockerEngine, lab: Lab
 ) -> None:
@@ -421,3 +408,17 @@ async def test_volumes_without_a_name_go_from_container_to_container_and_end_wit
     assert volumes_of(user) == {"/data": old["/data"]}
     await engine.remove(user)
     assert set(docker(lab, "volume", "ls", "-q").split()) - before == {by_hand, "kept-name"}
+
+
+# This one comes last: it leaves broken connections to the garbage collector, see `one_host`.
+async def test_engine_that_is_stopped_is_unavailable_and_found_again(engine: DockerEngine, lab: Lab) -> None:
+    assert await engine.list_containers() == ()
+    await trio.to_thread.run_sync(lab.stop_engine, "h1")
+    try:
+        with pytest.raises(EngineError) as refused:
+            await engine.list_containers()
+        assert refused.value.code == "unavailable"
+        assert "systemctl status docker" in str(refused.value)
+    finally:
+        await trio.to_thread.run_sync(lab.start, "h1")
+    assert await engine.list_containers() == ()

@@ -20,8 +20,9 @@ class Shop:
         self.id = self.make("environments", {"name": "shop"})["id"]
 
     def make(self, plural: str, fields: dict[str, Any]) -> dict[str, Any]:
-        made: dict[str, Any] = self.nodes[0].ask("POST", f"{PROJECT}/{plural}", fields).body
-        return made
+        answer = self.nodes[0].ask("POST", f"{PROJECT}/{plural}", fields)
+        assert answer.status == 201, answer.body
+        return dict(answer.body)
 
     def add_service(self, name: str, image: str = "nginx:1.8", *, scale: int = 1, **launch: Any) -> str:
         config = {"imageUuid": f"docker:{image}", **launch}
@@ -51,7 +52,9 @@ class Shop:
 def shop(cluster: LightCluster) -> Any:
     shop = Shop(cluster)
     yield shop
-    shop.nodes[0].ask("DELETE", f"{PROJECT}/environments/{shop.id}")
+    node, path = shop.nodes[0], f"{PROJECT}/environments/{shop.id}"
+    node.ask("DELETE", path)
+    eventually(lambda: node.ask("GET", path).body["removed"], "its name and its ports are free again")
 
 
 def rows_of(page: Page, label: str = "Containers") -> Locator:
@@ -188,7 +191,7 @@ def test_stack_is_renamed_by_keyboard(page: Page, shop: Shop) -> None:
     name = page.get_by_role("dialog").get_by_label("Name")
     name.fill("nginx-app-stack")
     name.press("Enter")
-    expect(page.get_by_role("heading", name="nginx-app-stack")).to_be_visible()
+    expect(page.get_by_role("heading", name="nginx-app-stack", exact=True)).to_be_visible()
 
 
 def test_stack_shows_links_and_compose_files(page: Page, shop: Shop) -> None:
