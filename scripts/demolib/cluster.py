@@ -17,6 +17,7 @@ Json = dict[str, Any]
 
 PATIENCE = 60.0
 """Default timeout; much longer than needed, because the machine may be busy."""
+SHORTEST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
 CLUSTER = "/v1/clusters/cluster"
 
 
@@ -29,11 +30,16 @@ class NotSoError(AssertionError):
     """Something that was waited for did not become so."""
 
 
-def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATIENCE, step: float = 0.05) -> T:
-    """Look until something other than None or False is seen, and return it."""
+def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATIENCE, step: float = 0.0) -> T:
+    """Look until something other than None or False is seen, and return it.
+
+    Without a `step`, each pause is as long as the look before it, within bounds: a look that starts programs must leave
+    processor time to what it waits for.
+    """
     ends_at = time.monotonic() + timeout
     seen: object = None
     while True:
+        began_at = time.monotonic()
         try:
             if (found := look()) not in (None, False):
                 return found
@@ -41,7 +47,7 @@ def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATI
             seen = error
         if time.monotonic() > ends_at:
             raise NotSoError(f"{what}: not so after {timeout:.0f} s" + (f" ({seen})" if seen else ""))
-        time.sleep(step)
+        time.sleep(step or min(max(SHORTEST_PAUSE, time.monotonic() - began_at), LONGEST_PAUSE))
 
 
 class Cluster:
