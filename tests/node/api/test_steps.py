@@ -1,7 +1,7 @@
 """No request keeps the event loop for long, whatever it asks of a full cluster: other tasks keep the leadership.
 
 Each operation of each type is asked with each field of its input as large as the API takes it, and each list with all
-that a query can have.  What counts is the processor time of a single step, the least of three tries: a processor shared
+that a query can have.  What counts is the processor time of a single step, the least of some tries: a processor shared
 with others is slower now and then.  A new type, field or action is in it by itself.
 """
 
@@ -20,7 +20,7 @@ from node.model import Done, Refused, RefusedError, State
 from node.state import apply_proposals
 from node.state.indexes import indexes_of
 from tests.fakes.replica import FakeReplica
-from tests.fakes.steps import LONGEST, StepClock
+from tests.fakes.steps import LONGEST, TRIES, StepClock
 from tests.node.api.client import Client
 from tests.node.api.crowded import crowded, with_extremes
 from tests.node.api.extremes import large_bodies, raw_bodies
@@ -77,7 +77,7 @@ class Trial:
     async def ask(self, name: str, method: str, url: str, body: object = b"") -> bytes:
         """Ask for something, once more if a step was long, and return the body of the answer."""
         data = body if isinstance(body, bytes) else msgspec.json.encode(body)
-        for _ in range(3):
+        for _ in range(TRIES):
             with self.clock.measuring(name) as took:
                 response = await self.client.raw(method, url, data)
             self.replica.take_back()

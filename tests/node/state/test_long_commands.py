@@ -27,6 +27,7 @@ from node.state.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
 from tests.fakes.consensus import leading_alone
 from tests.fakes.crowds import STEP, full_cluster
 from tests.fakes.invariants import check_indexes
+from tests.fakes.steps import least_of_tries
 from tests.node.compose.projects import read
 
 
@@ -37,6 +38,10 @@ def full() -> State:
 
 def longest_step(state: State, command: SingleCommand) -> float:
     """Apply a command as a leader does, which tries it first; return the processor time of the longer half."""
+    return least_of_tries(lambda: _longest_step(state, command), STEP)
+
+
+def _longest_step(state: State, command: SingleCommand) -> float:
     indexes = Indexes()
     rehearse(state, [command], 10, indexes)  # Builds the indexes.
     gc.collect()

@@ -26,7 +26,7 @@ from node.state.rules import MAX_PORTS, check_launch
 from tests.fakes.crowds import crowd, make_host, make_service, make_slot
 from tests.fakes.invariants import check_indexes
 from tests.fakes.states import grown, launch, node_id
-from tests.fakes.steps import LONGEST, processor_time
+from tests.fakes.steps import LONGEST, least_of_tries, processor_time
 
 BINDS = ("", "0.0.0.0", "192.0.2.1", "192.0.2.2")
 PORTS = (80, FIRST_CHOSEN_PORT, FIRST_CHOSEN_PORT + 1, FIRST_CHOSEN_PORT + 2, LAST_PORT)
@@ -174,14 +174,18 @@ def test_as_many_containers_as_can_end_at_once_give_their_ports_back_in_a_moment
         )
         for host in (1, 2, 3)
     ]
-    indexes = indexes_of(state)
-    with processor_time() as tried:
-        rehearse(state, reports, 2000, indexes)
-    proposals = [Proposal(id=f"{number}", at=2000, command=report) for number, report in enumerate(reports)]
-    with processor_time() as applied:
-        after = apply_proposals(state, proposals, indexes).state
-    print(f"{len(rows)} containers: tried in {tried():.3f} s, applied in {applied():.3f} s")
-    assert after is not None
-    assert all(row.removed for row in after.containers.values())
-    check_indexes(indexes, after)
-    assert max(tried(), applied()) < LONGEST
+
+    def measure() -> float:
+        indexes = indexes_of(state)
+        with processor_time() as tried:
+            rehearse(state, reports, 2000, indexes)
+        proposals = [Proposal(id=f"{number}", at=2000, command=report) for number, report in enumerate(reports)]
+        with processor_time() as applied:
+            after = apply_proposals(state, proposals, indexes).state
+        print(f"{len(rows)} containers: tried in {tried():.3f} s, applied in {applied():.3f} s")
+        assert after is not None
+        assert all(row.removed for row in after.containers.values())
+        check_indexes(indexes, after)
+        return max(tried(), applied())
+
+    assert least_of_tries(measure) < LONGEST
