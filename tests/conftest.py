@@ -23,7 +23,7 @@ SECOND_LAB = (
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Let scripts/test run the tests that wait beside those that compute."""
+    """Let scripts/test run the tests that wait apart from those that compute."""
     parser.addoption("--kind", choices=("waiting", "computing"), help="only tests that start daemons, or only others")
 
 
