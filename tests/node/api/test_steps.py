@@ -97,6 +97,7 @@ def trial() -> Iterator[Trial]:
 @pytest.fixture
 async def measured(trial: Trial) -> AsyncIterator[Trial]:
     """The trial, its steps measured inside of the test, without what the collector does between them."""
+    trial.clock.took.clear()
     gc.collect()
     gc.freeze()
     gc.disable()
