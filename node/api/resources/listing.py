@@ -62,7 +62,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
         chosen = await _sorted(keyed, is_reverse=is_reverse)
     page, pagination = _page(chosen, params, self_url)
     includes = list(dict.fromkeys(values_named(params, "include")))
-    writer = ResourceWriter()
+    writer = ResourceWriter(is_list=True)
     return {
         "type": "collection",
         "resourceType": definition.id,

@@ -252,18 +252,23 @@ class ResourceWriter:
 
     left: int = MAX_ANSWER_BYTES
     written: int = 0
+    is_list: bool = False
+    """Whether it also writes the resources that include others; those others then count twice."""
+    _included: int = 0
+    """Bytes that are still to be copied: refuse before that, since it would be a long step for nothing."""
 
     def __post_init__(self) -> None:
         _WRITERS.add(self)
 
-    def write(self, resource: Json) -> msgspec.Raw:
+    def write(self, resource: Json, *, is_included: bool = False) -> msgspec.Raw:
         """Return a resource as JSON; ApiError if the answer gets too large."""
         text = msgspec.json.encode(resource)
         self.left -= len(text)
         self.written += len(text)
+        self._included = self._included + len(text) if is_included and self.is_list else 0
         if self.written > LARGE_BYTES and sum(each.written for each in _WRITERS) > MAX_WRITTEN_BYTES:
             raise ApiError("Service Unavailable", TOO_MANY_LARGE)
-        if self.left < 0:
+        if self.left < self._included:
             detail = (
                 f"the answer has more than {MAX_ANSWER_BYTES >> 20} MiB: ask for fewer rows (limit=100), or no include"
             )
@@ -287,7 +292,8 @@ async def embed(call: Call, definition: Definition, row: Any, names: Iterable[st
         if link.many:
             shown = filter_rows(followed, partial(is_shown, call, target))
             embedded[link.name] = [
-                writer.write(render(call, target, child)) async for child in with_checkpoints(shown, RENDERED_AT_A_TIME)
+                writer.write(render(call, target, child), is_included=True)
+                async for child in with_checkpoints(shown, RENDERED_AT_A_TIME)
             ]
         else:
             may_see = followed is not None and target.may_see(call, followed)

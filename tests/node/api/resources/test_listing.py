@@ -159,3 +159,10 @@ def test_large_answers_are_refused_while_others_fill_the_memory() -> None:
         ResourceWriter().write({"large": "x" * LARGE_BYTES})
     others.pop()
     assert ResourceWriter().write({"large": "x" * LARGE_BYTES})
+
+
+def test_list_is_refused_as_soon_as_what_a_row_includes_cannot_be_copied_into_it() -> None:
+    child = {"text": "x" * 600}
+    assert ResourceWriter(1000).write(child, is_included=True)
+    with pytest.raises(ApiError, match="ask for fewer rows"):
+        ResourceWriter(1000, is_list=True).write(child, is_included=True)
