@@ -1,6 +1,6 @@
 """The names of a launch config's fields in Docker's API, to create containers and to read inspected ones.
 
-Fields that Docker has in another format (ports, volumes, devices, policies) are not listed here: node.engine.dockerd
+Fields that Docker has in another format (ports, volumes, devices, policies) are not listed here: node.engine.creating
 writes them, node.api.resources.transform reads them.  The keys are names of the v1 API.
 """
 

@@ -1,0 +1,122 @@
+"""Turns a ContainerSpec into the arguments of Docker's ContainerCreate (Engine API 1.24 to 1.47), and calls it."""
+
+from pathlib import Path
+from typing import Any
+
+import docker
+import msgspec
+from docker.types import HostConfig, LogConfig
+
+from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
+from node.engine.secret_folder import SecretFolder
+from node.engine.volumes import KEPT_LABEL, ensure_volumes, kept_by, kept_mounts
+from node.ports import ContainerSpec
+from node.state.engine_rules import OPEN_SYSTEM_PATHS
+
+UUID_LABEL = "io.rancher.container.uuid"
+LEAST_SHARES, MOST_SHARES = 2, 262_144
+"""Linux takes no others, and runc then starts no container."""
+NANOS_PER_MILLI = 10**6
+
+
+def create_container(
+    client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None, secrets: SecretFolder
+) -> str:
+    """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors."""
+    launch = spec.launch
+    said = msgspec.to_builtins(launch)
+    host_config = _host_config(client, spec, resolv_conf)
+    lenders = [client.inspect_container(other) for other in spec.volumes_from]
+    inherited = [mount for other in lenders for mount in other["Mounts"]]
+    mounts = secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited)
+    kept = kept_mounts(client, spec, (*inherited, *mounts))
+    if mounts or kept:
+        host_config["Mounts"] = [*mounts, *kept]
+    # The last container that has such a volume removes it, also if it has it from another one.
+    if names := {each["Source"] for each in kept}.union(*map(kept_by, lenders)):
+        said["labels"] = {**launch.labels, KEPT_LABEL: " ".join(sorted(names))}
+    ensure_volumes(client, launch)
+    networking = None
+    if spec.address is not None:
+        networking = client.create_networking_config(
+            {spec.network: client.create_endpoint_config(ipv4_address=spec.address)}  # type: ignore[arg-type]
+        )
+    exposed = {(b.private, b.protocol) for b in spec.ports} | {_port(each) for each in launch.expose}
+    created = client.create_container(
+        launch.image,
+        environment=launch.environment,
+        ports=sorted(exposed),
+        volumes=[volume for volume in launch.data_volumes if ":" not in volume],
+        name=spec.name,
+        host_config=host_config,
+        networking_config=networking,
+        **_health_check(spec),
+        **{argument: said[ours] for ours, argument in NEWER_ARGUMENTS.items() if ours in said},
+        **{argument: said[ours] for ours, (_, argument) in CONFIG.items() if ours in said},
+    )
+    return str(created["Id"])
+
+
+def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None) -> HostConfig:
+    launch = spec.launch
+    binds = [volume for volume in launch.data_volumes if ":" in volume]
+    if resolv_conf is not None:
+        binds.append(f"{resolv_conf}:/etc/resolv.conf:{'ro' if launch.read_only else 'rw'}")
+    host_config = client.create_host_config(
+        binds=binds,
+        volumes_from=list(spec.volumes_from) or None,
+        port_bindings=_port_bindings(spec),
+        devices=list(launch.devices) or None,
+        extra_hosts=list(launch.extra_hosts) or None,
+        network_mode=spec.network,
+        restart_policy=_restart_policy(launch.restart_policy),
+        # Options without a driver are for the engine's default one.
+        log_config=LogConfig(type=launch.log_driver or "", config=launch.log_options),
+    )
+    said = msgspec.to_builtins(launch)
+    host_config |= {theirs: said[ours] for ours, theirs in (HOST_CONFIG | NEWER_HOST_CONFIG).items() if ours in said}
+    if launch.ulimits:
+        host_config["Ulimits"] = [{"Name": each.name, "Soft": each.soft, "Hard": each.hard} for each in launch.ulimits]
+    shares = launch.cpu_shares
+    if launch.milli_cpu_reservation and shares is None:
+        # When processors are busy, each container gets at least what it has reserved: a whole one is 1024 shares.
+        shares = launch.milli_cpu_reservation * 1024 // 1000
+    if shares:
+        host_config["CpuShares"] = min(max(LEAST_SHARES, shares), MOST_SHARES)
+    if OPEN_SYSTEM_PATHS in launch.security_opt:
+        others = [each for each in launch.security_opt if each != OPEN_SYSTEM_PATHS]
+        host_config |= {"SecurityOpt": others, "MaskedPaths": [], "ReadonlyPaths": []}
+    return host_config
+
+
+def _health_check(spec: ContainerSpec) -> dict[str, Any]:
+    """Return the argument for Docker's own check; Docker takes what is left out from the image."""
+    launch = spec.launch
+    check = {
+        "Test": ["NONE"] if spec.ignores_health else list(launch.health_cmd),
+        "Interval": (launch.health_interval_millis or 0) * NANOS_PER_MILLI,
+        "Timeout": (launch.health_timeout_millis or 0) * NANOS_PER_MILLI,
+        "StartPeriod": (launch.health_start_period_millis or 0) * NANOS_PER_MILLI,
+        "Retries": launch.health_retries,
+    }
+    given = {name: value for name, value in check.items() if value}
+    return {"healthcheck": given} if given else {}
+
+
+def _port(text: str) -> tuple[int, str]:
+    number, _, protocol = text.partition("/")
+    return int(number), protocol.lower() or "tcp"
+
+
+def _port_bindings(spec: ContainerSpec) -> dict[int | str, list[tuple[str, int]]]:
+    bindings: dict[int | str, list[tuple[str, int]]] = {}
+    for port in spec.ports:
+        bindings.setdefault(f"{port.private}/{port.protocol}", []).append((port.bind, port.public))
+    return bindings
+
+
+def _restart_policy(text: str | None) -> dict[str, Any] | None:
+    if not text or text == "no":
+        return None
+    name, _, count = text.partition(":")
+    return {"Name": name, "MaximumRetryCount": int(count or 0)}
