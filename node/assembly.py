@@ -20,8 +20,6 @@ from node.consensus.crash_loop import RECORD_BYTES, CrashLoopGuard
 from node.consensus.driver import SNAPSHOT_EVERY, Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.consensus.ports import Applied
-from node.engine.dockerd import DockerEngine
-from node.engine.memory import MemoryEngine
 from node.failpoints import entries_per_snapshot
 from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
@@ -50,7 +48,6 @@ from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
 from node.overlay.docker_firewall import has_lost_rules
-from node.overlay.overlay import Overlay
 from node.peers.credentials import Credentials
 from node.peers.gossip import Gossip
 from node.peers.invalid_input import InvalidInputLog
@@ -406,8 +403,13 @@ def _make_claims(identity: LocalIdentity, base: Base, folder: DataFolder, overla
 
 
 def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:
+    """Return the engine that was chosen; only its modules are loaded."""
     if options.engine == "memory":
+        from node.engine.memory import MemoryEngine
+
         return MemoryEngine(now_ms)
+    from node.engine.dockerd import DockerEngine
+
     return DockerEngine(identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=options.folders.secrets)
 
 
@@ -416,6 +418,8 @@ def _make_overlay_loop(
 ) -> OverlayLoop | None:
     if not options.has_overlay:
         return None
+    from node.overlay.overlay import Overlay
+
     return OverlayLoop(
         me=identity.node,
         address=identity.address,

@@ -6,9 +6,12 @@ STOP_TIMEOUT, unless the disk or the kernel hangs.  Containers, the overlay and 
 
 if __name__ == "__main__":
     # Before the other imports, which take a while: a signal in that time must not cause a traceback.
+    import gc
+
     from node.startup_signals import catch_signals
 
     catch_signals()
+    gc.disable()  # Until `run_node` has loaded all: the collector would take a tenth of the time, and find little.
 
 import argparse
 import errno
@@ -89,8 +92,6 @@ def main(arguments: Sequence[str] | None = None) -> None:
             tuple(chosen.dns_listen or LISTEN),
             chosen.voters,
         )
-        # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
-        gc.freeze()
         watchdog = Watchdog()
         trio.run(run_node, identity, folder, options, welcome, watchdog, instruments=[watchdog])
     except* Exception as errors:
@@ -166,6 +167,9 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
     daemon.  So does a part that fails to start, and an error that means that this host cannot run.
     """
     parts = assemble(identity, folder, options)
+    # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
+    gc.freeze()
+    gc.enable()
     stop = trio.Event()
     operations = NodeOperations(parts, stop)
     try:

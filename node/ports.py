@@ -146,6 +146,11 @@ class EngineError(Exception):
         self.code: EngineErrorCode = code
 
 
+def tell_holder(address: str, name: str) -> str:
+    """Return the message for an address that another container has."""
+    return f"the container {name} has the address {address} already"
+
+
 BOTH, OUT, ERR = 0, 1, 2
 """The source of a container's output; BOTH if a terminal has mixed them."""
 UNFINISHED = 4

@@ -230,10 +230,10 @@ def own_addresses() -> tuple[str, ...]:
 
 async def look_for_leftovers(place: Place) -> "Leftovers | None":
     """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
-    from node.joining.leftovers import LeftoversError, find_leftovers
-
     if not place.has_overlay:
         return None
+    from node.joining.leftovers import LeftoversError, find_leftovers
+
     try:
         return await find_leftovers(place.folders.dns_socket)
     except LeftoversError as error:

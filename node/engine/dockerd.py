@@ -20,7 +20,7 @@ from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERS
 from docker.utils import parse_repository_tag
 
 from node.engine.creating import UUID_LABEL, create_container
-from node.engine.errors import engine_error, pull_error, tell_holder
+from node.engine.errors import engine_error, pull_error
 from node.engine.processes import find_containers
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
@@ -42,6 +42,7 @@ from node.ports import (
     LogLine,
     NetworkSpec,
     SecretFiles,
+    tell_holder,
 )
 from node.store.files import write_private
 

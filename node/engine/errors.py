@@ -104,11 +104,6 @@ def without_ids(text: str) -> str:
     return text
 
 
-def tell_holder(address: str, name: str) -> str:
-    """Return the message for an address that another container has."""
-    return f"the container {name} has the address {address} already"
-
-
 def code_of_words(text: str) -> EngineErrorCode | None:
     """Return the code for a message of the engine, or None if it contains no known phrase."""
     lowered = text.lower()

@@ -15,7 +15,6 @@ from typing import Any
 import msgspec
 import trio
 
-from node.engine.errors import tell_holder
 from node.engine.memory_shell import Exit, Print, Sleep, Step, run_script
 from node.engine.memory_streams import MemoryExec, MemoryLog, MemoryServer, make_stats, read_log
 from node.model import EngineHealth
@@ -32,6 +31,7 @@ from node.ports import (
     LogLine,
     NetworkSpec,
     SecretFiles,
+    tell_holder,
 )
 
 UUID_LABEL = "io.rancher.container.uuid"

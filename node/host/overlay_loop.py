@@ -7,17 +7,20 @@ keeps working while the daemon is down.
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 import trio
 
 from node.consensus.driver import Consensus
 from node.model import Host, host_of_node
-from node.overlay.overlay import Overlay
 from node.plan.host.overlay_model import OverlayReport, gateway_of
 from node.plan.host.peers import render_overlay
 from node.ports import Engine, EngineError, NetworkSpec
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
+
+if TYPE_CHECKING:
+    from node.overlay.overlay import Overlay
 
 AT_LEAST_EVERY = 60.0
 RETRY_AFTER = 2.0
@@ -39,7 +42,7 @@ class OverlayLoop:
     private_key: bytes
     consensus: Consensus
     engine: Engine
-    overlay: Overlay
+    overlay: "Overlay"
     wakeup: Wakeup
     ready: trio.Event
     on_news: Callable[[], None] = lambda: None

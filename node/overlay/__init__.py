@@ -2,7 +2,3 @@
 
 Only this folder uses pyroute2, nft, iptables and wireguard-go.  It decides nothing.
 """
-
-from node.overlay.overlay import Overlay
-
-__all__ = ["Overlay"]

@@ -8,7 +8,7 @@ import sys
 import msgspec
 import trio
 
-from node.overlay import Overlay
+from node.overlay.overlay import Overlay
 from node.plan.host.overlay_model import OverlayConfig
 from tests.node.overlay.contract import check_contract
 
