@@ -2,9 +2,13 @@
 
 import sys
 
+AGAIN_AFTER = 0.01
+"""Seconds until a lost Ctrl-C is repeated: the code that has lost it has returned by then."""
+
 
 def main() -> None:
     """Run the command and exit with its code."""
+    sys.unraisablehook = _repeat_lost_interrupt
     try:
         from node.cli.root import run
     except KeyboardInterrupt:
@@ -12,3 +16,14 @@ def main() -> None:
         sys.stderr.write("interrupted: nothing was sent to the cluster\n")
         raise SystemExit(130) from None
     run()
+
+
+def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:
+    """Python drops a KeyboardInterrupt that it raises in a finalizer, and each import runs one."""
+    if not isinstance(lost.exc_value, KeyboardInterrupt):
+        sys.__unraisablehook__(lost)
+        return
+    import signal
+
+    signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
+    signal.setitimer(signal.ITIMER_REAL, AGAIN_AFTER)

@@ -12,16 +12,27 @@ from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ra
 from tests.light.conftest import picture, says
 
 INTERRUPTED = 130
+LOST_AFTER = 5.0
 
 
 def interrupt(process: "subprocess.Popen[bytes]", after: float) -> Ran:
     """Press Ctrl-C so many seconds later, and return how the command ended."""
     time.sleep(after)
     process.send_signal(signal.SIGINT)
-    out, err = process.communicate(timeout=PATIENCE)
+    out, err = wait_for_end(process)
     # On a busy machine Python may not have read anything of ours yet, and then gives its own words and code.
     is_early = err.startswith((b"Could not import runpy module", b"Fatal Python error: init_import_site"))
     return Ran(-signal.SIGINT if is_early else process.returncode, out.decode(), err.decode())
+
+
+def wait_for_end(process: "subprocess.Popen[bytes]") -> tuple[bytes, bytes]:
+    """Return what a command has printed; press Ctrl-C again if Python has lost it before it read our code."""
+    try:
+        return process.communicate(timeout=LOST_AFTER)
+    except subprocess.TimeoutExpired as waiting:
+        if (waiting.stderr or b"").startswith(b"Exception ignored in"):
+            process.send_signal(signal.SIGINT)
+    return process.communicate(timeout=PATIENCE)
 
 
 def is_worded(ran: Ran) -> bool:

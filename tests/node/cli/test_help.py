@@ -165,3 +165,25 @@ def test_interrupt_while_a_command_is_imported_is_told_in_words(
     monkeypatch.setitem(ENTRIES, "interrupted", Entry("", "interrupted_command"))
     assert run_args(["interrupted"]) == 130
     assert "nothing was sent to the cluster" in capsys.readouterr().err
+
+
+def test_interrupt_that_python_drops_in_a_finalizer_is_repeated(tmp_path: Path) -> None:
+    (tmp_path / "interrupted_command.py").write_text(
+        "import signal\n\n"
+        "class Lock:\n"
+        "    def __del__(self) -> None:\n"
+        "        signal.raise_signal(signal.SIGINT)\n\n"
+        "Lock()\n"
+        "while True:\n"
+        "    pass\n"
+    )
+    program = (
+        f"import sys; sys.path.append({str(tmp_path)!r})\n"
+        "from node.cli import lazy, main, root\n"
+        "root.ENTRIES['interrupted'] = lazy.Entry('', 'interrupted_command')\n"
+        "main()\n"
+    )
+    command = [sys.executable, "-c", program, "interrupted"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert (done.returncode, "Traceback" in done.stderr) == (130, False)
+    assert "nothing was sent to the cluster" in done.stderr
