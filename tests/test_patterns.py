@@ -24,6 +24,8 @@ ops: Any = importlib.import_module("re._parser")
 LENGTHS = (24, 400, 6000)
 """Characters at which exponential, cubic and quadratic patterns take milliseconds."""
 TOO_LONG = 0.005
+SHORTER, STEEP = 8, 24
+"""On a slow processor a linear pattern can take too long, too: but 8 times what an eighth of the text takes, not 64."""
 SEARCHING = ("search", "sub", "finditer", "findall", "split")
 Run = Callable[[Any], object]
 
@@ -112,7 +114,8 @@ def find_slow(pattern: re.Pattern[Any], run: Run) -> str | None:
     for length in LENGTHS:
         for attack in attacks:
             text = attack(length)
-            if seconds(run, text) >= TOO_LONG:
+            took = seconds(run, text)
+            if took >= 10 * TOO_LONG or (took >= TOO_LONG and took > STEEP * seconds(run, attack(length // SHORTER))):
                 return f"{text[:40]!r}… of {len(text)} characters"
     return None
 
