@@ -289,7 +289,9 @@ async def test_ten_thousand_random_strings_leave_it_answering_in_bounded_memory(
                 await sock.send(start + rng.randbytes(rng.randrange(0, 64)))
                 if number % 64 == 0:
                     await exchange(options, ask("web"))
-        assert addresses_in(await exchange(options, ask("web"))) == ["10.42.0.1"]
+            # While the socket is open: another one could get its port, and with it late replies to the rubbish.
+            reply = await exchange(options, ask("web"))
+        assert addresses_in(reply) == ["10.42.0.1"], read(reply)
         assert resident_kb(pid) < MAX_RSS_KB
         assert "failed" not in (await client.status()).counts
 
