@@ -1,13 +1,21 @@
 """What holds for every test, and which tests run beside each other."""
 
+import gc
+import os
 import signal
 from pathlib import Path
 
 import pytest
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
+from scripts.lightlib.cluster import allow_forks
+
 # A runner that was started in the background ignores SIGINT, and so would every program that a test starts.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+# With the usual 700 the collector scans the tests' large states again and again.
+gc.set_threshold(50_000)
+if not os.environ.get("CORRAL_COLD"):
+    allow_forks()
 
 WAITING = ("e2e", "light", "live", "ui", "dns/test_server.py")
 """Folders and files of the tests that start daemons and engines, and mostly wait for them."""
@@ -46,6 +54,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [item for item in items if not _is_left_out(item.path, config)]
     # What begins last keeps a processor waiting.
     items.sort(key=lambda item: item.path.parent.name == "light")
+
+
+def pytest_collection_finish() -> None:
+    """Keep the collector away from the modules and the thousands of tests, which stay until the end."""
+    gc.freeze()
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -17,6 +18,8 @@ from random import SystemRandom
 from types import MappingProxyType, TracebackType
 from typing import Any, TypeVar
 
+from scripts.lightlib.forking import Fork, Program
+
 ROOT = Path(__file__).resolve().parent.parent.parent
 PATIENCE = 60.0
 """Default timeout; much longer than needed, because the machine may be busy."""
@@ -25,6 +28,14 @@ ACTIVE = "this host is active"
 CLUSTER = "/v1/clusters/cluster"
 
 T = TypeVar("T")
+
+_may_fork = False
+
+
+def allow_forks() -> None:
+    """From now on, start the programs of this checkout as forks; see scripts.lightlib.forking."""
+    global _may_fork
+    _may_fork = True
 
 
 class NotSoError(AssertionError):
@@ -90,7 +101,7 @@ class LightNode:
     dns_port: int
     release: Path = ROOT
     """The folder whose `node` package runs: this checkout, or an earlier release (scripts/lightlib/releases.py)."""
-    process: "subprocess.Popen[bytes] | None" = None
+    process: "subprocess.Popen[bytes] | Fork | None" = None
     logs: list[Path] = field(default_factory=list)
 
     @property
@@ -175,6 +186,8 @@ class LightCluster:
 
     def __init__(self, folder: Path, *, network: str = "127.0.4") -> None:
         self.folder = folder
+        self.is_cold = False
+        """Whether daemons start from nothing even if forks are allowed."""
         self.network = network
         self.nodes: list[LightNode] = []
         self.token = ""
@@ -245,15 +258,10 @@ class LightCluster:
         """Start a node's program with these words, `within` another one; its output goes to the host's folder."""
         log = node.folder / f"log{len(node.logs)}"
         node.logs.append(log)
-        with log.open("wb") as err, (node.folder / "out").open("wb") as out:
-            node.process = subprocess.Popen(
-                [*within, sys.executable, "-m", "node", *words],
-                cwd=node.release,
-                stdin=subprocess.DEVNULL,
-                stdout=out,
-                stderr=err,
-                env={**os.environ, **(variables or {})},
-            )
+        program = Program(
+            words, node.release, {**os.environ, **(variables or {})}, Path(os.devnull), node.folder / "out", log
+        )
+        node.process = _start(program, within, is_cold=self.is_cold)
 
     def start(self, node: LightNode, *, wait: bool = True, variables: Mapping[str, str] | None = None) -> None:
         """Start the daemon of a member again."""
@@ -308,16 +316,24 @@ class LightCluster:
 
 def run_node(*words: str, timeout: float = 60.0, variables: dict[str, str] | None = None, stdin: str = "") -> Ran:
     """Run `node WORDS` to its end, with this on its standard input."""
-    ended = subprocess.run(
-        [sys.executable, "-m", "node", *words],
-        cwd=ROOT,
-        input=stdin.encode(),
-        capture_output=True,
-        timeout=timeout,
-        check=False,
-        env={**os.environ, **(variables or {})},
-    )
-    return Ran(ended.returncode, ended.stdout.decode(), ended.stderr.decode())
+    with tempfile.TemporaryDirectory() as folder:
+        given, out, err = (Path(folder, name) for name in ("in", "out", "err"))
+        given.write_bytes(stdin.encode())
+        process = _start(Program(words, ROOT, {**os.environ, **(variables or {})}, given, out, err))
+        try:
+            return Ran(process.wait(timeout), out.read_bytes().decode(), err.read_bytes().decode())
+        finally:
+            process.kill()
+            process.wait()
+
+
+def _start(program: Program, within: Sequence[str] = (), *, is_cold: bool = False) -> "subprocess.Popen[bytes] | Fork":
+    """Start a program, `within` another one; the files for its output are empty then."""
+    with program.stdin.open("rb") as given, program.stdout.open("wb") as out, program.stderr.open("wb") as err:
+        if _may_fork and not is_cold and not within and program.cwd == ROOT:
+            return Fork(program)
+        command = [*within, sys.executable, "-m", "node", *program.words]
+        return subprocess.Popen(command, cwd=program.cwd, stdin=given, stdout=out, stderr=err, env=program.variables)
 
 
 @contextmanager

@@ -1,10 +1,10 @@
 """A machine with a copy of a host's data folder: one of the two is the host, the other touches nothing and says why."""
 
-import os
 import shutil
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -26,7 +26,8 @@ def frozen(node: LightNode) -> Iterator[None]:
         yield
         return
     node.process.send_signal(signal.SIGSTOP)
-    os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
+    threads = Path(f"/proc/{node.pid}/task")
+    eventually(lambda: all("State:\tT" in each.read_text() for each in threads.glob("*/status")), "it stands still")
     try:
         yield
     finally:

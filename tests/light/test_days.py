@@ -4,7 +4,7 @@ import resource
 import signal
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -27,6 +27,14 @@ def stopped(cluster: LightCluster) -> LightNode:
     if node.is_running():
         assert cluster.stop(node) == 0
     return node
+
+
+@pytest.fixture
+def cold(cluster: LightCluster) -> Iterator[None]:
+    """Daemons start from nothing, as they do for people."""
+    cluster.is_cold = True
+    yield
+    cluster.is_cold = False
 
 
 def start_and_end(cluster: LightCluster, node: LightNode) -> Ran:
@@ -72,6 +80,7 @@ def test_node_ends_within_ten_seconds_when_told_to(
     assert not (stopped.run / "api.sock").exists()
 
 
+@pytest.mark.usefixtures("cold")
 def test_node_told_to_stop_while_it_starts_ends_cleanly(cluster: LightCluster, stopped: LightNode) -> None:
     for wait in (0.4, 0.7, 1.0):
         cluster.start(stopped, wait=False)
@@ -182,6 +191,7 @@ def test_folder_of_nobody_says_what_to_do(tmp_path: Path) -> None:
     says(ran, 1, "no node runs on this host", "start", "join")
 
 
+@pytest.mark.usefixtures("cold")
 def test_node_may_open_more_files_than_a_shell_allows(cluster: LightCluster, stopped: LightNode) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, hard))
