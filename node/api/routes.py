@@ -46,8 +46,10 @@ class Routes:
     def find(self, path: str) -> Route:
         """Return the entry for a path: `/v1` matches `/v1/hosts`, but not `/v10`."""
         below = f"{path.lower()}/"
-        fitting = (one for one in self._routes if not one.prefix or below.startswith(f"{one.prefix}/"))
-        return next(fitting, Route(""))
+        for route in self._routes:
+            if not route.prefix or below.startswith(f"{route.prefix}/"):
+                return route
+        return Route("")
 
     async def handle(self, request: Request) -> Response:
         """Answer a request."""

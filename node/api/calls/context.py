@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
 from node.api.calls.browser import SESSION_COOKIE, is_browser
 from node.api.calls.call import Urls
@@ -45,7 +46,7 @@ def caller_of(
 def _repeats_key(request: Request) -> bool:
     """Whether a browser may have added a key that was once typed into its password dialog.
 
-    A session counts more than such a key: otherwise, people who log in would still act as the key, or as nobody if it
+    A session counts more than such a key: otherwise, people who log in would still act as the key, or be refused if it
     was deleted.
     """
     return request.header("authorization") is not None and is_browser(request) and not request.is_local
@@ -118,6 +119,7 @@ def urls_of(request: Request, scope: Scope) -> Urls:
     return Urls(f"{scheme}://{host}", scope.prefix)
 
 
+@lru_cache(maxsize=64)
 def _is_host(text: str) -> bool:
     match = _HOST.match(text)
     return match is not None and (match[1] is None or _is_port(match[1]))

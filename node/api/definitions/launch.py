@@ -217,7 +217,7 @@ def launch_values(launch: LaunchConfig) -> Values:
 
 def _health_values(check: HealthCheck) -> Values:
     """Return a health check with the values that apply where none was given."""
-    values: Values = {field.encode_name: getattr(check, field.name) for field in msgspec.structs.fields(HealthCheck)}
+    values: Values = dict(zip(check.__struct_encode_fields__, msgspec.structs.astuple(check), strict=True))
     quorum = check.recreate_on_quorum_strategy_config
     if quorum is not None:
         shown = {"type": "recreateOnQuorumStrategyConfig", "quorum": quorum.quorum}

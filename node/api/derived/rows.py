@@ -6,6 +6,7 @@ or a digest of its identity.  Pure; API.md 6 describes each type.
 
 import hashlib
 import uuid
+from collections import defaultdict
 from collections.abc import Generator, Iterable, Iterator
 from heapq import merge
 from itertools import count
@@ -268,16 +269,16 @@ def host_part(host: Host, what: str) -> HostPart:
 
 def labels_of(index: Index) -> Generator[None, None, dict[int, Label]]:
     """Return all user labels by id, without Corral's own labels of containers."""
-    holders: dict[tuple[int, str, str], tuple[list[Host], list[Container]]] = {}
+    holders = defaultdict[tuple[int, str, str], tuple[list[Host], list[Container]]](lambda: ([], []))
     steps = count(1)
     for host in index.rows("hosts"):
         for name, value in host.all_labels.items() if host.removed is None else ():
-            holders.setdefault((host.environment_id, name, value), ([], []))[0].append(host)
+            holders[host.environment_id, name, value][0].append(host)
             if next(steps) % AT_ONCE == 0:
                 yield
     for row in index.rows("containers"):
         for name, value in row.launch.labels.items() if row.removed is None else ():
-            holders.setdefault((row.environment_id, name, value), ([], []))[1].append(row)
+            holders[row.environment_id, name, value][1].append(row)
             if next(steps) % AT_ONCE == 0:
                 yield
     labels, since_pause = {}, 0

@@ -186,7 +186,7 @@ def plan_action(
     if action.later is not None:
         raise ApiError("ActionNotAvailable", f"{name}: {action.later}")
     state = render(call, definition, row).get("state", "active")
-    if not offered(call, definition, action, row, state):
+    if action not in offered(call, definition, row, state):
         states = ", ".join(sorted(action.states))
         detail = f"{action.name} is possible on some {definition.plural} in state {states}; this one is {state}"
         raise ApiError("Conflict", detail)

@@ -46,34 +46,39 @@ def render(
     """
     definition = definition_of_row(row, asked)
     assert definition.values is not None
-    values = {**definition.values(call, row), **(reveal or {})}
+    values = definition.values(call, row)
+    if reveal:
+        values = {**values, **reveal}
+    role = role_for(call, definition)
     identity = None if definition.is_fleeting else id_of(definition, row)
     resource: Json = {"id": identity, "type": definition.shown_as or definition.id}
     if only is None or not only.isdisjoint(URLS):
         urls = _urls(call, definition, row, identity, values.get("state", "active"))
-        resource |= {name: value for name, value in urls.items() if only is None or name in only}
+        resource |= urls if only is None else {name: value for name, value in urls.items() if name in only}
     if only is not None and REVISION in only:
         resource[REVISION] = _revision(call, definition, values)
-    for name, source, is_text, default in _columns(definition.id, role_for(call, definition), only):
-        value = values.get(source, default)
-        resource[name] = format_time(value) if is_text and isinstance(value, int) else value
+    columns = _columns(definition.id, role, only)
+    resource.update(zip(columns.names, map(values.get, columns.sources, columns.defaults), strict=True))
+    for name in columns.dates:
+        if isinstance(value := resource[name], int):
+            resource[name] = format_time(value)
     return resource
 
 
 def _revision(call: Call, definition: Definition, values: Values) -> str:
     """Return a digest of what people can set, so that it stays the same while only the state of a resource moves."""
-    columns = _columns(definition.id, role_for(call, definition), None)
-    fields = ((name, definition.fields.get(name)) for name, *_ in columns)
+    names = _columns(definition.id, role_for(call, definition), None).names
+    fields = ((name, definition.fields.get(name)) for name in names)
     told = [(name, values.get(name)) for name, spec in fields if spec is not None and (spec.create or spec.update)]
     return blake2b(msgspec.json.encode(told, order="deterministic"), digest_size=8).hexdigest()
 
 
 def check_revision(call: Call, asked: Definition, row: Any, wanted: str) -> None:
-    """Refuse a change if somebody has changed the resource since the client saw the revision in its If-Match."""
+    """Refuse a change if the resource has changed since the client saw the revision in its If-Match."""
     revision = render(call, asked, row, only=frozenset({REVISION}))[REVISION]
     if wanted.strip() != "*" and revision not in [each.strip().strip('"') for each in wanted.split(",")]:
         what = definition_of_row(row, asked).id
-        detail = f"somebody has changed this {what} since you saw it: look at it again, then repeat your change"
+        detail = f"this {what} has changed since you saw it: look at it again, then repeat your change"
         raise ApiError("PreconditionFailed", detail, status=412)
 
 
@@ -84,10 +89,8 @@ def _urls(call: Call, definition: Definition, row: Any, identity: str | None, st
     self_url = collection_url(call, definition)
     if identity is not None:
         self_url = f"{self_url}/{identity}"
-    return {
-        "links": _links(call, definition, row, self_url),
-        "actions": _action_urls(call, definition, row, state, self_url),
-    }
+    actions = {action.name: f"{self_url}/?action={action.name}" for action in offered(call, definition, row, state)}
+    return {"links": _links(call, definition, row, self_url), "actions": actions}
 
 
 def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozenset[str] | None:
@@ -96,18 +99,16 @@ def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozen
     ApiError if no resource in a list of `asked` has such a field.
     """
     names = frozenset(name for value in given for each in value.split(",") if (name := each.strip()))
-    types = listed_types(asked)
-    known = {column[0] for one in types for column in _columns(one.id, role_for(call, one), None)} | {
-        *ALWAYS,
-        *URLS,
-        REVISION,
-    }
+    if not names:
+        return None
+    known = {name for one in listed_types(asked) for name in _columns(one.id, role_for(call, one), None).names}
+    known |= {*ALWAYS, *URLS, REVISION}
     if unknown := sorted(names - known):
         near = difflib.get_close_matches(unknown[0][:MAX_GUESSED], sorted(known), n=1, cutoff=0.5)
         hint = f"did you mean {near[0]}?" if near else f"see {call.urls.collection('schemas')}/{asked.id}"
         detail = f"a {asked.id} has no field {unknown[0][:MAX_GUESSED]!r}: {hint}"
         raise ApiError("InvalidOption", detail, field="fields", status=400)
-    return names or None
+    return names
 
 
 def collection_url(call: Call, definition: Definition) -> str:
@@ -124,18 +125,32 @@ def id_of(definition: Definition, row: Any) -> str | None:
     return format_id(definition.id, row.id) or "" if isinstance(row.id, int) else definition.id
 
 
+@dataclass(frozen=True, slots=True)
+class _Columns:
+    """The fields of a resource in output order."""
+
+    names: tuple[str, ...]
+    sources: tuple[str, ...]
+    """For each name the one under which a definition returns the value: `created` for `createdTS`."""
+    defaults: tuple[Any, ...]
+    dates: tuple[str, ...]
+    """The names of those that are shown as text."""
+
+
 @lru_cache(maxsize=512)
-def _columns(type_id: str, role: str, only: frozenset[str] | None) -> tuple[tuple[str, str, bool, Any], ...]:
-    """Return a type's columns in output order, or some: name, attribute, whether it is a date, and default."""
-    columns: list[tuple[str, str, bool, Any]] = []
-    for name, spec in BY_ID[type_id].fields.items():
-        if name == "id" or (spec.admin_only and role not in ADMIN_ROLES):
-            continue
-        is_date = spec.type == "date"
-        columns.append((name, name, is_date, spec.default))
-        if is_date:
-            columns.append((f"{name}TS", name, False, None))
-    return tuple(sorted((one for one in columns if only is None or one[0] in only), key=lambda column: column[0]))
+def _columns(type_id: str, role: str, only: frozenset[str] | None) -> _Columns:
+    """Return the columns of a type that a role sees, or some of them."""
+    fields = BY_ID[type_id].fields
+    seen = [name for name, spec in fields.items() if name != "id" and (role in ADMIN_ROLES or not spec.admin_only)]
+    dates = [name for name in seen if fields[name].type == "date"]
+    found = {name: (name, fields[name].default) for name in seen} | {f"{name}TS": (name, None) for name in dates}
+    names = tuple(sorted(name for name in found if only is None or name in only))
+    return _Columns(
+        names=names,
+        sources=tuple(found[name][0] for name in names),
+        defaults=tuple(found[name][1] for name in names),
+        dates=tuple(name for name in dates if name in names),
+    )
 
 
 def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
@@ -145,7 +160,9 @@ def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
     for link, path in _visible_links(definition, call.role, _is_ruling(call)):
         if link.many or link.prepare is not None or link.follow(call, row) is not None:
             links[link.name] = f"{self_url}/{path}"
-    return links | {file.name: f"{self_url}/{file.name.lower()}" for file in definition.files}
+    for file in definition.files:
+        links[file.name] = f"{self_url}/{file.name.lower()}"
+    return links
 
 
 @cache
@@ -160,11 +177,12 @@ def _visible_links(definition: Definition, role: Role, is_ruling: bool) -> tuple
     )
 
 
-@cache
-def _actions_by_name(definition: Definition) -> tuple[Action, ...]:
-    """Return the actions that can be shown."""
-    possible = (action for action in definition.actions if action.states)
-    return tuple(sorted(possible, key=lambda action: action.name))
+@lru_cache(maxsize=1024)
+def _possible_actions(definition: Definition, role: Role, state: str) -> tuple[Action, ...]:
+    """Return the actions that neither the role nor the state rules out, by name."""
+    possible = (action for action in definition.actions if state in action.states)
+    permitted = (action for action in possible if action.local_only or may_act(definition, action, role))
+    return tuple(sorted(permitted, key=lambda action: action.name))
 
 
 def _project_links(call: Call, self_url: str) -> Json:
@@ -203,23 +221,16 @@ def _is_ruling(call: Call) -> bool:
     return call.caller.kind == "admin" and not call.is_viewed
 
 
-def offered(call: Call, definition: Definition, action: Action, row: Any, state: str) -> bool:
-    """Whether an action is shown to this caller now."""
-    if state not in action.states or not action.when(call, row):
-        return False
-    if action.local_only:
-        return call.caller.is_local
-    if action.why_forbidden(call, row) is not None:
-        return False
-    return definition.may_change(call, row) and may_act(definition, action, role_for(call, definition))
-
-
-def _action_urls(call: Call, definition: Definition, row: Any, state: str, self_url: str) -> Json:
-    return {
-        action.name: f"{self_url}/?action={action.name}"
-        for action in _actions_by_name(definition)
-        if offered(call, definition, action, row, state)
-    }
+def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Action]:
+    """Return the actions that are shown to this caller now."""
+    possible = _possible_actions(definition, role_for(call, definition), state)
+    may_change = bool(possible) and definition.may_change(call, row)
+    return [
+        action
+        for action in possible
+        if action.when(call, row)
+        and (call.caller.is_local if action.local_only else may_change and action.why_forbidden(call, row) is None)
+    ]
 
 
 def link_named(definition: Definition, name: str) -> Link | None:

@@ -64,14 +64,14 @@ def parse_path(path: str) -> ResourcePath:
 
 def _is_scoped(name: str) -> bool:
     lowered = name.lower()
-    known = (BY_PATH, _NO_TYPES, [link.lower() for link in LINKED_ONLY])
-    return lowered not in _UNSCOPED and any(lowered in names for names in known)
+    is_known = lowered in BY_PATH or lowered in _NO_TYPES or any(lowered == link.lower() for link in LINKED_ONLY)
+    return is_known and lowered not in _UNSCOPED
 
 
 def parse_params(query: str) -> list[tuple[str, str]]:
     """Return the parameters of a query in order, including empty ones."""
     try:
-        return parse_qsl(query, keep_blank_values=True, max_num_fields=MAX_PARAMS)
+        return parse_qsl(query, keep_blank_values=True, max_num_fields=MAX_PARAMS) if query else []
     except ValueError:
         raise ApiError("InvalidFormat", f"a query has at most {MAX_PARAMS} parameters", status=400) from None
 
