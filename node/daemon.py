@@ -385,7 +385,7 @@ async def _announce(parts: Parts, welcome: str) -> None:
     if sends_keys_in_clear(identity.address, plain_http):
         log.info("keys sent over plain HTTP can be read on the way: https works on the same port")
     if parts.base.consensus.state.cluster.open_access:
-        log.warning("ACCESS CONTROL IS OFF: whoever reaches port %d administers this cluster", identity.api_port)
+        log.warning("ACCESS CONTROL IS OFF: anyone who reaches port %d administers this cluster", identity.api_port)
     if welcome:
         try:
             sys.stdout.write(welcome)

@@ -71,7 +71,7 @@ Answer = tuple[int, Json | Response]
 """The body as JSON, or a complete response, for example with a file."""
 
 
-OPEN_WARNING = "Access control is off: whoever reaches this page administers the cluster."
+OPEN_WARNING = "Access control is off: anyone who reaches this page administers the cluster."
 
 
 @dataclass(slots=True)

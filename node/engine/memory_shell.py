@@ -26,7 +26,7 @@ _LOGS = {"/proc/1/fd/1": OUT, "/proc/1/fd/2": ERR}
 
 @dataclass(frozen=True, slots=True)
 class Print:
-    """Some output; with `to_log` it goes to the log of the container, not to whoever runs the command."""
+    """Some output; with `to_log` it goes to the log of the container, not to the caller."""
 
     kind: int
     data: bytes

@@ -131,7 +131,7 @@ class MemoryExec:
         return None
 
     async def _show(self, terminal: MemoryTerminal) -> tuple[int, bytes] | None:
-        """Return what a shell shows next; it may have to wait until somebody types something."""
+        """Return what a shell shows next; it may have to wait for input."""
         while True:
             if (shown := await self._go_on(self._typed)) is not None or self._code is not None:
                 return shown

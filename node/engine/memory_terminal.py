@@ -15,7 +15,7 @@ _SHELLS = frozenset({"sh", "/bin/sh", "bash", "/bin/bash"})
 
 
 def is_interactive(command: Sequence[str]) -> bool:
-    """Whether a command is a shell that reads what somebody types; `exec` starts one after preparations."""
+    """Whether a command is a shell that reads typed input; `exec` starts one after preparations."""
     name, *words = command
     return name in _SHELLS and (not words or (words[0] == "-c" and "exec " in words[1]))
 
@@ -29,7 +29,7 @@ class MemoryTerminal:
         self._sleeps = False
 
     def type(self, text: str) -> Iterator[Step]:
-        """Yield what happens when somebody types something."""
+        """Yield what happens when something is typed."""
         for sign in text:
             if sign == "\x03":
                 self._line, self._sleeps = "", False

@@ -15,7 +15,7 @@ LOGIN, LOGOUT, JOIN, LEAVE = "account.login", "account.logout", "host.join", "ho
 """Events that are not calls of the API's types."""
 MAX_ROWS = 2000
 MAX_REFUSED = 400
-"""How many of the rows may be refusals, so that nobody can flood the log to hide an action."""
+"""How many of the rows may be refusals, so that an attacker cannot flood the log to hide an action."""
 MAX_STRANGERS = 200
 """How many of the rows may come from unknown callers."""
 MAX_CLOCK_MS = 86_400_000

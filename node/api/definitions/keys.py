@@ -51,7 +51,7 @@ def _create_key(call: Call, data: Input) -> Creation:
     """Outside of environments, a key belongs to its creator's account; administrators may name another account or a
     project.
 
-    An environment's key has all rights there, whoever created it; but keys of restricted members have only their
+    An environment's key has all rights there, regardless of its creator; but keys of restricted members have only their
     rights.
     """
     key = new_api_key(call.rng)

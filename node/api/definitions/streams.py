@@ -47,7 +47,7 @@ CONTAINER_PROXY = Definition(
             "c",
             default="http",
             options=("http", "https"),
-            later="nobody could verify the certificate of a container",
+            later="the certificate of a container cannot be verified",
         ),
     },
     acl={"admin": "c", "project": "c"},

@@ -97,7 +97,7 @@ DIFFERENCES = (
     (r"projectMember filter (externalIdType|role) modifiers", "modifiers follow from the field's type"),
     (r"project field kind\.default", "the default belongs to accounts"),
     (r"project field uuid\.create", "uuids are drawn by the node"),
-    (r"apiKey field (publicValue|secretValue)\.create", "keys are drawn by the node, nobody chooses them"),
+    (r"apiKey field (publicValue|secretValue)\.create", "keys are drawn by the node and cannot be chosen"),
     (r"certificate field key\.readOnCreateOnly", "a certificate's key is not even shown once"),
     (r"registrationToken field image\.description", "there is none: it says so"),
     (r"registrationToken (field|filter) extra expires", "tokens may end; Rancher's never did"),
