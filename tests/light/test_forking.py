@@ -15,7 +15,8 @@ import os, pathlib, signal, sys
 from scripts.lightlib.forking import Fork, Program
 pipe, nothing = pathlib.Path(sys.argv[1]), pathlib.Path(os.devnull)
 os.mkfifo(pipe)
-fork = Fork(Program(["join", "http://127.0.0.1:1", "--token", "-", "--data-dir", "none"], pipe.parent, {}, pipe, nothing, nothing))
+words = ["join", "http://127.0.0.1:1", "--token", "-", "--data-dir", "none"]
+fork = Fork(Program(words, pipe.parent, {}, pipe, nothing, nothing))
 kept_open = os.open(pipe, os.O_WRONLY)
 print(fork.pid, flush=True)
 signal.pause()
