@@ -45,7 +45,7 @@ from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_package
 from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
-from node.api.resources.output import Json, check_revision, is_listable, is_visible, render
+from node.api.resources.output import Json, check_revision, encode_in_pieces, is_listable, is_visible, render
 from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path
 from node.api.resources.session_tokens import answer_token
 from node.api.resources.transform import transform
@@ -263,7 +263,7 @@ class Api:
         if isinstance(body, Response):
             exchange.is_html = False
             return body
-        return _json(status, msgspec.json.encode(body))
+        return _json(status, await encode_in_pieces(body))
 
     async def _answer_join(self, asked: Asked, urls: Urls) -> Response | None:
         """Return what a joining host must know about the cluster."""

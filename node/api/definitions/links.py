@@ -1,6 +1,5 @@
 """Links between services, and the service maps that show them to clients (API.md 5 and 6)."""
 
-import uuid
 from collections.abc import Generator, Iterator
 from heapq import merge
 
@@ -20,7 +19,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Definition, Input, Link, Values, define
 from node.api.derived.index import Index
-from node.api.derived.rows import AT_ONCE
+from node.api.derived.rows import AT_ONCE, uuid_of
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import filter_rows
 from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
@@ -59,7 +58,7 @@ class ConsumeMap(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def uuid(self) -> str:
-        return str(uuid.uuid5(uuid.NAMESPACE_URL, f"serviceConsumeMap/{self.service.uuid}/{self.link.id}"))
+        return uuid_of(f"serviceConsumeMap/{self.service.uuid}/{self.link.id}")
 
 
 def maps_of(state: State, row: Service) -> list[ConsumeMap]:

@@ -41,6 +41,7 @@ FIRST_BYTES = 4 * 1024
 """The size of TLS's first read; a larger buffer would be kept for the life of the connection."""
 SMALL_ANSWER = 64 * 1024
 """Answers up to this size are always sent, however many others are unread."""
+SENT_AT_ONCE = 1024 * 1024
 LINGER = 1.0
 """Seconds to keep reading after an early refusal, so that the client sees the answer instead of a reset."""
 
@@ -427,7 +428,12 @@ class _Connection:
         size = len(response.body)
         self._pool.answering += size
         try:
-            await self._send(wire if is_head else wire + response.body)
+            if is_head or size <= SMALL_ANSWER:
+                await self._send(wire if is_head else wire + response.body)
+            else:
+                # Copying or encrypting all of it at once would be a long step.
+                body = memoryview(response.body)
+                await self._send(wire, *(body[start : start + SENT_AT_ONCE] for start in range(0, size, SENT_AT_ONCE)))
         finally:
             self._pool.answering -= size
         if is_last:
@@ -438,9 +444,10 @@ class _Connection:
     def _may_upgrade(self) -> bool:
         return self._head is not None and self._head.version != "1.0"
 
-    async def _send(self, wire: bytes) -> None:
+    async def _send(self, *parts: bytes | memoryview) -> None:
         with trio.move_on_after(self._limits.write_timeout) as scope:
-            await self._stream.send_all(wire)
+            for part in parts:
+                await self._stream.send_all(part)
         if scope.cancelled_caught:
             raise trio.BrokenResourceError("the peer does not read its response")
 

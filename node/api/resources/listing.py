@@ -18,7 +18,16 @@ from node.api.definitions import definition_of_row
 from node.api.definitions.definition import Definition, Field, Values
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import RENDERED_AT_A_TIME, with_checkpoints
-from node.api.resources.output import Json, ResourceWriter, chosen_fields, embed, id_of, is_shown, render
+from node.api.resources.output import (
+    Json,
+    ResourceWriter,
+    chosen_fields,
+    embed,
+    encode_in_pieces,
+    id_of,
+    is_shown,
+    render,
+)
 from node.api.resources.schemas import modifiers_of
 
 DEFAULT_LIMIT = 100
@@ -62,17 +71,17 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
         chosen = await _sorted(keyed, is_reverse=is_reverse)
     page, pagination = _page(chosen, params, self_url)
     includes = list(dict.fromkeys(values_named(params, "include")))
-    writer = ResourceWriter(is_list=True)
+    writer, data = ResourceWriter(is_list=True), []
+    async for row in with_checkpoints(page, RENDERED_AT_A_TIME):
+        resource = await render_whole(call, definition, row, includes, writer, only=only)
+        data.append(writer.count(await encode_in_pieces(resource)) if includes else writer.write(resource))
     return {
         "type": "collection",
         "resourceType": definition.id,
         "links": {"self": self_url},
         "createTypes": {},
         "actions": {},
-        "data": [
-            writer.write(await render_whole(call, definition, row, includes, writer, only=only))
-            async for row in with_checkpoints(page, RENDERED_AT_A_TIME)
-        ],
+        "data": data,
         "sortLinks": {name: _with(self_url, [("sort", name)]) for name in _filterable(definition)},
         "pagination": pagination,
         "sort": None if sort is None else _sort_shape(sort, params, self_url),

@@ -1,10 +1,11 @@
 """Rows as JSON: `id`, `type`, `links`, `actions`, then the fields by name (API.md 1.2)."""
 
 import difflib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
 from hashlib import blake2b
+from io import BytesIO
 from typing import Any
 from weakref import WeakSet
 
@@ -29,7 +30,7 @@ REVISION = "revision"
 MAX_GUESSED = 60
 """The characters of an unknown name that are quoted, and compared with the known ones."""
 MAX_ANSWER_BYTES = 48 * 1024 * 1024
-"""The size of all resources in one answer: they are put together in one step of the event loop."""
+"""The size of all resources in one answer, which is held in memory twice while it is put together."""
 
 
 def render(
@@ -273,7 +274,10 @@ class ResourceWriter:
 
     def write(self, resource: Json, *, is_included: bool = False) -> msgspec.Raw:
         """Return a resource as JSON; ApiError if the answer gets too large."""
-        text = msgspec.json.encode(resource)
+        return self.count(msgspec.json.encode(resource), is_included=is_included)
+
+    def count(self, text: bytes, *, is_included: bool = False) -> msgspec.Raw:
+        """The same for a resource that is JSON already."""
         self.left -= len(text)
         self.written += len(text)
         self._included = self._included + len(text) if is_included and self.is_list else 0
@@ -289,6 +293,37 @@ class ResourceWriter:
 
 _WRITERS: WeakSet[ResourceWriter] = WeakSet()
 """Writers of unfinished answers."""
+
+
+async def encode_in_pieces(body: Json) -> bytes:
+    """Return a body as JSON.  Lists of written resources are copied with pauses: fresh memory costs 2 ms a MiB."""
+    lists = {name: value for name, value in body.items() if type(value) is list and _is_large(value)}
+    if not lists:
+        return msgspec.json.encode(body)
+    # JSON has no zero bytes.
+    first, *others = msgspec.json.encode(body | dict.fromkeys(lists, msgspec.Raw(b"[\0]"))).split(b"\0")
+    text = BytesIO()
+    text.write(first)
+    for rows, following in zip(lists.values(), others, strict=True):
+        async for piece in with_checkpoints(_pieces(rows)):
+            text.write(piece)
+        text.write(following)
+    return text.getvalue()
+
+
+def _is_large(rows: list[Any]) -> bool:
+    return bool(rows) and isinstance(rows[0], msgspec.Raw) and sum(map(len, rows)) > LARGE_BYTES
+
+
+def _pieces(rows: list[msgspec.Raw]) -> Iterator[bytes | memoryview | None]:
+    """Yield the rows with commas between them, and a pause within each large one."""
+    for place, row in enumerate(rows):
+        if place:
+            yield b","
+        for start in range(0, len(row), LARGE_BYTES):
+            if start:
+                yield None
+            yield memoryview(row)[start : start + LARGE_BYTES]
 
 
 async def embed(call: Call, definition: Definition, row: Any, names: Iterable[str], writer: ResourceWriter) -> Values:

@@ -22,7 +22,6 @@ MAX_FRACTIONS = 10_000
 """Numbers with a fraction or an exponent in a body, which take up to 6 µs each to parse."""
 MAX_FORM_BYTES = 64 * 1024
 
-_FRACTION = re.compile(rb"[0-9][.eE]")
 _BRACKETS = bytes.maketrans(b"{}", b"[]")
 _OTHERS = bytes(byte for byte in range(256) if byte not in b"[]{}")
 _UNSCOPED = ("projectmember", "projectmembers")
@@ -144,7 +143,8 @@ def _check_cost(outside: bytes) -> None:
         )
     if outside.count(b"[") + outside.count(b"{") > MAX_NESTED:
         raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_NESTED} arrays and objects")
-    if len(_FRACTION.findall(outside)) > MAX_FRACTIONS:
+    words = outside.count(b"true") + outside.count(b"false")  # Their `e` is no exponent.
+    if len(outside) - len(outside.translate(None, delete=b".eE")) - words > MAX_FRACTIONS:
         raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_FRACTIONS} fractions and exponents")
 
 
