@@ -15,7 +15,7 @@ from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.logs import tell_error
-from node.model import Host, RefusedError, host_of_node
+from node.model import Host, RefusedError, State, host_of_node
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids
 from node.plan.host.agent_steps import (
     STOP_TIMEOUT,
@@ -56,6 +56,8 @@ ENGINE_RETRY = 2.0
 CATCH_UP_TIMEOUT = 15.0
 """Seconds after its start for which a host without the latest state starts no container: others may run it by now.
 After that it starts what it knows of, since there may be no majority that could tell."""
+CATCH_UP_WITH_LEADER = 120.0
+"""The same while it has a leader: then the latest state is on its way, unless this host cannot store it."""
 CATCH_UP_POLL = 0.25
 IMAGES_APART = 0.5
 """The shortest time between two searches for images that have arrived without a pull."""
@@ -96,7 +98,8 @@ class Agent:
         self._reporting = trio.Lock()
         self._errors = ErrorLog(log)
         self._is_leaving: bool = False
-        self._trust_state_at = inf
+        self._started_at = inf
+        self._has_returned = False
         self._pulls: dict[str, trio.CancelScope] = {}
         """Running pulls, by the key of their container."""
         self._images = Wakeup()
@@ -127,7 +130,7 @@ class Agent:
 
     async def _follow(self, nursery: trio.Nursery) -> None:
         await self._consensus.wait_state()
-        self._trust_state_at = trio.current_time() + CATCH_UP_TIMEOUT
+        self._started_at = trio.current_time()
         while True:
             wait = AT_LEAST_EVERY
             try:
@@ -214,7 +217,7 @@ class Agent:
         self._forget_what_is_gone(host, have)
         self.bridge_addresses = {one.uuid: one.address for one in have if one.address is not None}
         is_current = self._consensus.is_current
-        knows_enough = is_current or trio.current_time() >= self._trust_state_at
+        knows_enough = self._knows_enough(state)
         may_run = self._ready.is_set() and knows_enough
         plan = await in_slices(
             host_steps(
@@ -239,6 +242,16 @@ class Agent:
         if not knows_enough:
             return CATCH_UP_POLL
         return AT_LEAST_EVERY if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
+
+    def _knows_enough(self, state: State) -> bool:
+        """Whether containers may start.  Until the leader has marked this host up, it may still move them."""
+        if not self._has_returned:
+            host = host_of_node(state, self._me)
+            has_leader = state.feature_level >= 3 and self._consensus.stale_since is None
+            patience = CATCH_UP_WITH_LEADER if has_leader else CATCH_UP_TIMEOUT
+            is_back = self._consensus.is_current and (state.feature_level < 3 or (host is not None and host.up))
+            self._has_returned = is_back or trio.current_time() >= self._started_at + patience
+        return self._has_returned
 
     async def _list(self) -> tuple[EngineContainer, ...]:
         self._listing_since = trio.current_time()

@@ -49,6 +49,8 @@ MAX_UNDER_WAY = 64
 """Steps that are running or waiting: the engine does a few at a time, and each takes memory."""
 REMOVALS = 3
 """After so many attempts, a container that ended and cannot be removed no longer blocks its slot and its service."""
+LEFTOVER_MS = 60_000
+"""The longest time for which one leftover keeps its host from starting containers: its stop may hang, or take hours."""
 MAX_OBSERVATIONS = 128
 """Containers in one report."""
 ENDED_UNSEEN = "ended while Docker did not answer"
@@ -131,7 +133,7 @@ def host_steps(
     `have` must have been listed after the last action that the memory knows to have ended.  Containers that the state
     does not know are removed only if the state is current: a replica that lags does not know the newest ones.  A host
     that is no member any more leaves its containers alone.  Unless they `may_run`, containers are only stopped and
-    removed.  New ones get the search domains of this host, `host_search`.
+    removed; so it is while the host has leftovers.  New ones get the search domains of this host, `host_search`.
     """
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
@@ -143,6 +145,7 @@ def host_steps(
     bonds = bonds_of(rows, known)
     yield
     actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
+    actions.put_first(_leftovers(state, rows, known, strays if state_is_current else ()))
     secrets = HostSecrets(state, host)
     observations: list[Observation] = []
     failures: list[Failure] = []
@@ -232,8 +235,21 @@ class _Actions:
         self._memory = memory
         self._now = now
         self._may_run = may_run
+        self._leftovers: dict[str, int] = {}
         self._pulling = {one.missing_image for one in memory.attempts.values() if one.busy is Pull}
         self._under_way = sum(one.busy is not None for one in memory.attempts.values())
+
+    def put_first(self, leftovers: Iterable[str]) -> None:
+        """Start nothing until these containers are gone, except those that Docker refuses or takes too long for."""
+        for key in leftovers:
+            attempt = self._memory.attempt(key)
+            until = attempt.holds_until or self._now + LEFTOVER_MS
+            is_refused = attempt.has_failed(Stop, REMOVALS) or attempt.has_failed(Remove, REMOVALS)
+            # If the clock was set back, the wait must still not be longer.
+            if not is_refused and self._now < until <= self._now + LEFTOVER_MS:
+                self._may_run = False
+                self._leftovers[key] = until
+                self.waits.append(until)
 
     def has_room_for(self, key: str) -> bool:
         """Whether there is room for a step for this container; if not, it is planned when another step has ended."""
@@ -260,6 +276,8 @@ class _Actions:
             if self.pulls(step.image):
                 return None
             self._pulling.add(step.image)
+        if step.key in self._leftovers:
+            step = replace(step, holds_until=self._leftovers[step.key])
         self._under_way += 1
         self.chosen.append(step)
         return step
@@ -287,6 +305,19 @@ def _sort(
         else:
             strays.append(one)
     return known, strays
+
+
+def _leftovers(
+    state: State, rows: dict[str, Container], known: Collection[str], strays: Iterable[EngineContainer]
+) -> Iterator[str]:
+    """Return the keys of containers that the cluster gave up while this host, or its Docker, was away.
+
+    Others may have been given their ports, addresses, reservations and volumes since.
+    """
+    if state.feature_level < 3:
+        return
+    yield from (uuid for uuid in known if rows[uuid].removed is not None and rows[uuid].seen.status != "gone")
+    yield from (one.external_id for one in strays)
 
 
 class _Slots:

@@ -28,6 +28,8 @@ class Action:
 
     key: str
     why: str
+    holds_until: int = 0
+    """For a step that takes a leftover away: how long the host starts nothing because of that container."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,6 +120,8 @@ class Attempt:
     """The engine can't start this container again, only another one in its place."""
     quick_exits: int = 0
     """How many times in a row the container ended soon after its start."""
+    holds_until: int = 0
+    """That of the first step against a leftover."""
 
     def has_failed(self, kind: type[Action], times: int) -> bool:
         """Whether the latest attempts, at least so many, were of this kind and failed."""
@@ -162,7 +166,9 @@ def backoff_ms(failures: int) -> int:
 
 def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:
     """The action has started: plan nothing else for its container until it ends."""
-    return _with(memory, action.key, replace(memory.attempt(action.key), busy=type(action)))
+    before = memory.attempt(action.key)
+    holds_until = before.holds_until or action.holds_until
+    return _with(memory, action.key, replace(before, busy=type(action), holds_until=holds_until))
 
 
 def note_done(memory: AgentMemory, action: AnyAction, *, without_login: bool = False) -> AgentMemory:

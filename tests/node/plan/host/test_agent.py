@@ -9,6 +9,8 @@ from hypothesis import given, settings, strategies as st
 
 from node.commands import (
     DrainHost,
+    MarkHostDown,
+    MarkHostUp,
     RemoveHost,
     ReportContainers,
     RestartContainer,
@@ -19,7 +21,7 @@ from node.commands import (
     UpgradeService,
 )
 from node.model import Change, Container, State
-from node.plan.host.agent import CANNOT_PLAN, STEADY_MS, HostPlan, concerns_host, plan_host
+from node.plan.host.agent import CANNOT_PLAN, LEFTOVER_MS, REMOVALS, STEADY_MS, HostPlan, concerns_host, plan_host
 from node.plan.host.agent_steps import (
     LEAVE_TIME,
     Action,
@@ -641,3 +643,45 @@ def test_old_and_new_container_never_start_at_once() -> None:
     for key in (old.uuid, new.uuid):
         memory = note_begun(FRESH, Start(key=key, external_id="docker", why="test"))
         assert plan_host(state, 1, have, memory, NOW, state_is_current=True).actions == ()
+
+
+def returned(*, is_purged: bool = False) -> tuple[State, Container]:
+    """A host that has a container to start, and another one that was given up while it was down."""
+    state = done(planned(shop(hosts=1, scale=2)), MarkHostDown(id=1, why="test"))
+    state = done(desired(msgspec.structs.replace(state, feature_level=3), "removed"), MarkHostUp(id=1, why="test"))
+    left = {2: state.containers[2]} if is_purged else state.containers
+    return msgspec.structs.replace(state, containers=left), state.containers[1]
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+def test_host_that_returns_removes_what_was_given_up_before_it_starts_anything(is_purged: bool) -> None:
+    state, old = returned(is_purged=is_purged)
+    stop = only(planned_steps(state, make(old)))
+    assert isinstance(stop, Stop)
+    assert kinds(planned_steps(state, make(old), memory=note_begun(FRESH, stop))) == []
+    assert kinds(planned_steps(state, exited(old), exited(state.containers[2]))) == [Remove]
+    assert kinds(planned_steps(state)) == [Create]
+
+
+@pytest.mark.parametrize("status", ["running", "exited"])
+def test_leftover_that_docker_refuses_to_end_holds_up_its_host_for_three_attempts(status: str) -> None:
+    (state, old), memory, now = returned(), FRESH, NOW
+    for _ in range(REMOVALS):
+        step = only(planned_steps(state, make(old, status), memory=memory, now=now))
+        memory = note_failed(note_begun(memory, step), step, "failed", "device is busy", now)
+        now = memory.attempt(step.key).retry_at
+    assert kinds(planned_steps(state, make(old, status), memory=memory, now=now)) == [type(step), Create]
+
+
+def test_leftover_whose_stop_hangs_holds_up_its_host_for_a_minute() -> None:
+    state, old = returned()
+    memory = note_begun(FRESH, only(planned_steps(state, make(old))))
+    waiting = planned_steps(state, make(old), memory=memory, now=NOW + LEFTOVER_MS - 1)
+    assert (waiting.actions, waiting.wake_at) == ((), NOW + LEFTOVER_MS)
+    for now in (NOW + LEFTOVER_MS, NOW - LEFTOVER_MS):
+        assert kinds(planned_steps(state, make(old), memory=memory, now=now)) == [Create]
+
+
+def test_container_that_is_removed_while_its_host_is_there_holds_up_no_other() -> None:
+    state = desired(msgspec.structs.replace(planned(shop(hosts=1, scale=2)), feature_level=3), "removed")
+    assert kinds(planned_steps(state, make(state.containers[1]))) == [Stop, Create]

@@ -1,0 +1,45 @@
+"""After its start, an agent starts containers only once it knows that they are still its own, or has waited enough."""
+
+from typing import cast
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from node.commands import MarkHostDown
+from node.consensus.driver import Consensus
+from node.engine.memory import MemoryEngine
+from node.host.agent import CATCH_UP_TIMEOUT, CATCH_UP_WITH_LEADER, Agent
+from tests.fakes.states import grown, node_id, with_service, with_stack
+from tests.node.host.test_image_puller import Replica
+from tests.node.plan.leader.test_services import planned
+
+
+class Returning(Replica):
+    is_current = False
+
+
+@pytest.mark.parametrize(
+    ("is_current", "is_up", "has_leader", "waits"),
+    [
+        (True, True, True, 0),
+        (False, True, False, CATCH_UP_TIMEOUT),
+        (False, True, True, CATCH_UP_WITH_LEADER),
+        (True, False, True, CATCH_UP_WITH_LEADER),
+    ],
+)
+async def test_first_container_starts_when_the_host_is_up_in_the_latest_state_or_has_waited(
+    autojump_clock: MockClock, is_current: bool, is_up: bool, has_leader: bool, waits: float
+) -> None:
+    replica, ready = Returning(planned(with_service(with_stack(grown(1)), scale=1))), trio.Event()
+    if not is_up:
+        replica.apply(MarkHostDown(id=1, why="test"))
+    replica.is_current, replica.leaderless_since = is_current, None if has_leader else 1
+    engine, began = MemoryEngine(replica.now_ms), trio.current_time()
+    ready.set()
+    async with trio.open_nursery() as nursery:
+        await nursery.start(Agent(node_id(1), cast(Consensus, replica), engine, ready=ready, now_ms=replica.now_ms).run)
+        while not await engine.list_containers() and trio.current_time() < began + waits + 5:
+            await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    assert waits <= trio.current_time() - began <= waits + 2
