@@ -70,7 +70,7 @@ STAGES: Mapping[ServiceState, Stage] = {
     "upgraded": _upgrade(_FINISHABLE, "upgraded"),
     "canceling-upgrade": _upgrade(_REVERSIBLE, "canceling-upgrade", "canceled-upgrade"),
     "canceled-upgrade": _upgrade({"continueupgrade": "upgrading", **_FINISHABLE}, "canceled-upgrade"),
-    "rolling-back": _upgrade(_REMOVABLE, "rolling-back", "active"),
+    "rolling-back": _upgrade({"upgrade": "upgrading", **_REMOVABLE}, "rolling-back", "active"),
     "finishing-upgrade": _upgrade(_REMOVABLE, "finishing-upgrade", "active"),
     "deactivating": Stage(moves=_REMOVABLE, settles=frozenset({"deactivating", "inactive"})),
     "removing": Stage(moves=_REMOVABLE, settles=frozenset({"removing", "removed"})),

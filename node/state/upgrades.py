@@ -17,14 +17,29 @@ from node.commands import (
     RestartService,
     RollBackFailedUpgrade,
     RollBackUpgrade,
+    SetContainerDesired,
     UpgradeMove,
     UpgradeService,
     UpgradeStack,
     UpgradeToService,
 )
-from node.model import Done, RefusedError, Restart, Service, Sidekick, StackFiles, Succession, Upgrade, UpgradePace
+from node.model import (
+    Container,
+    Done,
+    Host,
+    RefusedError,
+    Restart,
+    Service,
+    Sidekick,
+    StackFiles,
+    Succession,
+    Upgrade,
+    UpgradePace,
+)
 from node.state.affinity import is_global
+from node.state.containers import set_container_desired
 from node.state.handlers import handles
+from node.state.health import container_health, has_ended
 from node.state.launch_history import with_launch
 from node.state.rules import MAX_LABEL, MAX_SCALE
 from node.state.service_links import lead_links_to
@@ -71,7 +86,9 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     sidekicks = _changed(row, command.sidekicks)
     check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
     check_unit(row.name, command.launch, sidekicks)
-    if STAGES[row.state].upgrades:
+    if row.state == "rolling-back":
+        row = _give_rollback_up(txn, row)
+    elif STAGES[row.state].upgrades:
         message = f"service {row.name} is {row.state}: finish that upgrade or roll it back first"
         raise RefusedError("Conflict", message)
     launch = keep_public_ports(command.launch, row.launch)
@@ -94,6 +111,30 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     )
     txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, txn.at), upgrade=upgrade))
     return done
+
+
+def _give_rollback_up(txn: Txn, service: Service) -> Service:
+    """Leave one container in each slot, the one that serves: to the next upgrade all of them are old ones."""
+    if service.succession is not None:
+        return msgspec.structs.replace(service, succession=None, scale=service.succession.previous_scale)
+    slots: dict[int | None, tuple[list[Container], list[Container]]] = {}
+    for row in txn.allocations.by_service.get(service.id, {}).values():
+        if service.upgrade is not None and row.desired != "removed":
+            slots.setdefault(row.number, ([], []))[service.upgrade.made(row.create_index)].append(row)
+    for _, (old, new) in sorted(slots.items()):
+        is_back = all(_does_its_work(txn, row) for row in old) or all(row.desired != "running" for row in new)
+        if old and new:
+            for row in sorted(new if is_back else old, key=lambda row: row.id):
+                if not row.sidekick:
+                    set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
+    return service
+
+
+def _does_its_work(txn: Txn, row: Container) -> bool:
+    if row.desired != "running":
+        return not row.launch.start_on_create
+    runs = row.seen.status == "running" and container_health(row) in (None, "healthy")
+    return txn.table(Host)[row.host_id or 0].up and (runs or has_ended(row))
 
 
 def _changed(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, ...]:
@@ -122,6 +163,8 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     if not 1 <= command.final_scale <= MAX_SCALE:
         raise RefusedError("InvalidOption", f"expected a scale of 1 to {MAX_SCALE}", "finalScale")
     _check_pace(row, command)
+    if row.state == "rolling-back":
+        raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait for that, or upgrade it in place")
     if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     done = move_service(txn, row, "upgrade")

@@ -34,6 +34,8 @@ class ServiceWorld:
         """Hosts that do not answer."""
         self.broken: set[int] = set()
         """Hosts that cannot start containers."""
+        self.broken_images: set[str] = set()
+        """Images whose containers start on no host."""
         self.forgets = 0.0
         """Chance in each step that another leader begins, and that only some of what the last one planned came in."""
         self.one_by_one = False
@@ -120,7 +122,7 @@ class ServiceWorld:
                 return _seen(was, "exited") if was.status == "running" else was
         if was.status == "running" and was.starts > row.restarts_wanted:
             return was
-        if row.host_id in self.broken and was.status != "running":
+        if (row.host_id in self.broken or row.launch.image in self.broken_images) and was.status != "running":
             return _seen(was, "error")
         if was.status == "none":
             return _seen(was, "created")

@@ -7,7 +7,7 @@ API gives when they are called.  Changes nothing; node.state and the planners do
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-NO_WAY_BACK = "a rollback runs to its end; then upgrade again"
+NO_WAY_BACK = "a rollback runs to its end, or until the next upgrade"
 _HEALTH = "the hosts that check a container set its health"
 _ENGINE = "a step of Rancher's process engine that no client asks for"
 _MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
@@ -114,7 +114,7 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
         ),
         ("deactivate", "active activating updating-active restarting", "deactivating", "inactive"),
         ("restart", "active", "restarting", "active"),
-        ("upgrade", "active inactive activating updating-active restarting", "upgrading", "upgraded"),
+        ("upgrade", "active inactive activating updating-active restarting rolling-back", "upgrading", "upgraded"),
         ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade"),
         ("continueupgrade", "canceled-upgrade", "upgrading", "upgraded"),
         ("rollback", "upgraded canceled-upgrade upgrading canceling-upgrade", "rolling-back", "active"),

@@ -1,6 +1,7 @@
 """Decides when an upgrade rolls back by itself: its new containers do not run, or are not healthy, in time.
 
 Only if the upgrade was to do so.  The time is counted from rows of the state, so it does not matter who leads.
+A rollback that fails is never given up by itself: the service says how to do that.
 """
 
 from collections.abc import Sequence
@@ -9,6 +10,7 @@ from node.commands import RollBackFailedUpgrade
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.service_steps import has_settled, is_reachable, trouble
+from node.state.health import container_health, has_ended
 
 
 def roll_back_if_late(
@@ -47,3 +49,29 @@ def _up_since(plan: PlanBuilder, row: Container) -> int:
 
 def _last_start(begun_at: int, new: Sequence[Container]) -> int:
     return max(begun_at, *(row.since or 0 for row in new), 0)
+
+
+def fails(row: Container) -> bool:
+    """Whether a container that is to run cannot start, has crashed or is unhealthy."""
+    # One that has run before stays exited if Docker refuses to start it; only its message tells.
+    has_tried = row.seen.starts > row.restarts_wanted or not (row.seen.message or "exited").startswith("exited")
+    has_crashed = row.seen.status == "exited" and has_tried and not has_ended(row)
+    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
+    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
+
+
+def with_way_out(plan: PlanBuilder, service: Service, message: str, old: Sequence[Container] | None = None) -> str:
+    """Add to the message of a rollback what people can do, if it may wait for ever for one of the `old` containers.
+
+    Without `old`, the next one has no place.
+    """
+    if service.state != "rolling-back":
+        return message
+    name = f"{plan.state.stacks[service.stack_id].name}/{service.name}"
+    way = f"`node service upgrade {name} IMAGE` gives the rollback up"
+    failing = (row for row in old or () if is_reachable(plan, row) and any(map(fails, plan.allocations.unit_of(row))))
+    if row := next(failing, None):
+        way = f"the rollback waits for {row.title}: `node container rm 1i{row.id}` makes it again, {way}"
+    elif old is not None and all(is_reachable(plan, row) for row in old):
+        return message
+    return f"{message[: MAX_MESSAGE - len(way) - 2]}; {way}"

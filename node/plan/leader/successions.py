@@ -7,6 +7,7 @@
 from node.commands import UpdateService
 from node.model import Container, Service, Succession
 from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.failed_upgrades import with_way_out
 from node.plan.leader.service_steps import Awaits, Kept, is_reachable, keep_scale, settle, trouble, units_of
 from node.state.service_states import STAGES
 
@@ -60,7 +61,8 @@ def _step(plan: PlanBuilder, service: Service, successor: Service, succession: S
         told = f"{service.name} has {service.scale}, {successor.name} {successor.scale}"
         if not goes_back and not STAGES[successor.state].runs:
             problem = f"{successor.name} is {successor.state}: start it, or roll back"
-        settle(plan, service, service.state, problem or told)
+        old = kept.staying if kept.problem is None else None
+        settle(plan, service, service.state, with_way_out(plan, service, problem or told, old))
         return "next plan"
     if scales == (going.scale, coming.scale):
         settle(plan, service, "active" if goes_back else "upgraded", None)

@@ -13,7 +13,7 @@ import msgspec
 from node.commands import Placement, SetContainerDesired
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.failed_upgrades import roll_back_if_late
+from node.plan.leader.failed_upgrades import fails, roll_back_if_late, with_way_out
 from node.plan.leader.scheduler import NoPlace
 from node.plan.leader.service_steps import (
     Awaits,
@@ -29,7 +29,7 @@ from node.plan.leader.service_steps import (
 )
 from node.plan.leader.staying import why_it_stays
 from node.state.containers import address_givers
-from node.state.health import container_health, has_ended
+from node.state.health import container_health
 from node.state.units import launches_of
 
 PREPARED = frozenset({"created", "exited", "running"})
@@ -131,8 +131,10 @@ def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slot
 def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
     """Take the next step of an upgrade or a rollback."""
     is_swapping = False
+    # An old container that waits for a dead host does not keep the others from coming back.
+    skips_lost = service.state == "rolling-back" and not all(slot.has_begun for slot in slots)
     for slot in slots:
-        if slot.has_begun and slot.wanted is not None:
+        if slot.has_begun and slot.wanted is not None and not (skips_lost and plan.is_lost(slot.wanted)):
             is_over = slot.other is None or (not slot.runs_other and service.state != "rolling-back")
             is_swapping |= not _serves(plan, slot.wanted) or not is_over or slot.is_ending
             if slot.other is not None and not is_over and _may_stop(plan, upgrade, slot.wanted, slot.other):
@@ -144,7 +146,8 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     is_swapping |= any(slot.is_blocked or (slot.is_ending and not slot.is_down) for slot in waiting)
     told = _progress(plan, service, slots)
     if is_swapping:
-        settle(plan, service, service.state, trouble(plan, _begun(slots)) or told)
+        message = trouble(plan, _begun(slots)) or told
+        settle(plan, service, service.state, with_way_out(plan, service, message, _begun(slots)))
         return "change"
     if waiting:
         down = [slot for slot in waiting if slot.is_down and not _is_stuck(plan, slot)]
@@ -157,7 +160,7 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
         else:
             batch = waiting[: upgrade.batch_size]
         problem = yield from _begin(plan, service, upgrade, batch)
-        settle(plan, service, service.state, problem or told)
+        settle(plan, service, service.state, told if problem is None else with_way_out(plan, service, problem))
         return "change" if problem is None else "room"
     problem = None
     if len(slots) < service.scale:
@@ -171,23 +174,17 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
 
 
 def _is_broken_as_before(plan: PlanBuilder, slots: list[Slot]) -> bool:
-    """Whether all old containers are back, some of them fail, and no new one does better."""
+    """Whether all old containers are back, some of them fail or wait for a dead host, and no new one does better."""
     others = (slot.other for slot in slots if slot.other is not None)
     return (
         all(slot.has_begun for slot in slots)
-        and any(_fails(part) for row in _begun(slots) for part in plan.allocations.unit_of(row))
+        and any(fails(part) or plan.is_lost(part) for row in _begun(slots) for part in plan.allocations.unit_of(row))
         and not any(row.desired == "running" and has_settled(plan, row) for row in others)
     )
 
 
-def _fails(row: Container) -> bool:
-    has_crashed = row.seen.status == "exited" and row.seen.starts > row.restarts_wanted and not has_ended(row)
-    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
-    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
-
-
 def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Awaits:
-    """Do not wait for what may never run: only another upgrade can mend it, and a rollback allows none."""
+    """Do not wait for what may never run: only another upgrade can mend it."""
     others = [slot.other for slot in slots if slot.other is not None]
     for row in others:
         plan.emit(_stop(service, row))

@@ -29,11 +29,13 @@ from node.commands import (
     UpdateService,
     UpgradeMove,
     UpgradeService,
+    UpgradeToService,
 )
 from node.model import Container, ContainerStatus, Done, HealthCheck, State
 from node.plan.leader.placement_rules import PREFIX
 from node.plan.leader.rounds import ClusterView
 from node.state import apply
+from node.state.volumes import MOVE_LABEL
 from tests.fakes.planning import plan
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import carried_out, done, launch, with_service
@@ -545,3 +547,85 @@ def test_rollback_to_containers_that_fail_ends_so_that_another_upgrade_can_mend_
     assert world.state.services[1].state == "active"
     assert [row.launch.image == NEW.image for row in world.live(1)] == [False] * 3
     assert world.try_(UpgradeService(id=1, launch=NEW))
+
+
+def pass_time(world: ServiceWorld, steps: int = 40) -> str:
+    for _ in range(steps):
+        world.step()
+    return world.state.services[1].state
+
+
+def upgraded_world(*, start_first: bool, hosts: int = 3, **options: Any) -> ServiceWorld:
+    state = shop(hosts=hosts, scale=3, launch=launch(**options))
+    world = ServiceWorld(settled(msgspec.structs.replace(state, feature_level=3)))
+    new = msgspec.structs.replace(NEW, **options)
+    assert world.try_(UpgradeService(id=1, launch=new, batch_size=1, interval_ms=0, start_first=start_first))
+    assert pass_time(world) == "upgraded"
+    return world
+
+
+def stuck_world(*, start_first: bool) -> ServiceWorld:
+    """A rollback in which only the old containers cannot run."""
+    world = upgraded_world(start_first=start_first)
+    world.broken_images = {OLD_IMAGE}
+    assert world.try_(RollBackUpgrade(id=1))
+    assert pass_time(world) == "rolling-back"
+    return world
+
+
+@pytest.mark.parametrize("start_first", [False, True])
+def test_rollback_to_containers_that_fail_keeps_the_new_ones_and_says_what_to_do(start_first: bool) -> None:
+    world = stuck_world(start_first=start_first)
+    assert len(world.serving(1)) == (3 if start_first else 2)
+    message = world.state.services[1].message or ""
+    assert "the rollback waits for shop_web_1: `node container rm 1i1` makes it again" in message
+    assert "`node service upgrade shop/web IMAGE` gives the rollback up" in message
+    world.broken_images = set()
+    assert pass_time(world) == "active"
+
+
+@pytest.mark.parametrize("start_first", [False, True])
+def test_upgrade_ends_a_rollback_that_waits_and_costs_no_container_that_serves(start_first: bool) -> None:
+    world = stuck_world(start_first=start_first)
+    serving = world.serving(1)
+    assert world.try_(UpgradeService(id=1, launch=launch(image_uuid="docker:nginx:2"), interval_ms=0))
+    assert world.serving(1) == serving
+    assert pass_time(world) == "upgraded"
+    assert world.try_(FinishUpgrade(id=1))
+    assert pass_time(world) == "active"
+    assert [row.launch.image for row in world.live(1)] == ["nginx:2"] * 3
+
+
+def test_rollback_ends_without_the_containers_that_wait_for_a_dead_host() -> None:
+    world = upgraded_world(start_first=False, labels={MOVE_LABEL: "no"})
+    assert world.try_(RollBackUpgrade(id=1))
+    world.step()
+    world.dead = {world.state.containers[1].host_id or 0}
+    assert pass_time(world) == "updating-active"
+    assert "which is down" in (world.state.services[1].message or "")
+    world.dead = set()
+    assert pass_time(world) == "active"
+    assert [row.id for row in world.serving(1)] == [1, 2, 3]
+
+
+def test_rollback_goes_on_with_the_others_while_an_old_container_of_a_dead_host_has_no_place() -> None:
+    world = upgraded_world(start_first=True, hosts=6, ports=("8088:80/tcp",))
+    world.dead = {world.state.containers[1].host_id or 0}
+    assert world.try_(RollBackUpgrade(id=1))
+    assert pass_time(world) == "active"
+    assert [row.launch.image for row in world.serving(1)] == [OLD_IMAGE] * 3
+
+
+def test_rollback_from_another_service_says_what_to_do_and_ends_with_an_upgrade_in_place() -> None:
+    state = with_service(msgspec.structs.replace(shop(scale=2), feature_level=3), "v2", launch=NEW, scale=0)
+    world, replace = ServiceWorld(settled(state)), UpgradeToService(id=1, to_id=2, final_scale=2, interval_ms=0)
+    assert world.try_(replace)
+    assert pass_time(world) == "upgraded"
+    world.broken_images = {OLD_IMAGE}
+    assert world.try_(RollBackUpgrade(id=1))
+    assert pass_time(world) == "rolling-back"
+    assert "gives the rollback up" in (world.state.services[1].message or "")
+    assert not world.try_(replace)
+    assert world.try_(UpgradeService(id=1, launch=NEW, interval_ms=0))
+    assert pass_time(world) == "upgraded"
+    assert (len(world.serving(1)), len(world.serving(2))) == (2, 2)
