@@ -60,7 +60,7 @@ BALANCE_OF_SERVICE = Link(
 def _migrate(call: Call, row: Container, data: Input) -> MoveContainer:
     service = None if row.service_id is None else call.state.services.get(row.service_id)
     unit = [each for each in call.index.containers_of_service.get(row.service_id or 0, ()) if _is_beside(each, row)]
-    if data.get("hostId") is not None and (why := why_none_moves(service, unit or [row])) is not None:
+    if data.get("hostId") is not None and (why := why_none_moves(call.state, service, unit or [row])) is not None:
         raise ApiError("InvalidOption", f"{row.title} stays on its host: {why}", field="hostId")
     return MoveContainer(id=row.id, host_id=data.get("hostId"))
 

@@ -61,7 +61,7 @@ def _moves(
     if row.desired != "running":
         return "moving", "it stops"
     service = None if row.service_id is None else state.services.get(row.service_id)
-    if (why := why_none_moves(service, unit)) is not None:
+    if (why := why_none_moves(state, service, unit)) is not None:
         return "staying", why
     new = replacing.get(row.id)
     if new is not None and new.host_id is not None:

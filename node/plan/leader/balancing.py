@@ -62,7 +62,7 @@ def find_moves(
             yield
             while len(moves) < most:
                 done = {each.container.id for each in moves}
-                move = yield from _next_move(scheduler, allocations, service, done, to)
+                move = yield from _next_move(state, scheduler, allocations, service, done, to=to)
                 if move is None:
                     break
                 moves.append(move)
@@ -80,7 +80,13 @@ def find_moves(
 
 
 def _next_move(
-    scheduler: Scheduler, allocations: Allocations, service: Service, done: Collection[int], to: Collection[int] | None
+    state: State,
+    scheduler: Scheduler,
+    allocations: Allocations,
+    service: Service,
+    done: Collection[int],
+    *,
+    to: Collection[int] | None,
 ) -> Steps[Move | None]:
     """Return the next move of a service: off the fullest host, and the newest of its containers there."""
     members = {host.id: host for host in scheduler.members(service.environment_id) if _is_ready(host)}
@@ -101,7 +107,7 @@ def _next_move(
         host, unit = members.get(row.host_id or 0), allocations.unit_of(row)
         if host is None or host.id in seen or row.id in done or row.sidekick or row.desired != "running":
             continue
-        if why_none_moves(service, unit) is not None:
+        if why_none_moves(state, service, unit) is not None:
             continue
         of_service, containers, _ = fullness(row)
         is_lightest = not has_zones and of_service == 1 and containers - len(unit) <= least

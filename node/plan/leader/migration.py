@@ -14,6 +14,7 @@ from node.plan.leader.scheduler import NoPlace
 from node.plan.leader.service_steps import Awaits, add, has_settled, is_reachable, removal
 from node.plan.leader.staying import why_none_moves
 from node.state.drains import is_leaving
+from node.state.health import has_ended
 
 
 def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[tuple[list[Container], Awaits | None]]:
@@ -42,7 +43,7 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
     awaits: Awaits | None = None
     if service.state in CALM:
         for row in counting.values():
-            why_not = row.moves_to and why_none_moves(service, plan.allocations.unit_of(row))
+            why_not = row.moves_to and why_none_moves(plan.state, service, plan.allocations.unit_of(row))
             if why_not:
                 plan.emit(DelayMove(id=row.id, why=why_not))
         waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
@@ -52,6 +53,8 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
 
 def _extra(plan: PlanBuilder, old: Container, new: Container) -> Container | None:
     """Return which of both has to go now, None while the new one has yet to settle."""
+    if old.desired == "running" and has_ended(old):
+        return new  # It was a job, and is done.
     if old.desired == "running" and is_leaving(plan.state.hosts, old):
         return old if has_settled(plan, new) else None
     return old if old.desired == "running" and has_settled(plan, new) and not has_settled(plan, old) else new
@@ -69,7 +72,7 @@ def _should_leave(plan: PlanBuilder, service: Service, row: Container) -> bool:
     """Whether to start a replacement; containers on a host that is down are given up instead."""
     if not is_leaving(plan.state.hosts, row) or not plan.state.hosts[row.host_id or 0].up:
         return False
-    return row.desired == "running" and why_none_moves(service, plan.allocations.unit_of(row)) is None
+    return row.desired == "running" and why_none_moves(plan.state, service, plan.allocations.unit_of(row)) is None
 
 
 def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count: int) -> Steps[Awaits | None]:

@@ -2,9 +2,9 @@
 
 from collections.abc import Collection
 
-from node.model import Container, LaunchConfig, Service
+from node.model import Container, LaunchConfig, Service, State
 from node.state.affinity import is_global
-from node.state.health import START_ONCE
+from node.state.health import has_ended, runs_once
 from node.state.volumes import MOVE_LABEL, is_on_network
 
 _OF_THE_SYSTEM = ("/dev", "/etc", "/lib/modules", "/proc", "/run", "/sys", "/usr", "/var/run")
@@ -26,7 +26,7 @@ def why_it_stays(row: Container) -> str | None:
     return None
 
 
-def why_none_moves(service: Service | None, unit: Collection[Container]) -> str | None:
+def why_none_moves(state: State, service: Service | None, unit: Collection[Container]) -> str | None:
     """Return why a container and its sidekicks stay on a host that is drained, None if they can be replaced elsewhere.
 
     Besides what keeps them on a host that is down: no other host would go on with what they have begun.
@@ -34,14 +34,27 @@ def why_none_moves(service: Service | None, unit: Collection[Container]) -> str 
     if service is None:
         return "it belongs to no service, which would start another one"
     first = next((row for row in unit if not row.sidekick), None)
-    if first is not None and first.launch.labels.get(START_ONCE) == "true":
-        return "it runs only once, and would begin again elsewhere"
+    if first is not None and runs_once(first.launch) and (why := _why_job_stays(state, service, first)):
+        return why
     upgrade = service.upgrade
     if upgrade is not None and any(
         upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
     ):
         return f"the upgrade of {service.name} would replace it: finish that or roll it back"
     return next(filter(None, map(why_it_stays, unit)), None)
+
+
+def _why_job_stays(state: State, service: Service, row: Container) -> str | None:
+    """A container with the policy `on-failure` can begin again, and many servers have it: it moves unless it is known
+    to be a job."""
+    if has_ended(row) or not (row.launch.restart_policy or "").startswith("on-failure"):
+        return "it runs only once, and would begin again elsewhere"
+    for other in state.services.values():
+        if other.stack_id == service.stack_id and other.removed is None:
+            awaited = (name.lower() for name, condition in other.depends_on.items() if condition == "completed")
+            if service.name.lower() in awaited:
+                return f"it is a job that {other.name} waits for, and would begin again elsewhere"
+    return None
 
 
 def _own_data(launch: LaunchConfig, volume: str) -> str | None:

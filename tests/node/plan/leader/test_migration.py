@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
@@ -13,6 +14,7 @@ from node.state.affinity import GLOBAL_LABEL
 from node.state.health import START_ONCE
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import admit, grown, launch, with_service, with_stack
+from tests.node.plan.leader.test_services import report
 
 
 def world(hosts: int = 3, scale: int = 3, seed: int = 1, **options: Any) -> ServiceWorld:
@@ -210,3 +212,33 @@ def test_drains_end_well_and_cost_no_container_whatever_hosts_and_leaders_do(
     assert len(cluster.serving(1)) == len(cluster.live(1)) == 3, describe(cluster, cluster.state.services[1])
     assert numbers_twice(cluster.live(1)) == []
     assert kind != ONE_VOLUME or len(on(cluster, 1)) == 3, "a container has left its volume"
+
+
+RETRIED: dict[str, Any] = {"labels": {START_ONCE: "true"}, "restart_policy": "on-failure:3"}
+
+
+def test_container_that_starts_again_on_failure_moves_like_a_server() -> None:
+    cluster = world(**RETRIED)
+    cluster.try_(DrainHost(id=1))
+    pass_time(cluster, 12)
+    assert (on(cluster, 1), len(cluster.serving(1))) == ([], 3)
+
+
+def test_job_that_another_service_waits_for_stays() -> None:
+    cluster = world(**RETRIED)
+    before = cluster.live(1)
+    cluster.state = with_service(cluster.state, "app", scale=0, depends_on={"Web": "completed"})
+    cluster.try_(DrainHost(id=1))
+    pass_time(cluster, 12)
+    assert cluster.live(1) == before
+
+
+@pytest.mark.parametrize("steps", [0, 1])
+def test_job_that_ends_before_its_replacement_runs_is_not_done_again(steps: int) -> None:
+    cluster = world(**RETRIED)
+    (job,) = on(cluster, 1)
+    cluster.try_(DrainHost(id=1))
+    pass_time(cluster, steps)
+    cluster.state = report(cluster.state, job, msgspec.structs.replace(job.seen, status="exited", exit_code=0))
+    pass_time(cluster, 1)
+    assert [row.id for row in cluster.live(1) if row.desired == "running"] == [1, 2, 3]
