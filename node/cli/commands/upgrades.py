@@ -163,38 +163,69 @@ def _name_next_steps(session: Session, name: str) -> None:
 @click.command(
     "replace",
     cls=Command,
-    examples=("node service replace web/nginx web/nginx-v2", "node service replace web/nginx web/nginx-v2 --scale 5"),
+    examples=(
+        "node service replace web/nginx web/nginx-v2",
+        "node service replace web/nginx web/nginx-v2 --scale 5",
+        "node service replace web/nginx web/nginx-v2 --cleanup",
+    ),
 )
 @click.argument("old", shell_complete=complete_names("service"))
 @click.argument("new", shell_complete=complete_names("service"))
 @click.option("--scale", type=click.IntRange(min=1), help="Containers of NEW in the end; default: as many as OLD has.")
-@click.option("--links/--no-links", default=True, help="Whether services that are linked to OLD find NEW, too.")
+@click.option(
+    "--update-links/--no-update-links", default=True, help="Have links to OLD lead to NEW, too (the default)."
+)
+@click.option("--cleanup", is_flag=True, help="Remove OLD when NEW has taken over.")
 @pace_options
 @wait_options()
 @reach_options()
 @pass_session
 def replace(
-    session: Session, /, old: str, new: str, scale: int | None, links: bool, batch_size: int, interval: float
+    session: Session,
+    /,
+    old: str,
+    new: str,
+    scale: int | None,
+    update_links: bool,
+    cleanup: bool,
+    batch_size: int,
+    interval: float,
 ) -> None:
     """Let service NEW take over from OLD: NEW grows while OLD shrinks, step by step.
 
-    OLD stays without containers, until `service finish` and `service rm`.  `service rollback OLD` goes back.
+    Without --cleanup OLD stays, with no containers, until `service rm`.  `service rollback OLD` goes back.
     """
+    if cleanup and not session.settings.wait:
+        raise click.UsageError("--cleanup has to wait until NEW has taken over: leave out --no-wait")
     found, successor = session.find("service", old), session.find("service", new)
     strategy = {
         "toServiceId": successor.id,
         "finalScale": scale or found.row.get("scale") or 1,
-        "updateLinks": links,
+        "updateLinks": update_links,
         "batchSize": batch_size,
         "intervalMillis": round(interval * 1000),
     }
     act(session, found, "upgrade", {"toServiceStrategy": strategy})
     wait_for(session, [_goal(found), _goal(successor)])
-    if session.settings.wait:
+    if cleanup:
+        _remove_replaced(session, found)
+    elif session.settings.wait:
         name = found.names[0]
         session.note(f"next: `node service finish {name}`, then `node service rm {name}` removes the old service")
         session.note(f"  or: `node service rollback {name}` goes back to it")
     session.printer.one(found.row, f"{successor.names[0]} {outcome(session, 'has replaced')} {found.names[0]}")
+
+
+def _remove_replaced(session: Session, found: Candidate) -> None:
+    """Remove a service that has handed over, unless its upgrade was canceled or rolled back meanwhile."""
+    name, path = found.names[0], session.path("service", found.id)
+    row = session.client.get(path)
+    if row["state"] != "upgraded" or row["scale"]:
+        why = f"it is {row['state']}, with a scale of {row['scale']}"
+        raise CliError(f"{name} was not removed", why, f"`node history {name}` shows what happened")
+    session.client.delete(path)
+    wait_for(session, [replace_fields(_goal(found), is_removal=True)])
+    session.note(f"removed {name}")
 
 
 @click.command(

@@ -117,3 +117,14 @@ def test_upgrade_keeps_the_fields_that_it_has_no_option_for(typed: Typed, served
     service = served.replica.state.services[1]
     assert msgspec.to_builtins(service.launch) == given | {"imageUuid": "docker:nginx:1.9"}
     assert service.depends_on == body["dependsOn"]
+
+
+def test_replace_with_cleanup_removes_the_old_service_and_has_to_wait_for_that(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack", "--steady", "0")
+    typed("service", "create", "web/v2", "nginx:1.10", "--scale", "0", "--steady", "0")
+    words = ("service", "replace", "web/nginx", "web/v2", "--cleanup", "--update-links", "--scale", "2")
+    assert "leave out --no-wait" in typed(*words, "--no-wait").err
+    assert typed(*words, *QUICK).code == 0
+    left = [(row.name, row.scale) for row in served.replica.state.services.values() if row.removed is None]
+    assert left == [("v2", 2)]
