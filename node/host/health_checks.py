@@ -27,7 +27,7 @@ APART = 0.05
 REPORT_APART = 0.2
 """Seconds between two reports, so that many changes become one command."""
 COMPARE_EVERY = 10.0
-"""Seconds after which verdicts are compared with the state although none has changed."""
+"""Seconds after which verdicts are compared with the state although none has changed, or only those that flap."""
 RETRY_AFTER = 1.0
 MAX_LINE = 256
 

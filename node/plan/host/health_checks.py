@@ -17,6 +17,9 @@ from protocol.ids import NodeId
 
 FIRST_WAIT = 0.25
 """Seconds between the first checks of a container that starts; they double up to its interval."""
+FLAPS = 4
+CALM_AFTER = 60.0
+"""A container flaps from its fourth verdict on, until one has lasted for so many seconds."""
 PIECE = 200
 """Containers looked at between two pauses."""
 
@@ -33,15 +36,24 @@ class Run:
     """Until then, bad answers of a starting container do not count."""
     why: str = ""
     """What was wrong the last time."""
+    changes: int = 0
+    """Verdicts in a row, each soon after the one before."""
+    changed_at: float = -inf
 
     def note(self, check: HealthCheck, fault: str | None, now: float) -> "Run":
         """Return the next state after an answer; `fault` is None if it was good."""
         if fault is None:
             streak = max(self.streak, 0) + 1
-            return replace(self, streak=streak, verdict=True if streak >= check.healthy_threshold else self.verdict)
+            return self._next(streak, True if streak >= check.healthy_threshold else self.verdict, self.why, now)
         streak = min(self.streak, 0) - 1
         is_bad = -streak >= check.unhealthy_threshold and (self.verdict is not None or now >= self.patient_until)
-        return replace(self, streak=streak, verdict=False if is_bad else self.verdict, why=fault)
+        return self._next(streak, False if is_bad else self.verdict, fault, now)
+
+    def _next(self, streak: int, verdict: bool | None, why: str, now: float) -> "Run":
+        if verdict == self.verdict:
+            return replace(self, streak=streak, why=why)
+        changes = self.changes + 1 if now - self.changed_at < CALM_AFTER else 1
+        return replace(self, streak=streak, verdict=verdict, why=why, changes=changes, changed_at=now)
 
     def wait(self, check: HealthCheck) -> float:
         """Return the seconds until the next check."""
@@ -151,13 +163,16 @@ class Schedule:
         return found
 
     def note(self, target: Target, fault: str | None, now: float) -> bool:
-        """Take an answer; return whether it changed the verdict."""
+        """Take an answer; return whether there is a new verdict to report at once.
+
+        Those of a container that flaps wait for the host's next report, or they would fill the log.
+        """
         if self.targets.get(target.container_id) is not target:
             return False
         run = self.runs[target.container_id]
         after = self.runs[target.container_id] = run.note(target.check, fault, now)
         self._plan(target, now + after.wait(target.check))
-        return after.verdict != run.verdict
+        return after.verdict != run.verdict and after.changes < FLAPS
 
     def news(self, state: State, most: int) -> tuple[HealthVerdict, ...]:
         """Return verdicts that the state does not have, or from which it has not drawn the conclusion."""

@@ -9,7 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from node.consensus.driver import Consensus
-from node.host.health_checks import MAX_AT_ONCE, HealthChecks, check_health
+from node.host.health_checks import COMPARE_EVERY, MAX_AT_ONCE, HealthChecks, check_health
 from node.model import HealthCheck
 from node.state.health import container_health
 from tests.fakes.states import node_id
@@ -119,3 +119,22 @@ async def test_connections_of_a_host_have_a_limit(autojump_clock: MockClock) -> 
         watched = sum(1 in observers(it.replica.state, row) for row in it.replica.state.containers)
         assert watched > MAX_AT_ONCE
         assert it.most_open == MAX_AT_ONCE
+
+
+async def test_containers_that_flap_cost_each_host_one_command_in_ten_seconds(autojump_clock: MockClock) -> None:
+    async with ward(3) as it:
+
+        async def flap(times: int) -> None:
+            for _ in range(times):
+                for row in it.replica.state.containers.values():
+                    it.faults[row.address or ""] = "answers 500"
+                    await trio.sleep(3)
+                for row in it.replica.state.containers.values():
+                    del it.faults[row.address or ""]
+                    await trio.sleep(3)
+
+        await flap(3)
+        submitted = len(it.replica.submitted)
+        await flap(5)
+        assert 0 < len(it.replica.submitted) - submitted <= 4 * (5 * 18 / COMPARE_EVERY + 1)
+        await until(lambda: it.health() == ["healthy"] * 3, seconds=2 * COMPARE_EVERY)
