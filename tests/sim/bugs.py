@@ -931,6 +931,34 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "host that returns starts containers before it removes others",
+        "node.plan.host.agent",
+        "                self._may_run = False\n",
+        "",
+        SERVICES,
+    ),
+    Bug(
+        "rollback that waits names no way out",
+        "node.plan.leader.failed_upgrades",
+        """    if service.state != "rolling-back":\n""",
+        "    if True:\n",
+        SERVICES,
+    ),
+    Bug(
+        "rollback that is given up loses what serves",
+        "node.state.upgrades",
+        "sorted(new if is_back else old,",
+        "sorted(new,",
+        SERVICES,
+    ),
+    Bug(
+        "server that starts again on failure stays on a drained host",
+        "node.plan.leader.staying",
+        "    if has_ended(row) or not (",
+        "    if True or not (",
+        SERVICES,
+    ),
+    Bug(
         "host that returns keeps what was replaced",
         "node.plan.host.agent",
         'if row.desired == "removed" or row.removed is not None:\n        return None if',
@@ -1028,7 +1056,7 @@ BUGS: tuple[Bug, ...] = (
         "node.state.containers",
         "    _check_reservation(txn, host, launch, predecessors)\n",
         "",
-        STATE,
+        (*SERVICES, *STATE),
     ),
     # Histories.
     Bug(
@@ -1051,7 +1079,7 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.rotation",
         "    if not waiting:\n",
         "    if len(waiting) <= 1:\n",
-        ONLY_STATE,
+        STATE_AND_SERVICES,
     ),
     Bug(
         "all containers restart at once for a secret",

@@ -14,11 +14,15 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
+from node.plan.leader.rounds import ClusterView, Planner
 from node.state.affinity import GLOBAL_LABEL
+from node.state.health import START_ONCE
 from node.state.units import PRIMARY_LAUNCH_CONFIG
+from tests.fakes.states import done
 from tests.sim.cluster import run_seeded
-from tests.sim.services_world import AWAY, HOSTS, IMAGES, START_MS, TROUBLES, Machine, World
+from tests.sim.services_world import AWAY, HOSTS, IMAGES, MEMORY, START_MS, TROUBLES, Machine, World
 from tests.sim.state_placement import APART
+from tests.sim.state_secrets import MOUNT, type_value
 
 ACTS = 3
 PATIENCE = 400
@@ -65,6 +69,9 @@ class ServicesStory:
         self.rng = Random(f"{seed} services")
         self.world = World(self.rng, show)
         self.kind = self.rng.choice(list(KINDS))
+        last_acts = (self._rotate, self._crowd, self._return, self._give_up, self._drain_server)
+        self._last_act = last_acts[seed % len(last_acts)]
+        """They take turns, so that a few seeds play all of them."""
         self._promise = Promise()
         self._storm_until = 0
         self._act = "start"
@@ -99,7 +106,8 @@ class ServicesStory:
         acts += [self._replace] if self.kind != "global" else []
         acts += [self._sicken] * 2 if self.service.launch.health_check else []
         # Containers that move by themselves would break the promises of later acts.
-        for act in [self._lose_host] if self.kind == "balanced" else self.rng.choices(acts, k=ACTS):
+        chosen = [self._lose_host] if self.kind == "balanced" else [*self.rng.choices(acts, k=ACTS), self._last_act]
+        for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
             await act()
@@ -109,6 +117,9 @@ class ServicesStory:
         rng = self.rng
         check = HealthCheck(port=80, strategy=rng.choice(["recreate", "recreate", "none"]))
         launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=rng.choice([None, check]))
+        if self._last_act == self._rotate:
+            self._set_secret()
+            launch = replace(launch, secrets=(MOUNT,))
         create = c.CreateService(
             uuid="web",
             stack_id=1,
@@ -283,17 +294,99 @@ class ServicesStory:
         self._begin(self.scale - 1, self.scale, keeps=self.kind in STAYING, may_storm=False)
         await self._until(lambda: all((row.uuid, row.seen.started) not in sick for row in self._units()), "still sick")
 
+    async def _rotate(self) -> None:
+        """A new value of a secret reaches all containers, one at a time."""
+        self._begin(self.scale - 1, self.scale, keeps=True)
+        self._set_secret()
+        await self._wait(1)
+        await self._rest()
+        versions = {one.secrets_version for _, one in self.world.held() if not self._known[one.uuid].sidekick}
+        self._require(versions == {2}, "a container keeps the old value of a secret")
+
+    async def _crowd(self) -> None:
+        """The plan of an earlier leader comes in late, when another container has reserved the memory of its host."""
+        world, big = self.world, MEMORY * 3 // 4
+        self._begin(self.scale, self.scale + 2, keeps=True, may_storm=False)
+        first = self._create_other(memory_reservation=big)
+        state = done(world.state, c.UpdateService(id=first, scale=1), at=world.now)
+        planned = Planner().round(state, ClusterView(), world.now, self.rng).commands
+        (late,) = (each for each in planned if isinstance(each, c.AddContainer))
+        # It takes no address, so that only the memory speaks against the late plan.
+        second = self._create_other(
+            memory_reservation=big, requested_host_id=late.placement.host_id, network_mode="host"
+        )
+        self._ask(c.UpdateService(id=second, scale=1))
+        await self._until(lambda: len(self._serving()) == self.scale + 1, "the reserving container does not start")
+        self._ask(c.UpdateService(id=first, scale=1))
+        world.ask(late)
+        await self._until(lambda: len(self._serving()) == self.scale + 2, "it does not start on another host")
+        for each in (first, second):
+            self._ask(c.RemoveService(id=each))
+
+    async def _return(self) -> None:
+        """A host that returns has new containers at once; it removes the replaced ones first, as the world checks."""
+        machine = self._busy_machine()
+        self._begin(0, 2 * self.scale + 1, may_storm=False)
+        self.world.afflict(machine, self.rng.choice(sorted(AWAY)), 20)
+        await self._wait(19)
+        other = self._create_other(requested_host_id=machine.id)
+        self._ask(c.UpdateService(id=other, scale=1))
+        await self._until(lambda: (other, 1) in self._serving(), "the host that has returned starts nothing", 40)
+        self._ask(c.RemoveService(id=other))
+
+    async def _give_up(self) -> None:
+        """A rollback to containers that cannot start costs one batch, and another upgrade ends it at no more cost."""
+        before = self.service.launch.image
+        self._begin_upgrade(may_storm=False)
+        await self._until_state("upgraded")
+        self._promise.kept = []
+        for machine in self.world.machines:
+            machine.engine.lost_image = before
+        self._ask(c.RollBackUpgrade(id=1))
+        await self._until(lambda: "damaged" in (self.service.message or ""), "the service gives no reason", 40)
+        await self._wait(10)
+        is_told = self.service.state != "rolling-back" or "gives the rollback up" in (self.service.message or "")
+        self._require(is_told, "the rollback names no way out")
+        image = next(each for each in IMAGES if each != before)
+        self._begin(min(len(self._serving()), self.scale - 1), 2 * self.scale, may_storm=False)
+        self._promise.overlaps = True
+        serving = {row.id for row in self._units() if row.desired == row.seen.status == "running"}
+        self._ask(c.UpgradeService(id=1, launch=replace(self.service.launch, image_uuid=f"docker:{image}")))
+        self._require(serving <= {row.id for row in self._units() if row.desired == "running"}, "what serves is lost")
+        await self._until_state("upgraded")
+        self._ask(c.FinishUpgrade(id=1))
+        await self._rest()
+        self._require_image(image)
+
+    async def _drain_server(self) -> None:
+        """A container that starts again on failure leaves a drained host."""
+        other = self._create_other(labels={START_ONCE: "true"}, restart_policy="on-failure")
+        self._begin(self.scale, self.scale + 3, may_storm=False)
+        self._ask(c.UpdateService(id=other, scale=1))
+        await self._until(lambda: (other, 1) in self._serving(), "the server does not start")
+        (row,) = (row for row in self.world.rows() if row.service_id == other)
+        machine = self.world.machines[(row.host_id or 0) - 1]
+        self._ask(c.DrainHost(id=machine.id))
+        await self._until(lambda: (other, 1) in self._serving(machine), "the server stays on a drained host", 60)
+        self._ask(c.SetHostState(id=machine.id, state="active"))
+        self._ask(c.RemoveService(id=other))
+
     # What acts have in common.
+
+    def _set_secret(self) -> None:
+        command = type_value(self.world.state, Random(self.world.now))
+        assert command is not None
+        self._ask(command)
 
     def _begin(self, fewest: int, most: int, *, keeps: bool = False, may_storm: bool = True) -> None:
         self._promise = Promise(fewest, most, self.world.rows() if keeps else [])
         self._storm_until = self.world.now + STORM_MS if may_storm and self.rng.random() < 0.6 else 0
 
-    def _begin_upgrade(self, image: str | None = None, patience: int | None = None) -> str:
+    def _begin_upgrade(self, image: str | None = None, patience: int | None = None, *, may_storm: bool = True) -> str:
         service, batch = self.service, self.rng.randint(1, 2)
         image = image or self.rng.choice([each for each in IMAGES if each != service.launch.image])
         start_first = self.rng.random() < 0.5 and not service.retain_ip and not service.launch.ports
-        self._begin(self.scale - (0 if start_first else batch), self.scale + batch, keeps=True)
+        self._begin(self.scale - (0 if start_first else batch), self.scale + batch, keeps=True, may_storm=may_storm)
         self._promise.overlaps = start_first
         upgrade = c.UpgradeService(
             id=1,
@@ -306,10 +399,11 @@ class ServicesStory:
         self._ask(upgrade)
         return image
 
-    def _create_other(self) -> int:
+    def _create_other(self, **options: Any) -> int:
         """Add a service without containers to the stack."""
         name = f"other{len(self.world.state.services)}-{self.world.now}"
         launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=self.service.launch.health_check)
+        launch = replace(launch, **options)
         self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, scale=0, start_on_create=True))
         return max(self.world.state.services)
 
@@ -395,6 +489,10 @@ class ServicesStory:
         running = self._running()
         # A host that is away may have both containers of a slot.
         self._require(running <= promise.most + 2 * len(promise.harmed), f"{running} run, not {promise.most}")
+        reserved = Counter[int | None]()
+        for row in (self._known[uuid] for uuid, one in held.items() if one.status == "running"):
+            reserved[row.host_id] += row.launch.memory_reservation or 0
+        self._require(max(reserved.values(), default=0) <= MEMORY, "containers reserve more than their host has")
         if not promise.overlaps:
             runs = [self._known[uuid] for uuid, one in held.items() if one.status == "running"]
             beside = Counter((row.host_id, _slot(row)) for row in runs if not row.sidekick)

@@ -5,25 +5,32 @@ Time passes in ticks.  There is no Raft: a command counts at once, or is lost wi
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cache
 from hashlib import sha256
 from random import Random
 
-from node.commands import HealthVerdict, ReportContainers, ReportHealth, ReportHost, SingleCommand
+from msgspec.structs import replace
+
+from node.commands import AddEnvironmentKey, HealthVerdict, ReportContainers, ReportHealth, ReportHost, SingleCommand
 from node.engine.memory import MemoryEngine
 from node.host.agent import carry_out
-from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, State
+from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
 from node.plan.host.agent import plan_host
-from node.plan.host.agent_steps import AgentMemory, AnyAction, Pull, note_begun, note_done, note_failed
+from node.plan.host.agent_steps import AgentMemory, AnyAction, Launch, Pull, note_begun, note_done, note_failed
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError
+from node.sealing import copy_key, draw_key
 from node.state import apply
 from node.state.health import ObserverRing, health_now, observing_hosts
+from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants
-from tests.fakes.states import grown, node_id, with_stack
+from tests.fakes.states import admit, done, grown, node_id, with_stack
 
 TICK_MS = 1000
 START_MS = 1_460_440_800_000
 HOSTS = 4
+MEMORY = 4 * 2**30
+"""Of each host."""
 IMAGES = tuple(f"web:{number}" for number in range(10))
 WARM_MS = 6000
 """A container with a health check answers only so long after its start."""
@@ -37,6 +44,8 @@ class TroubledEngine(MemoryEngine):
     """Refuses what Docker would refuse on a host with this trouble."""
 
     trouble = ""
+    lost_image = ""
+    """Its containers cannot start, except as sidekicks."""
 
     async def create(self, spec: ContainerSpec) -> str:
         if self.trouble == "full":
@@ -46,6 +55,9 @@ class TroubledEngine(MemoryEngine):
     async def start(self, external_id: str) -> None:
         if self.trouble == "short of its ports" and self._find(external_id).spec.ports:
             raise EngineError("port-taken", "address already in use")
+        launch = self._find(external_id).spec.launch
+        if launch.image == self.lost_image and launch.network_launch_config is None:
+            raise EngineError("failed", "its files are damaged")
         await super().start(external_id)
 
     def held(self) -> tuple[EngineContainer, ...]:
@@ -73,12 +85,29 @@ class Machine:
         return self.engine.trouble
 
 
+@cache
+def _founded() -> State:
+    """Return hosts that have told their memory and hold the key of their environment, and a stack."""
+    state, rng = grown(0), Random(1)
+    for number in range(1, HOSTS + 1):
+        state = done(state, replace(admit(number), seal_key=public_of(_seal_private(number))))
+        state = done(state, ReportHost(node=node_id(number), facts=HostFacts(memory_bytes=MEMORY)))
+    private, public = draw_key(rng)
+    copies = {name: box for host in state.hosts.values() for name, box in copy_key(private, host, rng).items()}
+    key = AddEnvironmentKey(uuid="key", environment_id=DEFAULT_ENVIRONMENT_ID, after=0, public=public, copies=copies)
+    return with_stack(done(state, key))
+
+
+def _seal_private(host_id: int) -> bytes:
+    return new_private_key(bytes([host_id]) * 32)
+
+
 class World:
     """Hosts, a state, and a leader that is killed after a command with the chance `kills`."""
 
     def __init__(self, rng: Random, show: Callable[[str], None]) -> None:
         self.rng, self.now = rng, START_MS
-        self.state = with_stack(grown(HOSTS))
+        self.state = _founded()
         self.machines = [
             Machine(each, TroubledEngine(lambda: self.now, images=(), pullable=set(IMAGES)), self.state)
             for each in self.state.hosts
@@ -169,7 +198,7 @@ class World:
         for action in due:
             self.note(f"h{machine.id}", type(action).__name__, action.key[:8], action.why)
             try:
-                await carry_out(machine.engine, action)
+                await carry_out(machine.engine, action, _seal_private(machine.id))
             except EngineError as error:
                 machine.memory = note_failed(machine.memory, action, error.code, str(error), self.now)
             else:
@@ -190,6 +219,10 @@ class World:
         machine.planned_for, machine.wake_at = picture, plan.wake_at
         if plan.observations and is_heard:
             self.ask(ReportContainers(node=node_id(machine.id), observations=plan.observations))
+        rows = (row for row in machine.state.containers.values() if row.removed is not None)
+        left = {row.uuid for row in rows} & {one.uuid for one in have}
+        starts = any(isinstance(action, Launch) for action in plan.actions)
+        assert not (left and starts), f"h{machine.id} starts a container before it has removed what was replaced"
         for action in plan.actions:
             is_slow = isinstance(action, Pull) and machine.trouble == "pulling slowly"
             ends_at = machine.trouble_until if is_slow else self.now + self.rng.choice([1, 1, 1, 3]) * TICK_MS
