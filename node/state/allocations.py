@@ -195,7 +195,9 @@ class Allocations:
 
     def unit_of(self, container: Container) -> tuple[Container, ...]:
         """Return a container and the others of its unit that are not gone."""
-        others = list(self.sidekicks.get(container.deployment_unit, {}).values()) if self.sidekicks else []
+        if not container.sidekick and container.deployment_unit not in self.sidekicks:
+            return (container,)
+        others = list(self.sidekicks.get(container.deployment_unit, {}).values())
         if container.sidekick:
             rows = self.by_service.get(container.service_id or 0, {}).values()
             others += [row for row in rows if row.uuid == container.deployment_unit]

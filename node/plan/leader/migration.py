@@ -47,7 +47,8 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
             if why_not:
                 plan.emit(DelayMove(id=row.id, why=why_not))
         waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
-        awaits = yield from _begin(plan, service, waiting, max(1, service.scale // SHARE) - len(moving))
+        if waiting:
+            awaits = yield from _begin(plan, service, waiting, max(1, service.scale // SHARE) - len(moving))
     return list(counting.values()), awaits
 
 
