@@ -7,6 +7,7 @@ import logging
 import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 import trio
 
@@ -47,10 +48,9 @@ async def check_health(address: str, check: HealthCheck) -> str | None:
 
 
 async def _ask(connection: trio.socket.SocketType, address: str, request_line: str) -> str | None:
-    question = read_request_line(request_line)
-    if question is None:
+    left = _request(address, request_line)
+    if left is None:
         return "the request line of the check is not valid"
-    left = question.encode(address)
     while left:
         left = left[await connection.send(left) :]
     answer = b""
@@ -60,6 +60,12 @@ async def _ask(connection: trio.socket.SocketType, address: str, request_line: s
             break
         answer += more
     return judge_status(answer.partition(b"\n")[0])
+
+
+@lru_cache(maxsize=4096)
+def _request(address: str, request_line: str) -> bytes | None:
+    question = read_request_line(request_line)
+    return None if question is None else question.encode(address)
 
 
 @dataclass(slots=True, eq=False)

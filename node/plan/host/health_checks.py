@@ -42,6 +42,8 @@ class Run:
 
     def note(self, check: HealthCheck, fault: str | None, now: float) -> "Run":
         """Return the next state after an answer; `fault` is None if it was good."""
+        if fault is None and self.verdict and self.streak > 0:
+            return self  # The usual case: longer streaks of a healthy container change nothing.
         if fault is None:
             streak = max(self.streak, 0) + 1
             return self._next(streak, True if streak >= check.healthy_threshold else self.verdict, self.why, now)
