@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from node.model import ServiceState
+from node.model import Service, ServiceState
 
 Move = Literal[
     "activate",
@@ -92,6 +92,15 @@ def upgrade_state(states: Iterable[ServiceState]) -> ServiceState | None:
     """Return how far the upgrade of a stack is whose services have these states; None if none is upgraded."""
     found = set(states)
     return next((state for state in _STATES_OF_UPGRADES if state in found), None)
+
+
+GIVES_UP = "gives the rollback up"
+"""Ends the message of a rollback that may wait for ever."""
+
+
+def rolls_back_well(service: Service) -> bool:
+    """Whether a rollback is on its way.  Then no upgrade may end it: that would cost old containers that are good."""
+    return service.state == "rolling-back" and not (service.message or "").endswith(GIVES_UP)
 
 
 def states_before(move: Move) -> frozenset[ServiceState]:

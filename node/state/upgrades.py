@@ -44,7 +44,7 @@ from node.state.launch_history import with_launch
 from node.state.rules import MAX_LABEL, MAX_SCALE
 from node.state.service_links import lead_links_to
 from node.state.service_ports import keep_public_ports
-from node.state.service_states import IN_WORDS, STAGES, states_before
+from node.state.service_states import IN_WORDS, STAGES, rolls_back_well, states_before
 from node.state.services import (
     changeable_service,
     check_launches,
@@ -86,6 +86,8 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     sidekicks = _changed(row, command.sidekicks)
     check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
     check_unit(row.name, command.launch, sidekicks)
+    if rolls_back_well(row):
+        raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if row.state == "rolling-back":
         row = _give_rollback_up(txn, row)
     elif STAGES[row.state].upgrades:
@@ -164,7 +166,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("InvalidOption", f"expected a scale of 1 to {MAX_SCALE}", "finalScale")
     _check_pace(row, command)
     if row.state == "rolling-back":
-        raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait for that, or upgrade it in place")
+        raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     done = move_service(txn, row, "upgrade")

@@ -945,6 +945,13 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "upgrade ends a rollback that is on its way",
+        "node.state.upgrades",
+        "    if rolls_back_well(row):\n",
+        "    if False:\n",
+        SERVICES,
+    ),
+    Bug(
         "rollback that is given up loses what serves",
         "node.state.upgrades",
         "sorted(new if is_back else old,",

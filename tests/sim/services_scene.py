@@ -343,6 +343,8 @@ class ServicesStory:
         for machine in self.world.machines:
             machine.engine.lost_image = before
         self._ask(c.RollBackUpgrade(id=1))
+        early = c.UpgradeService(id=1, launch=self.service.launch)
+        self._require(not self.world.ask(early), "an upgrade ends a rollback that has just begun")
         await self._until(lambda: "damaged" in (self.service.message or ""), "the service gives no reason", 40)
         await self._wait(10)
         is_told = self.service.state != "rolling-back" or "gives the rollback up" in (self.service.message or "")

@@ -20,7 +20,7 @@ from node.commands import (
 )
 from node.model import LaunchVersion, Service
 from node.state.service_kinds import KINDS
-from node.state.service_states import Move, states_before
+from node.state.service_states import Move, rolls_back_well, states_before
 
 
 def upgrade_values(row: Service) -> Values | None:
@@ -97,7 +97,7 @@ def _change(name: Move, input: str, command: Callable[[Call, Service, Input], An
         input=input,
         output="service",
         command=command,
-        when=lambda call, row: KINDS[row.kind].has_containers,
+        when=lambda call, row: KINDS[row.kind].has_containers and not rolls_back_well(row),
     )
 
 

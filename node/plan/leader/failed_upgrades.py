@@ -11,6 +11,10 @@ from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.service_steps import has_settled, is_reachable, trouble
 from node.state.health import container_health, has_ended
+from node.state.service_states import GIVES_UP
+
+STUCK_MS = 60_000
+"""A rollback may wait for ever for a container that is not ready after this time."""
 
 
 def roll_back_if_late(
@@ -68,10 +72,15 @@ def with_way_out(plan: PlanBuilder, service: Service, message: str, old: Sequenc
     if service.state != "rolling-back":
         return message
     name = f"{plan.state.stacks[service.stack_id].name}/{service.name}"
-    way = f"`node service upgrade {name} IMAGE` gives the rollback up"
-    failing = (row for row in old or () if is_reachable(plan, row) and any(map(fails, plan.allocations.unit_of(row))))
+    way = f"`node service upgrade {name} IMAGE` {GIVES_UP}"
+    failing = (row for row in old or () if _is_lacking(plan, row) and _may_never_serve(plan, row))
     if row := next(failing, None):
         way = f"the rollback waits for {row.title}: `node container rm 1i{row.id}` makes it again, {way}"
     elif old is not None and all(is_reachable(plan, row) for row in old):
         return message
     return f"{message[: MAX_MESSAGE - len(way) - 2]}; {way}"
+
+
+def _may_never_serve(plan: PlanBuilder, row: Container) -> bool:
+    unit = plan.allocations.unit_of(row)
+    return any(map(fails, unit)) or plan.now - max(part.since or part.created for part in unit) >= STUCK_MS

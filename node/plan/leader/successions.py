@@ -45,7 +45,8 @@ def plan_succession(
         case _ if service.scale != succession.previous_scale:  # No other service has containers to wait for.
             plan.emit(UpdateService(id=service.id, scale=succession.previous_scale))
         case _:
-            settle(plan, service, "active" if kept.has_settled else service.state, problem)
+            told = problem and with_way_out(plan, service, problem, None if kept.problem else kept.staying)
+            settle(plan, service, "active" if kept.has_settled else service.state, told)
     return "change"
 
 

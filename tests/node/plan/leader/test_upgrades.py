@@ -32,6 +32,7 @@ from node.commands import (
     UpgradeToService,
 )
 from node.model import Container, ContainerStatus, Done, HealthCheck, State
+from node.plan.leader.failed_upgrades import STUCK_MS
 from node.plan.leader.placement_rules import PREFIX
 from node.plan.leader.rounds import ClusterView
 from node.state import apply
@@ -629,3 +630,14 @@ def test_rollback_from_another_service_says_what_to_do_and_ends_with_an_upgrade_
     assert world.try_(UpgradeService(id=1, launch=NEW, interval_ms=0))
     assert pass_time(world) == "upgraded"
     assert (len(world.serving(1)), len(world.serving(2))) == (2, 2)
+
+
+def test_upgrade_cannot_end_a_rollback_until_that_has_waited_for_a_minute() -> None:
+    world = upgraded_world(start_first=True)
+    world.eager = 0.0
+    assert world.try_(RollBackUpgrade(id=1))
+    pass_time(world, 4)
+    assert not world.try_(UpgradeService(id=1, launch=NEW))
+    world.now += STUCK_MS
+    pass_time(world, 4)
+    assert world.try_(UpgradeService(id=1, launch=NEW))
