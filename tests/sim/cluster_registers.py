@@ -116,8 +116,10 @@ class RegisterClient:
         try:
             done: Done | None = await submit_at(host, command, self.rng.choice([0.3, 2.0, 8.0]))
         except RefusedError as error:
-            # Nothing else refuses these two, so a refusal is an answer.
-            call.ok(False, now=trio.current_time(), note=f"{host.name}: {error.code}")
+            if error.code == "Service Unavailable":  # The leader takes no changes now, and has not tried this one.
+                call.fail(now=trio.current_time(), note=f"{host.name}: {error.code}")
+            else:  # Nothing else refuses these two, so a refusal is an answer.
+                call.ok(False, now=trio.current_time(), note=f"{host.name}: {error.code}")
             return None
         if done is None:
             call.unknown(note=host.name)
