@@ -167,9 +167,7 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
     daemon.  So does a part that fails to start, and an error that means that this host cannot run.
     """
     parts = assemble(identity, folder, options)
-    # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
-    gc.freeze()
-    gc.enable()
+    _start_collector()
     stop = trio.Event()
     operations = NodeOperations(parts, stop)
     try:
@@ -196,13 +194,23 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
                 base.cancel_scope.cancel()
             outer.cancel_scope.cancel()
         if operations.is_leaving:
-            await trio.to_thread.run_sync(folder.wipe)
-            await trio.to_thread.run_sync(folder.discard_if_fresh)
-            remove_lock(parts.options.folders.dns_socket)
-            log.info("this host has left the cluster; nothing of it remains here")
+            await _remove_folders(folder, options)
     finally:
         parts.base.store.close()
     _report_slow_steps(watchdog)
+
+
+def _start_collector() -> None:
+    """Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load."""
+    gc.freeze()
+    gc.enable()
+
+
+async def _remove_folders(folder: DataFolder, options: Options) -> None:
+    await trio.to_thread.run_sync(folder.wipe)
+    await trio.to_thread.run_sync(folder.discard_if_fresh)
+    remove_lock(options.folders.dns_socket)
+    log.info("this host has left the cluster; nothing of it remains here")
 
 
 def _report_slow_steps(watchdog: Watchdog) -> None:
