@@ -315,11 +315,11 @@ def _is_large(rows: list[Any]) -> bool:
     return bool(rows) and isinstance(rows[0], msgspec.Raw) and sum(map(len, rows)) > LARGE_BYTES
 
 
-def _pieces(rows: list[msgspec.Raw]) -> Iterator[bytes | memoryview | None]:
+def _pieces(rows: list[msgspec.Raw]) -> Iterator[memoryview | None]:
     """Yield the rows with commas between them, and a pause within each large one."""
     for place, row in enumerate(rows):
         if place:
-            yield b","
+            yield memoryview(b",")
         for start in range(0, len(row), LARGE_BYTES):
             if start:
                 yield None
