@@ -135,3 +135,4 @@ class SetServiceState(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     state: ServiceState
     message: str | None = None
     health: Annotated[ServiceHealth, Since(3)] = ""
+    is_stuck: Annotated[bool, Since(3)] = False

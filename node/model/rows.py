@@ -279,6 +279,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     message: str | None = None
     """Why it is not ready, for users."""
     health: Annotated[ServiceHealth, Since(3)] = ""
+    is_stuck: Annotated[bool, Since(3)] = False
+    """Whether its rollback may wait for ever, so that an upgrade may end it."""
     create_index: int = 0
     """How many containers it has ever created."""
     retained: Annotated[dict[str, str], Since(3)] = {}

@@ -94,13 +94,9 @@ def upgrade_state(states: Iterable[ServiceState]) -> ServiceState | None:
     return next((state for state in _STATES_OF_UPGRADES if state in found), None)
 
 
-GIVES_UP = "gives the rollback up"
-"""Ends the message of a rollback that may wait for ever."""
-
-
 def rolls_back_well(service: Service) -> bool:
     """Whether a rollback is on its way.  Then no upgrade may end it: that would cost old containers that are good."""
-    return service.state == "rolling-back" and not (service.message or "").endswith(GIVES_UP)
+    return service.state == "rolling-back" and not service.is_stuck
 
 
 def states_before(move: Move) -> frozenset[ServiceState]:

@@ -203,7 +203,8 @@ def move_service(txn: Txn, row: Service, move: Move) -> Done:
         words = IN_WORDS.get(move, move)
         raise RefusedError("Conflict", f"service {row.name} is {row.state}: to {words} it, it must be {allowed}")
     if following != row.state:
-        txn.put(msgspec.structs.replace(row, state=following, message=None, restart=None, upgrade_failure=""))
+        over = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
+        txn.put(msgspec.structs.replace(row, state=following, **over))
     return Done("service", row.id)
 
 
@@ -236,5 +237,5 @@ def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     over: dict[str, None] = {} if STAGES[command.state].upgrades else dict.fromkeys(("upgrade", "succession"))
     over |= {} if command.state == "restarting" else {"restart": None}
     told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
-    txn.put(msgspec.structs.replace(row, **told, **over))
+    txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, **told, **over))
     return Done("service", row.id)

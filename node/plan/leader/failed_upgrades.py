@@ -11,7 +11,6 @@ from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.service_steps import has_settled, is_reachable, trouble
 from node.state.health import container_health, has_ended
-from node.state.service_states import GIVES_UP
 
 STUCK_MS = 60_000
 """A rollback may wait for ever for a container that is not ready after this time."""
@@ -64,21 +63,19 @@ def fails(row: Container) -> bool:
     return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
 
 
-def with_way_out(plan: PlanBuilder, service: Service, message: str, old: Sequence[Container] | None = None) -> str:
-    """Add to the message of a rollback what people can do, if it may wait for ever for one of the `old` containers.
+def find_way_out(plan: PlanBuilder, service: Service, old: Sequence[Container] | None = None) -> str | None:
+    """Return what people can do if a rollback may wait for ever for one of the `old` containers.
 
     Without `old`, the next one has no place.
     """
     if service.state != "rolling-back":
-        return message
+        return None
     name = f"{plan.state.stacks[service.stack_id].name}/{service.name}"
-    way = f"`node service upgrade {name} IMAGE` {GIVES_UP}"
+    way = f"`node service upgrade {name} IMAGE` gives the rollback up"
     failing = (row for row in old or () if _is_lacking(plan, row) and _may_never_serve(plan, row))
     if row := next(failing, None):
-        way = f"the rollback waits for {row.title}: `node container rm 1i{row.id}` makes it again, {way}"
-    elif old is not None and all(is_reachable(plan, row) for row in old):
-        return message
-    return f"{message[: MAX_MESSAGE - len(way) - 2]}; {way}"
+        return f"the rollback waits for {row.title}: `node container rm 1i{row.id}` makes it again, {way}"
+    return None if old is not None and all(is_reachable(plan, row) for row in old) else way
 
 
 def _may_never_serve(plan: PlanBuilder, row: Container) -> bool:

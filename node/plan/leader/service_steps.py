@@ -134,14 +134,20 @@ def removal(row: Container, why: str) -> SetContainerDesired:
     return SetContainerDesired(id=row.id, desired="removed", why=why)
 
 
-def settle(plan: PlanBuilder, service: Service, state: ServiceState, message: str | None) -> None:
+def settle(
+    plan: PlanBuilder, service: Service, state: ServiceState, message: str | None, way_out: str | None = None
+) -> None:
+    """Set a service's state, message and health; `way_out` says what people can do about a rollback that is stuck."""
+    is_stuck = message is not None and way_out is not None
+    if message is not None and way_out is not None:
+        message = f"{message[: MAX_MESSAGE - len(way_out) - 2]}; {way_out}"
     if message is not None and len(message) > MAX_MESSAGE:
         message = f"{message[: MAX_MESSAGE - 1]}…"
     rows = plan.allocations.by_service.get(service.id, {}).values()
     # Earlier releases do not know the field.
     health = service_health(rows) if plan.state.feature_level >= 3 else ""
-    if (service.state, service.message, service.health) != (state, message, health):
-        plan.emit(SetServiceState(id=service.id, state=state, message=message, health=health))
+    if (service.state, service.message, service.health, service.is_stuck) != (state, message, health, is_stuck):
+        plan.emit(SetServiceState(id=service.id, state=state, message=message, health=health, is_stuck=is_stuck))
 
 
 def has_settled(plan: PlanBuilder, row: Container) -> bool:

@@ -7,7 +7,7 @@
 from node.commands import UpdateService
 from node.model import Container, Service, Succession
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.failed_upgrades import with_way_out
+from node.plan.leader.failed_upgrades import find_way_out
 from node.plan.leader.service_steps import Awaits, Kept, is_reachable, keep_scale, settle, trouble, units_of
 from node.state.service_states import STAGES
 
@@ -45,8 +45,8 @@ def plan_succession(
         case _ if service.scale != succession.previous_scale:  # No other service has containers to wait for.
             plan.emit(UpdateService(id=service.id, scale=succession.previous_scale))
         case _:
-            told = problem and with_way_out(plan, service, problem, None if kept.problem else kept.staying)
-            settle(plan, service, "active" if kept.has_settled else service.state, told)
+            way_out = find_way_out(plan, service, None if kept.problem else kept.staying)
+            settle(plan, service, "active" if kept.has_settled else service.state, problem, way_out)
     return "change"
 
 
@@ -63,7 +63,7 @@ def _step(plan: PlanBuilder, service: Service, successor: Service, succession: S
         if not goes_back and not STAGES[successor.state].runs:
             problem = f"{successor.name} is {successor.state}: start it, or roll back"
         old = kept.staying if kept.problem is None else None
-        settle(plan, service, service.state, with_way_out(plan, service, problem or told, old))
+        settle(plan, service, service.state, problem or told, find_way_out(plan, service, old))
         return "next plan"
     if scales == (going.scale, coming.scale):
         settle(plan, service, "active" if goes_back else "upgraded", None)

@@ -13,7 +13,7 @@ import msgspec
 from node.commands import Placement, SetContainerDesired
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.failed_upgrades import fails, roll_back_if_late, with_way_out
+from node.plan.leader.failed_upgrades import fails, find_way_out, roll_back_if_late
 from node.plan.leader.scheduler import NoPlace
 from node.plan.leader.service_steps import (
     Awaits,
@@ -147,7 +147,7 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     told = _progress(plan, service, slots)
     if is_swapping:
         message = trouble(plan, _begun(slots)) or told
-        settle(plan, service, service.state, with_way_out(plan, service, message, _begun(slots)))
+        settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
         return "change"
     if waiting:
         down = [slot for slot in waiting if slot.is_down and not _is_stuck(plan, slot)]
@@ -160,7 +160,7 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
         else:
             batch = waiting[: upgrade.batch_size]
         problem = yield from _begin(plan, service, upgrade, batch)
-        settle(plan, service, service.state, told if problem is None else with_way_out(plan, service, problem))
+        settle(plan, service, service.state, problem or told, problem and find_way_out(plan, service))
         return "change" if problem is None else "room"
     problem = None
     if len(slots) < service.scale:
