@@ -30,7 +30,7 @@ def log_in(page: Page, password: str = PASSWORD, login: str = LOGIN) -> None:
 
 def test_first_visit_warns_until_access_control_is_on(page: Page, context: BrowserContext, node: LightNode) -> None:
     page.goto(address_of(node))
-    expect(page.get_by_text("whoever reaches this page administers the cluster")).to_be_visible()
+    expect(page.get_by_text("every visitor of this page is an administrator")).to_be_visible()
     page.get_by_role("link", name="Admin").click()
     page.get_by_label("Login", exact=True).fill(LOGIN)
     page.get_by_label("Password", exact=True).fill(PASSWORD)

@@ -25,14 +25,14 @@ export async function readMe(): Promise<Me | null> {
   return me.value;
 }
 
-/** Begin anew for the next person: nothing that this tab knows may stay, not even the question about a form. */
+/** Start again for the next person: nothing that this tab knows may stay, not even the question about a form. */
 export function forgetAll(): void {
   inTab.clear();
   leaving.value = null;
   location.assign("/");
 }
 
-/** Read again who uses this page; begin anew for another account, which must not see what the first one saw. */
+/** Read again who uses this page; start again for another account, which must not see what the first one saw. */
 export async function checkMe(): Promise<boolean> {
   const { data } = await get<{ data: Me[] }>("/v1/token");
   const before = me.value?.accountId;
@@ -69,7 +69,7 @@ export async function openEnvironment(projectId: string): Promise<void> {
   if (store.value?.projectId === projectId) return;
   store.value?.close();
   schemas.value = null;
-  // While the connection was away, an owner may have changed the caller's role, or another tab may have logged in anew.
+  // While the connection was away, an owner may have changed the caller's role, or another tab may have logged in again.
   const opened: Store = new Store(projectId, (isOver) => {
     void checkMe().catch(() => {});
     if (isOver) void readRights(opened).catch(() => {});

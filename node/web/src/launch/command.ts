@@ -13,7 +13,7 @@ export interface ServiceWish {
   readonly config: Config;
 }
 
-/** Values that a config shows although nobody gave them. */
+/** Values that a config shows although they were not given. */
 const DEFAULTS: Config = {
   type: "launchConfig",
   kind: "container",

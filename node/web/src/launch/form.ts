@@ -91,7 +91,7 @@ const mapOf = (pairs: Pairs): Record<string, string> | undefined => {
   return named.length > 0 ? Object.fromEntries(named.map(([name, value]) => [name.trim(), value])) : undefined;
 };
 
-// Labels of the scheduler have fields of their own, so that nobody has to know their names.
+// Labels of the scheduler have fields of their own, so that users need not know their names.
 
 const GLOBAL = "io.rancher.scheduler.global";
 const ONCE = "io.rancher.container.start_once";

@@ -151,7 +151,7 @@ const columns = (onAsk: (question: Question) => void): readonly Column<Person>[]
   { id: "tools", head: "", class: "tools", cell: (row) => <Tools person={row} onAsk={onAsk} /> },
 ];
 
-/** Nobody locks themselves out: the own account cannot be deactivated or deleted here. */
+/** Users must not lock themselves out: the own account cannot be deactivated or deleted here. */
 function Tools({ person, onAsk }: { person: Person; onAsk: (question: Question) => void }) {
   const { account, password } = person;
   const isOwn = account.id === me.value?.accountId;

@@ -33,7 +33,7 @@ const words = speak(
     copyAccess: "Copy the access key",
     copySecret: "Copy the secret key",
     made: "Save this key now",
-    madeSays: "The secret is shown only here, and never again. Whoever has it can use the key.",
+    madeSays: "The secret is shown only here, and never again. It is all that is needed to use the key.",
     tryIt: "Try it",
     copyCurl: "Copy the curl command",
     compose: "Deploy a compose file",
@@ -78,7 +78,7 @@ const words = speak(
   },
 );
 
-/** Whom keys without an environment belong to while nobody is logged in. */
+/** The owner of keys without an environment while access control is off. */
 const FIRST = "1a1";
 
 type Question =

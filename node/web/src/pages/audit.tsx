@@ -23,7 +23,7 @@ const words = speak(
     result: "Result",
     details: "Details",
     newest: (rows: number) => `The newest ${rows}. A filter looks at all that are kept.`,
-    none: "Nobody has changed anything yet.",
+    none: "Nothing was changed yet.",
     sent: "Sent",
     before: "Before",
     answered: "Answered",

@@ -96,7 +96,7 @@ export default function ContainerPage({ params }: PageProps) {
   }
   if (!whole) return <p class="soft">{common.loading}</p>;
   const container = { ...whole, ...row };
-  // What a person has stopped has an exit code too, but nobody asks why.
+  // What a person has stopped has an exit code too, but it has not failed.
   const hasFailed = toneOf(container) === "bad" || (!!container.exitCode && !!container.transitioningMessage);
   return (
     <div class="container-page">

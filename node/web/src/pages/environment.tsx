@@ -23,13 +23,13 @@ const words = speak(
     members: "Members",
     open: "Access control is off: everybody may do everything here. Members matter once it is on.",
     find: "Add a member: login or name",
-    nobody: (text: string) => `Nobody has “${text}” in the login or name.`,
+    noMatch: (text: string) => `No account has “${text}” in its login or name.`,
     role: (name: string) => `Role of ${name}`,
     owner: "owner: also manages the members",
     member: "member: changes everything else",
     restricted: "restricted: gets no power over hosts",
     readonly: "read-only: looks, and changes nothing",
-    noMembers: "Nobody yet, except administrators.",
+    noMembers: "No members yet. Administrators have access.",
     saveMembers: "Save members",
     saved: "Saved",
     back: "All environments",
@@ -42,7 +42,7 @@ const words = speak(
     members: "成员",
     open: "访问控制已关闭：任何人都可以在此执行任何操作。开启后成员设置才会生效。",
     find: "添加成员：用户名或姓名",
-    nobody: (text: string) => `没有用户名或姓名包含“${text}”的账号。`,
+    noMatch: (text: string) => `没有用户名或姓名包含“${text}”的账号。`,
     role: (name: string) => `${name} 的角色`,
     owner: "所有者：还可以管理成员",
     member: "成员：可以更改其他所有内容",
@@ -300,7 +300,7 @@ function Finder({ known, onFound }: { known: readonly Wanted[]; onFound: (who: I
               + {wanted(who, "member").name}
             </button>
           ))}
-          {found.length === 0 && <span class="soft">{words.nobody(text)}</span>}
+          {found.length === 0 && <span class="soft">{words.noMatch(text)}</span>}
         </div>
       )}
     </div>

@@ -35,7 +35,7 @@ export function Waiting({ service }: { service: Service }) {
   return <a href="?tab=placement">{words.why}</a>;
 }
 
-/** Whether something has been so for a while: what ends by itself at once is nobody's business. */
+/** Whether something has been so for a while: what ends by itself at once is not shown. */
 function useLasting(isSo: boolean): boolean {
   const [isLong, setLong] = useState(false);
   useEffect(() => {

@@ -20,7 +20,7 @@ const words = speak(
     "host.dockersocket": "Access to the hosts' Docker",
     "host.dockersocketSays": "Owners of environments may use Docker on their hosts, which makes them root there.",
     true: "allowed",
-    false: "for nobody",
+    false: "not allowed",
     "quota.environment.mib": "Size of an environment, in MiB",
     "quota.environment.mibSays": "How much of the cluster's state one environment may use.",
     more: "More",

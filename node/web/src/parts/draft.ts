@@ -20,7 +20,7 @@ export interface Draft<T> {
 
 const ask = (): string => words.lost;
 
-/** Keep the values of a form under a name; `first` are those of the untouched form.  Nobody sees the draft of another. */
+/** Keep the values of a form under a name; `first` are those of the untouched form.  Each account has its own. */
 export function useDraft<T extends object>(name: string, first: T): Draft<T> {
   const key = `corral.draft.${me.value?.accountId ?? ""}.${name}`;
   const [value, setValue] = useState<T>(() => ({ ...first, ...JSON.parse(inTab.get(key) ?? "{}") }));
@@ -32,7 +32,7 @@ export function useDraft<T extends object>(name: string, first: T): Draft<T> {
   });
   useEffect(
     () => () => {
-      // The Back button asks nobody, so it must not lose anything.
+      // The Back button does not ask, so it must not lose anything.
       if (leaving.value === ask) leaving.value = null;
       else inTab.drop(key);
     },

@@ -210,7 +210,7 @@ export function Remove({
 
 interface FoldProps {
   readonly title: string;
-  /** What is inside, in a few words, so that nobody has to open it. */
+  /** What is inside, in a few words, so that it can stay closed. */
   readonly says?: string;
   /** It opens when this becomes true, such as for an error inside. */
   readonly isOpen?: boolean;

@@ -12,8 +12,8 @@ const words = speak(
   {
     title: "Log in",
     ended: "Your session has ended. Log in again to go on where you were.",
-    nobody:
-      "Nobody has a login yet. Make the first one, for an administrator: with the access key and the secret key that “node start” printed, or with “node access-control enable” on a host.",
+    noLogin:
+      "There is no login yet. Make the first one, for an administrator: with the access key and the secret key that “node start” printed, or with “node access-control enable” on a host.",
     first: "Make the first login",
     login: "Login",
     password: "Password",
@@ -23,7 +23,7 @@ const words = speak(
   {
     title: "登录",
     ended: "会话已结束。重新登录后可继续之前的操作。",
-    nobody:
+    noLogin:
       "还没有任何账号。用 “node start” 显示的 access key 和 secret key 创建第一个管理员账号，或在主机上运行 “node access-control enable”。",
     first: "创建第一个账号",
     login: "用户名",
@@ -40,13 +40,13 @@ export function Login() {
   const [password, setPassword] = useState("");
   const [isAsked, error, run] = useAction(() => signIn(login, password));
   const wait = useCountdown(error instanceof ApiError ? error.retryAfter : null);
-  const hasNobody = me.value?.security === true && !me.value.enabled;
-  // Somebody may make the first login on a host meanwhile.
+  const hasNoLogin = me.value?.security === true && !me.value.enabled;
+  // The first login may be made on a host meanwhile.
   useEffect(() => {
-    if (!hasNobody) return;
+    if (!hasNoLogin) return;
     const timer = setInterval(() => void checkMe().catch(() => {}), LOOK_EVERY);
     return () => clearInterval(timer);
-  }, [hasNobody]);
+  }, [hasNoLogin]);
   const element = useRef<HTMLDialogElement>(null);
   // Above other dialogs, whose forms wait for the login.
   useEffect(() => element.current?.showModal(), []);
@@ -56,16 +56,16 @@ export function Login() {
   };
   return (
     <dialog ref={element} class="login" onCancel={(event) => event.preventDefault()}>
-      {hasNobody && (
+      {hasNoLogin && (
         <div class="card stack">
           <h1 class="line">
             <Mark /> Corral
           </h1>
-          <p>{words.nobody}</p>
+          <p>{words.noLogin}</p>
           <FirstLogin verb={words.first} needsKey />
         </div>
       )}
-      <form class="card stack" hidden={hasNobody} onSubmit={submit} aria-label={words.title}>
+      <form class="card stack" hidden={hasNoLogin} onSubmit={submit} aria-label={words.title}>
         <h1 class="line">
           <Mark /> Corral
         </h1>

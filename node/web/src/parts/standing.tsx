@@ -13,7 +13,7 @@ const words = speak(
       `The cluster has no leader. You see the state of ${time}. Changes are off until one is elected.`,
     retry: "Try now",
     others: "Other hosts:",
-    open: "Access control is off: whoever reaches this page administers the cluster.",
+    open: "Access control is off: every visitor of this page is an administrator.",
     turnOn: "Turn it on",
     hide: "Hide",
     warning: "Warning",
@@ -30,7 +30,7 @@ const words = speak(
   },
 );
 
-/** Short breaks are nobody's business. */
+/** Short breaks are not shown. */
 const PATIENCE = 2000;
 
 export function Standing() {
@@ -63,7 +63,7 @@ export function Standing() {
 
 const HIDDEN = "corral.open-warning";
 
-/** Say that everybody is an administrator; hidden until the browser is closed, if somebody wants so. */
+/** Say that everybody is an administrator; hidden until the browser is closed, if the user wants that. */
 export function OpenWarning() {
   const [isHidden, setHidden] = useState(inTab.get(HIDDEN) !== null);
   if (me.value?.security !== false || isHidden) return null;

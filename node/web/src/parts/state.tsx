@@ -1,4 +1,4 @@
-/** How a thing is, in a word and a shape: nobody has to tell colours apart. */
+/** How a thing is, in a word and a shape: colours are not needed. */
 import type { ListName, Lists } from "../api/store.ts";
 import { localTimes, speak } from "../words/index.ts";
 
