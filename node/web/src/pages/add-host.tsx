@@ -3,11 +3,12 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { get, post } from "../api/client.ts";
 import { clusterNow } from "../api/clock.ts";
 import { nameOf } from "../api/hosts.ts";
-import type { Host, RegistrationToken } from "../api/types.ts";
+import type { Cluster, Host, RegistrationToken } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
 import { ActionButton, Problem } from "../parts/action.tsx";
 import { Copyable, TextField } from "../parts/form.tsx";
 import { type Pairs, PairsField } from "../parts/inputs.tsx";
+import { useLoaded } from "../parts/loaded.ts";
 import { State } from "../parts/state.tsx";
 import { useTitle } from "../parts/title.ts";
 import { common } from "../words/common.ts";
@@ -20,7 +21,9 @@ const words = speak(
     customSays: "Any Linux machine with Docker",
     cloudSays: "Start it there, then paste the line",
     choices: "Where the host is",
-    needs: "It needs Docker, Python 3.11 and nftables. The other hosts must reach its ports 8080, 8090 and 51820.",
+    needs: (url: string) => `The new host needs Docker, Python 3.11 and nftables, and must reach ${url}.`,
+    ports: (overlay: number) =>
+      `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. “node join” has options for other ones.`,
     address: "Address for the other hosts",
     addressHint: "Only if the machine has several",
     paste: "Paste this line on the new host",
@@ -47,7 +50,9 @@ const words = speak(
     customSays: "任何装有 Docker 的 Linux 机器",
     cloudSays: "先在那里创建，再粘贴命令",
     choices: "主机在哪里",
-    needs: "需要 Docker、Python 3.11 和 nftables。其他主机必须能访问它的 8080、8090 和 51820 端口。",
+    needs: (url: string) => `新主机需要 Docker、Python 3.11 和 nftables，并且必须能访问 ${url}。`,
+    ports: (overlay: number) =>
+      `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。“node join” 的选项可以指定其他端口。`,
     address: "供其他主机使用的地址",
     addressHint: "仅当机器有多个地址时需要",
     paste: "在新主机上粘贴这行命令",
@@ -78,6 +83,8 @@ const SPANS = [
   ["always", null],
 ] as const;
 const CLOUDS = ["Amazon EC2", "Microsoft Azure", "DigitalOcean"];
+/** By the overlay of the cluster.  A new host takes the default ports, whichever ones the others have. */
+const OVERLAY_PORTS: Readonly<Record<string, number>> = { wireguard: 51820, vxlan: 4789 };
 
 export default function AddHost() {
   useTitle(words.title);
@@ -133,6 +140,8 @@ function Line({ token, onToken, reload }: LineProps) {
   const [address, setAddress] = useState("");
   const chosen = labels.filter(([name]) => name).map(([name, value]) => `${name}=${value}`);
   const url = (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
+  const cluster = useLoaded<Cluster>(`${listUrl("clusters")}/cluster?fields=overlay`).value;
+  const overlayPort = OVERLAY_PORTS[cluster?.overlay["mode"] ?? ""];
   return (
     <div class="add-host">
       <section class="stack">
@@ -155,7 +164,9 @@ function Line({ token, onToken, reload }: LineProps) {
         <Joined />
       </section>
       <section class="stack">
-        <p class="soft">{words.needs}</p>
+        <p class="soft">
+          {words.needs(url)} {overlayPort && words.ports(overlayPort)}
+        </p>
         <PairsField label={common.labels} value={labels} onChange={setLabels} />
         <TextField label={words.address} hint={words.addressHint} value={address} onChange={setAddress} isMono />
       </section>
