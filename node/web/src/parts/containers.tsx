@@ -1,12 +1,12 @@
 /** A list of containers, of an environment, a host or a service, with what can be done to each. */
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { get, post, remove } from "../api/client.ts";
 import type { Lists } from "../api/store.ts";
 import type { Container } from "../api/types.ts";
 import { inEnvironment, mayUse, schemas, store } from "../context.ts";
 import { common } from "../words/common.ts";
-import { speak } from "../words/index.ts";
+import { language, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { Menu, type MenuItem } from "./menu.tsx";
@@ -178,12 +178,14 @@ export function ContainerTable({ rows, without = [], name = "", empty, tools, ma
       </>
     ),
   };
+  // With the same columns, only rows that have changed are drawn again.
+  const columns = useMemo(() => [...columnsOf(without, mark), tool], [without.join(), mark, language.value]);
   return (
     <div class="containers">
       <Table
         label={common.containers}
         rows={rows}
-        columns={[...columnsOf(without, mark), tool]}
+        columns={columns}
         keyOf={(row) => row.id}
         textOf={(row) =>
           [nameOf(row), row.state, row.primaryIpAddress, hostName(row.hostId), imageOf(row), ownerOf(row)].join("\n")

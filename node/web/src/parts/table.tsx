@@ -60,17 +60,20 @@ function compare(a: string | number, b: string | number): number {
   return typeof a === "number" && typeof b === "number" ? a - b : collator.compare(String(a), String(b));
 }
 
-/** Sort rows, beginning with the last order: most of 10,000 rows stay where they are, so that this is much faster. */
+/** Sort rows, beginning with the last order: most of 10,000 rows stay where they are, and mostly all of them. */
 function useOrder<T>(rows: readonly T[], columns: readonly Column<T>[], sort: string): readonly T[] {
-  const last = useRef<number[]>([]);
+  const last = useRef({ values: [] as readonly (string | number)[], order: [] as readonly number[] });
   const by = columns.find((column) => column.id === sort.replace(/^-/, ""))?.by;
   if (!by) return rows;
   const values = rows.map(by);
-  const known = last.current.filter((place) => place < rows.length);
-  const order = [...known, ...[...rows.keys()].slice(known.length)];
-  order.sort((a, b) => compare(values[a] ?? "", values[b] ?? "") || a - b);
-  last.current = order;
-  const sorted = order.map((place) => rows[place] as T);
+  const before = last.current.values;
+  if (values.length !== before.length || values.some((value, place) => value !== before[place])) {
+    const known = last.current.order.filter((place) => place < rows.length);
+    const order = [...known, ...[...rows.keys()].slice(known.length)];
+    order.sort((a, b) => compare(values[a] ?? "", values[b] ?? "") || a - b);
+    last.current = { values, order };
+  }
+  const sorted = last.current.order.map((place) => rows[place] as T);
   return sort.startsWith("-") ? sorted.reverse() : sorted;
 }
 
@@ -145,24 +148,31 @@ function Body<T>({ rows, columns, keyOf }: Pick<Props<T>, "rows" | "columns" | "
     <tbody role="rowgroup" ref={body}>
       {from > 0 && <tr class="spacer" aria-hidden="true" style={{ height: `${from * height}px` }} />}
       {rows.slice(from, to).map((row, number) => (
-        <tr role="row" key={keyOf(row)} aria-rowindex={from + number + 2}>
-          {columns.map((column) => (
-            <td
-              role="cell"
-              key={column.id}
-              class={`${column.isNumber ? "number " : ""}${column.class ?? ""}`}
-              data-head={column.head}
-              data-column={column.id}
-            >
-              {column.cell(row)}
-            </td>
-          ))}
-        </tr>
+        <Row key={keyOf(row)} row={row} columns={columns} index={from + number + 2} />
       ))}
       {to < rows.length && (
         <tr class="spacer" aria-hidden="true" style={{ height: `${(rows.length - to) * height}px` }} />
       )}
     </tbody>
+  );
+}
+
+/** A component whose cells read signals is drawn again only if one of them or of its properties has changed. */
+function Row<T>({ row, columns, index }: { row: T; columns: readonly Column<T>[]; index: number }) {
+  return (
+    <tr role="row" aria-rowindex={index}>
+      {columns.map((column) => (
+        <td
+          role="cell"
+          key={column.id}
+          class={`${column.isNumber ? "number " : ""}${column.class ?? ""}`}
+          data-head={column.head}
+          data-column={column.id}
+        >
+          {column.cell(row)}
+        </td>
+      ))}
+    </tr>
   );
 }
 
@@ -195,7 +205,8 @@ function Head<T>({ column, sort, onSort }: { column: Column<T>; sort: string; on
 
 /** Return the first row to draw, the one after the last, and the height of a row. */
 function useVisible(body: { current: HTMLElement | null }, total: number): [number, number, number] {
-  const [range, setRange] = useState({ from: 0, to: SHORT, height: 40 });
+  // A few rows are enough to measure one, which happens before the first picture.
+  const [range, setRange] = useState({ from: 0, to: total > SHORT ? SPARE : SHORT, height: 40 });
   const isLong = total > SHORT;
   const look = () => {
     const place = body.current?.getBoundingClientRect();
