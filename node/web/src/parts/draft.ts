@@ -1,5 +1,5 @@
 /** What has been typed into a long form.  It survives reloads and the end of a session, and is asked about before it is lost. */
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { me } from "../context.ts";
 import { inTab } from "../memory.ts";
 import { leaving, place } from "../router.ts";
@@ -26,11 +26,12 @@ export function useDraft<T extends object>(name: string, first: T): Draft<T> {
   const [value, setValue] = useState<T>(() => ({ ...first, ...JSON.parse(inTab.get(key) ?? "{}") }));
   const [isChanged, setChanged] = useState(() => inTab.get(key) !== null);
   const [path] = useState(place.value.path);
-  useEffect(() => {
+  // Not after the next picture: a click may come before it.
+  useLayoutEffect(() => {
     // The page is still here for a moment after it was left.
     if (isChanged && place.value.path === path) leaving.value = ask;
   });
-  useEffect(
+  useLayoutEffect(
     () => () => {
       // The Back button does not ask, so it must not lose anything.
       if (leaving.value === ask) leaving.value = null;
