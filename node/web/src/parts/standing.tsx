@@ -30,8 +30,8 @@ const words = speak(
   },
 );
 
-/** Short breaks are not shown. */
-const PATIENCE = 2000;
+/** Short breaks are not shown.  A node waits a second itself before it says that it has no leader. */
+const PATIENCE = { lost: 2000, stale: 1000 };
 
 export function Standing() {
   const standing = store.value?.live.standing.value;
@@ -42,7 +42,7 @@ export function Standing() {
   useEffect(() => {
     setLong(false);
     if (since === null) return;
-    const timer = setTimeout(() => setLong(true), PATIENCE);
+    const timer = setTimeout(() => setLong(true), standing?.lostSince ? PATIENCE.lost : PATIENCE.stale);
     return () => clearTimeout(timer);
   }, [since === null]);
   if (!standing || since === null || !isLong || store.value?.isRefused.value) return null;
