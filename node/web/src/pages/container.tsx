@@ -160,7 +160,7 @@ function Head({ container }: { container: Container }) {
               ...menuItems({ ...container, actions: others }, setQuestion, act),
               !!container.actions["migrate"] && { label: moveTitle(), act: () => setWindow("move") },
               mayCreate("container") && { label: `${words.clone}…`, act: () => setWindow("clone") },
-              { label: copyAsTitle(), act: () => setWindow("copy") },
+              { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
             ]}
           >
             ⋯

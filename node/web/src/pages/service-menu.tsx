@@ -73,7 +73,7 @@ export function ServiceMenu({ service, isShort = false }: { service: Service; is
           !isShort && actions["restart"] ? { label: serviceWords.restart, act: () => restart(service) } : null,
           actions["update"] ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
           mayCreate("service") && runs ? { label: `${serviceWords.clone}…`, href: inEnvironment(copy) } : null,
-          { label: copyAsTitle(), act: () => setWindow("copy") },
+          { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
           actions["deactivate"] ? { label: `${common.stop}…`, act: () => setWindow("stop") } : null,
           actions["remove"] ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,
         ]}

@@ -132,7 +132,7 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
             mayCreate("dnsService")
               ? { label: words.addAlias, href: inEnvironment(`apps/add-alias?stackId=${stack.id}`) }
               : null,
-            { label: copyAsTitle(), act: () => setWindow("copy") },
+            { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
             deactivateservices && services.some((each) => each.actions["deactivate"])
               ? { label: `${common.stop}…`, act: () => setWindow("stop") }
               : null,

@@ -157,6 +157,7 @@ function Environments() {
   const items = usable.map((project) => ({
     label: project.name || project.id,
     isChecked: project === current,
+    isLocal: true,
     act: () => go(`/env/${project.id}/apps/stacks`),
   }));
   return (
@@ -176,7 +177,7 @@ function Account() {
   };
   const items = [
     { label: words.changePassword, act: () => setChanging(true) },
-    { label: words.logOut, act: () => void logOut() },
+    { label: words.logOut, isLocal: true, act: () => void logOut() },
   ];
   return (
     <>
@@ -192,6 +193,7 @@ function View() {
   const themes = (["system", "light", "dark"] as const).map((name) => ({
     label: words[name],
     isChecked: theme.value === name,
+    isLocal: true,
     act: () => setTheme(name),
   }));
   const languages = (
@@ -202,6 +204,7 @@ function View() {
   ).map(([name, label]) => ({
     label,
     isChecked: language.value === name,
+    isLocal: true,
     act: () => setLanguage(name),
   }));
   return (

@@ -4,15 +4,18 @@
  */
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
-import { Problem, useAction } from "./action.tsx";
+import { actionWords, Problem, useAction } from "./action.tsx";
 
 export interface MenuItem {
-  readonly label: ComponentChildren;
+  readonly label: string;
   /** One of both. */
   readonly href?: string;
   /** A change of the cluster returns its promise. */
   readonly act?: () => unknown;
+  /** Its `act` changes nothing in the cluster, so it works without a leader. */
+  readonly isLocal?: boolean;
   readonly isBad?: boolean;
   readonly isChecked?: boolean;
 }
@@ -84,8 +87,9 @@ export function Menu({ label, items, children, class: name = "button is-small", 
               {instead}
             </li>
           )}
+          {/* Items come and go with the state: the one under the pointer must not turn into another one. */}
           {shown.map((item, number) => (
-            <li key={number} role="none">
+            <li key={item.isChecked === undefined ? item.label : number} role="none">
               <Entry item={item} leave={leave} run={run} />
             </li>
           ))}
@@ -111,12 +115,16 @@ function Entry({ item, leave, run }: EntryProps) {
       </a>
     );
   }
-  const act = () => {
+  // Not `disabled`: the arrows could not pass it.
+  const isOff = !item.isLocal && isReadOnly.value;
+  const off = isOff ? { "aria-disabled": true, title: actionWords.noChanges } : {};
+  const act = (event: Event) => {
+    if (isOff) return event.stopPropagation();
     leave();
     if (item.act) void run(item.act);
   };
   return (
-    <button type="button" role={role} tabIndex={-1} class={item.isBad ? "bad" : ""} onClick={act} {...state}>
+    <button type="button" role={role} tabIndex={-1} class={item.isBad ? "bad" : ""} onClick={act} {...state} {...off}>
       {item.label}
     </button>
   );
