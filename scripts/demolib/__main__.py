@@ -10,6 +10,7 @@ import sys
 import time
 from contextlib import suppress
 
+from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Result, Stage, render_summary
 from scripts.demolib.steps import STEPS
 from scripts.demolib.worlds import LabWorld, LightWorld
@@ -45,6 +46,7 @@ def main() -> int:
     finally:
         if arguments.keep:
             print(f"\nthe hosts are still running; to look around:\n{world.entrance()}")
+            print(f"the login of the web pages is {ADMIN}, with the password '{PASSWORD}'")
         else:
             world.close()
     print(render_summary(results), f"in {time.monotonic() - started_at:.0f} s", flush=True)

@@ -5,7 +5,7 @@ import re
 
 from scripts.demolib.stage import FailedError, Stage
 
-ADMIN = "tonybai"
+ADMIN, PASSWORD = "tonybai", "a first day"
 TEAM = {"alice": "member", "bob": "restricted", "carol": "readonly"}
 """The first administrator is the environment's owner."""
 
@@ -15,7 +15,7 @@ TEAM = {"alice": "member", "bob": "restricted", "carol": "readonly"}
 
 def turn_access_control_on(stage: Stage) -> None:
     """The first administrator's login."""
-    stage.run("h1", f"echo 'a first day' | node access-control enable local --username {ADMIN} --password-stdin")
+    stage.run("h1", f"echo '{PASSWORD}' | node access-control enable local --username {ADMIN} --password-stdin")
     rows = stage.run("h1", "node account ls")
     stage.expect(f"{ADMIN} is an administrator", re.search(rf"^1a1 +{ADMIN} .*\badmin\b", rows, re.MULTILINE))
 
@@ -23,7 +23,7 @@ def turn_access_control_on(stage: Stage) -> None:
 def log_in(stage: Stage) -> None:
     """The same login, through the API."""
     url = f"{stage.world.url('h1')}/v1/token"
-    said = stage.run("h1", f"curl -s -d 'code={ADMIN}:a first day' {url} | grep -o '\"userType\":\"[a-z]*\"'")
+    said = stage.run("h1", f"curl -s -d 'code={ADMIN}:{PASSWORD}' {url} | grep -o '\"userType\":\"[a-z]*\"'")
     stage.expect("the API lets them in", said == '"userType":"admin"\n')
 
 

@@ -99,9 +99,13 @@ class LightWorld:
 
     def entrance(self) -> str:
         """Return how to look around in a world that is kept."""
+        # The last step kills the leader, and only lab hosts play its return.
+        for node in self._nodes.values():
+            if node.is_active() and not node.is_running():
+                self._processes.start(node)
         pages = f"{self._nodes[HOSTS[0]].url} has the web pages"
         lines = [f"{host}: export CORRAL_SOCKET={node.run}/api.sock" for host, node in self._nodes.items()]
-        end = "to end it: stop the three processes `python -m node.daemon` and remove the folder"
+        end = f"to end it: stop the processes that have {self._folder} in their command lines, and remove that folder"
         return "\n".join([pages, *lines, end])
 
     def run(self, host: str, line: str, timeout: float) -> "subprocess.CompletedProcess[str]":
