@@ -124,7 +124,11 @@ const columns = (onAsk: (question: Question) => void): readonly Column<Certifica
     cell: (row) => (
       <>
         <Expiry row={row} />
-        {row.transitioningMessage && <small class="soft"> {row.transitioningMessage}</small>}
+        {row.transitioningMessage && (
+          <p class="soft">
+            <small>{row.transitioningMessage}</small>
+          </p>
+        )}
       </>
     ),
   },

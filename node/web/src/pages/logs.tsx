@@ -28,6 +28,14 @@ export default function LogPage() {
   return (
     <>
       <div class="page-head">
+        {stackId && (
+          <nav class="crumb">
+            <a href={inEnvironment(`apps/stacks/${stackId}`)}>
+              {store.value?.row("environments", stackId)?.name ?? stackId}
+            </a>{" "}
+            <span class="soft">/</span>
+          </nav>
+        )}
         <h1>
           <a href={inEnvironment(page)}>{title}</a>
         </h1>

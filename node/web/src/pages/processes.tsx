@@ -1,12 +1,14 @@
 /** What the cluster is doing now, and why something has not finished. */
+import { nameOf } from "../api/hosts.ts";
 import type { ProcessInstance } from "../api/types.ts";
-import { clock } from "../context.ts";
+import { clock, inEnvironment, store } from "../context.ts";
 import { Problem } from "../parts/action.tsx";
 import { useLoaded } from "../parts/loaded.ts";
 import { type Column, Table } from "../parts/table.tsx";
 import { When } from "../parts/timeline.tsx";
 import { useTitle } from "../parts/title.ts";
 import { speak } from "../words/index.ts";
+import { servicePath } from "./service-menu.tsx";
 
 const words = speak(
   {
@@ -31,13 +33,29 @@ const words = speak(
   },
 );
 
+/** A name and a link if it is in the open environment; of others, only the id is known. */
+function Subject({ row: { resourceType, resourceId } }: { row: ProcessInstance }) {
+  const known = store.value;
+  const service = known?.row("services", resourceId);
+  const stack = known?.row("environments", service?.environmentId ?? resourceId);
+  const host = known?.row("hosts", resourceId);
+  // Ids say the type; the list of containers may be long, and is read only if it is needed.
+  const container = resourceId?.startsWith("1i") ? known?.row("containers", resourceId) : undefined;
+  if (service) return <a href={servicePath(service)}>{`${stack?.name ?? "…"}/${service.name}`}</a>;
+  if (stack) return <a href={inEnvironment(`apps/stacks/${stack.id}`)}>{stack.name}</a>;
+  if (host) return <a href={inEnvironment(`infra/hosts/${host.id}`)}>{nameOf(host)}</a>;
+  if (container)
+    return <a href={inEnvironment(`infra/containers/${container.id}`)}>{container.name || container.id}</a>;
+  return <>{`${resourceType} ${resourceId}`}</>;
+}
+
 const columns = (): readonly Column<ProcessInstance>[] => [
   { id: "what", head: words.what, class: "main", by: (row) => row.processName ?? "", cell: (row) => row.processName },
   {
     id: "which",
     head: words.which,
     by: (row) => row.resourceId ?? "",
-    cell: (row) => `${row.resourceType} ${row.resourceId}`,
+    cell: (row) => <Subject row={row} />,
   },
   {
     id: "since",

@@ -26,6 +26,7 @@ const words = speak(
     valueHint: "It is kept encrypted, and is never shown again.",
     valueKeep: "Leave it empty to keep the value.",
     version: "Version",
+    unused: "not used",
     bytes: (n: number) => count(n, "byte"),
     tooLarge: `A secret has at most ${MAX_KIB} KiB. Put larger files into a volume.`,
     restarts: "A new value restarts the containers that use it, one after the other in each service.",
@@ -42,6 +43,7 @@ const words = speak(
     valueHint: "值会加密保存，不会再次显示。",
     valueKeep: "留空则保留原值。",
     version: "版本",
+    unused: "未使用",
     bytes: (n: number) => `${n} 字节`,
     tooLarge: `密文最大为 ${MAX_KIB} KiB。更大的文件请放入卷中。`,
     restarts: "设置新值后，使用它的容器会重启；每个服务中的容器逐个重启。",
@@ -106,6 +108,7 @@ const uses = (service: Service, secret: Secret): boolean =>
 
 function Users({ row }: { row: Secret }) {
   const services = store.value?.rows("services").filter((service) => uses(service, row)) ?? [];
+  if (services.length === 0 && store.value?.isLoaded("services")) return <span class="soft">{words.unused}</span>;
   return (
     <span>
       {services.map((service, at) => (

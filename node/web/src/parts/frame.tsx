@@ -1,6 +1,6 @@
 /** The frame of every page: the menus, the environment, and the lines that warn. */
 import type { ComponentChildren } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { remove } from "../api/client.ts";
 import { forgetAll, inEnvironment, me, projects, schemas, store } from "../context.ts";
 import { go, place } from "../router.ts";
@@ -58,6 +58,12 @@ export function Frame({ children }: { children: ComponentChildren }) {
   const open =
     shown.find((section) => section.entries.some(isOpen)) ??
     shown.find(({ folder }) => folder && place.value.path.startsWith(inEnvironment(`${folder}/`)));
+  const entries = useRef<HTMLElement>(null);
+  // On a narrow screen, the open entry may be beyond the edge.
+  useEffect(() => {
+    const entry = entries.current?.querySelector("[aria-current]")?.getBoundingClientRect();
+    if (entry) entries.current?.scrollBy(entry.left + (entry.width - innerWidth) / 2, 0);
+  }, [place.value.path, open?.entries.length]);
   return (
     <>
       <a class="skip" href="#main">
@@ -83,7 +89,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
           </div>
         </div>
         {open && open.entries.length > 1 && (
-          <nav class="bar-sub" aria-label={labelOf(open)}>
+          <nav ref={entries} class="bar-sub" aria-label={labelOf(open)}>
             {open.entries.map((entry) => (
               <a key={entry.path} href={addressOf(entry)} {...(isOpen(entry) && { "aria-current": "page" as const })}>
                 {labelOf(entry)}
