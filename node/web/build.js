@@ -23,11 +23,23 @@ function bundleStyles() {
   return Buffer.from(transformSync(text, { loader: "css", minify: true, target: "es2022" }).code);
 }
 
+/** esbuild makes a file for each set of pages that share a module: let all pages share the common ones. */
+const shared = {
+  name: "shared",
+  setup({ onLoad }) {
+    onLoad({ filter: /\/src\/(main|pages\/[^/]+)\.tsx$/ }, ({ path }) => ({
+      contents: `${readFileSync(path, "utf8")}\nimport ${JSON.stringify(join(here, "src/shared.ts"))};`,
+      loader: "tsx",
+    }));
+  },
+};
+
 const bundled = await build({
   absWorkingDir: here,
   entryPoints: ["src/main.tsx"],
   bundle: true,
   splitting: true,
+  plugins: [shared],
   minify: true,
   format: "esm",
   target: "es2022",
