@@ -1,22 +1,25 @@
 """A browser, and a light cluster whose pages it opens.  Each test has a fresh profile; nothing may break the policy.
 
 A failed test leaves a picture.  Traces slow each step down: only `--last-failed` and CORRAL_TRACE=1 record them.
+CORRAL_DELAY_MS delays each answer to the browser, which brings races to light.
 """
 
 import os
 import shutil
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
 import pytest
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Error, Page, expect, sync_playwright
 
-from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
+from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, eventually
 
 NETWORK = "127.0.8"
-PATIENCE_MS = 20_000
+PATIENCE_MS = PATIENCE * 1000
 expect.set_options(timeout=PATIENCE_MS)
 EXPECTED = ("Failed to load resource", "WebSocket", "Framing ")
 """Begin what the browser says of requests that are refused, and of connections that break: tests cause both."""
@@ -29,6 +32,10 @@ FLAGS = (
     "--disable-component-update",
     "--disable-sync",
     "--no-first-run",
+    # Fewer processes, and no optimizing of scripts that run only once: a page opens with a quarter less work.
+    "--in-process-gpu",
+    "--enable-features=NetworkServiceInProcess2",
+    "--js-flags=--max-optimized-bytecode-size=0 --no-maglev --single-threaded-gc --min-semi-space-size=32",
     f"--host-resolver-rules={NAMES}",
 )
 PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
@@ -66,8 +73,16 @@ def profile(browser: Browser, faults: list[str], **options: Any) -> Iterator[Bro
         if message.type == "error" and not message.text.startswith(EXPECTED):
             faults.append(message.text)
 
+    def delay(page: Page) -> None:
+        session = page.context.new_cdp_session(page)
+        rates = {"offline": False, "downloadThroughput": -1, "uploadThroughput": -1}
+        session.send("Network.enable")
+        session.send("Network.emulateNetworkConditions", {"latency": int(os.environ["CORRAL_DELAY_MS"]), **rates})
+
     with browser.new_context(**usual | options) as context:
         context.set_default_timeout(PATIENCE_MS)
+        if os.environ.get("CORRAL_DELAY_MS"):
+            context.on("page", delay)
         context.on("console", note)
         context.on("weberror", lambda error: faults.append(str(error.error)))
         yield context
@@ -108,14 +123,21 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCl
         yield cluster
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(shared_cluster: LightCluster) -> LightCluster:
-    """Two hosts with access control off, without what other files have made; the first one leads."""
-    for node in shared_cluster.nodes:
+    """Two hosts with access control off, without what other tests have made; the first one leads."""
+    return emptied(shared_cluster)
+
+
+def emptied(cluster: LightCluster) -> LightCluster:
+    """Return the cluster once its hosts run, without stacks and containers."""
+    for node in cluster.nodes:
         if not node.is_running():
-            shared_cluster.start(node)
-    eventually(lambda: not _tidy(shared_cluster.nodes[0]), "the cluster is empty", step=0.2)
-    return shared_cluster
+            cluster.start(node)
+    eventually(lambda: not _tidy(cluster.nodes[0]), "the cluster is empty", step=0.1)
+    applied = cluster.nodes[0].cluster()["appliedIndex"]
+    eventually(lambda: cluster.nodes[1].cluster()["appliedIndex"] >= applied, "the other host knows that")
+    return cluster
 
 
 def _tidy(node: LightNode) -> bool:
@@ -141,6 +163,54 @@ def _tidy(node: LightNode) -> bool:
 def address_of(node: LightNode, path: str = "/") -> str:
     """Return a page's address by the host's name, as users know it."""
     return f"http://{node.name}:{node.api_port}{path}"
+
+
+def wait_state(node: LightNode, path: str, state: str) -> Any:
+    """Return a resource of the first environment, once this host knows it in a state."""
+
+    def look() -> Any:
+        row = node.ask("GET", f"{PROJECT}/{path}").body
+        return row if (row.get("state"), row.get("transitioning")) == (state, "no") else None
+
+    return eventually(look, f"{path} is {state}")
+
+
+def wait_for_event(page: Page, look: Callable[[], object], what: str) -> None:
+    """Wait for what a handler of the page's events notes: handlers run only during calls to the browser."""
+    eventually(lambda: page.evaluate("0") or look(), what)
+
+
+def drop_timers(page: Page, from_ms: int) -> None:
+    """Have timers of this length and longer never end.
+
+    What the page does all the same, it does in less time.  A stopwatch would measure the machine instead.
+    """
+    page.add_init_script(f"""for (const name of ["setTimeout", "setInterval"]) {{
+        const start = window[name].bind(window);
+        window[name] = (act, ms = 0) => (ms < {from_ms} ? start(act, ms) : 0);
+    }}""")
+
+
+@contextmanager
+def other_site(address: str, html: str, port: int = 0) -> Iterator[int]:
+    """Serve a page that is not ours; yields its port."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+            self.wfile.write(html.encode())
+
+        def log_message(self, format: str, *arguments: object) -> None:
+            """Say nothing."""
+
+    with ThreadingHTTPServer((address, port), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
 
 
 def findings_of(page: Page) -> list[str]:

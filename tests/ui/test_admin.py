@@ -42,7 +42,7 @@ def test_certificate_is_refused_with_the_wrong_key_and_taken_with_its_own(page: 
 
 
 def test_secret_is_typed_replaced_by_a_binary_file_and_deleted(page: Page, cluster: LightCluster) -> None:
-    node, url = cluster.nodes[0], "/v1/projects/1a5/secrets/1sec1/?action=compare"
+    node = cluster.nodes[0]
     page.goto(address_of(node, "/env/1a5/infra/secrets"))
     page.get_by_role("button", name="Add secret").click()
     form, row = page.get_by_role("dialog"), page.get_by_role("row", name="db-password")
@@ -50,6 +50,8 @@ def test_secret_is_typed_replaced_by_a_binary_file_and_deleted(page: Page, clust
     form.get_by_label("Value", exact=True).fill("密码")
     form.get_by_role("button", name="Add").click()
     row.get_by_role("button", name="More").click()
+    [secret] = node.ask("GET", "/v1/projects/1a5/secrets?name=db-password").body["data"]
+    url = f"/v1/projects/1a5/secrets/{secret['id']}/?action=compare"
     assert node.ask("POST", url, {"value": "5a+G56CB"}).body["equal"]
     page.get_by_role("menuitem", name="Edit").click()
     expect(form.get_by_label("Value", exact=True)).to_be_empty()
@@ -88,7 +90,7 @@ def test_cluster_page_tells_who_leads_and_checks_the_hosts(page: Page, cluster: 
     expect(page.get_by_role("row", name="h1")).to_contain_text("leader")
     expect(page.get_by_role("row", name="h2")).to_contain_text("alive")
     page.get_by_role("button", name="Check now").click()
-    expect(page.get_by_text("checks passed")).to_be_visible(timeout=60_000)
+    expect(page.get_by_text("checks passed")).to_be_visible()
 
 
 def test_help_names_the_release_and_leads_to_the_command_line(page: Page, cluster: LightCluster) -> None:

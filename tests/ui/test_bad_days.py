@@ -1,69 +1,45 @@
 """What goes wrong around the pages: the host is gone, another site asks, the browser's clock is off."""
 
 import re
-import threading
-from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
-from tests.ui.conftest import NETWORK, address_of
+from tests.ui.conftest import NETWORK, address_of, other_site
 
 STACKS = "/env/1a5/apps/stacks"
 PROJECT = "/v1/projects/1a5"
-LATE = 30_000
-"""The page waits up to 10 s between two tries."""
 
 
-def test_page_of_a_dead_host_says_so_and_catches_up_when_it_returns(page: Page, cluster: LightCluster) -> None:
+def test_dead_host_is_told_of_by_its_own_page_and_by_others_until_it_returns(page: Page, cluster: LightCluster) -> None:
     first, second = cluster.nodes
     made = first.ask("POST", f"{PROJECT}/environments", {"name": "old"}).body["id"]
-    page.goto(address_of(second, f"{STACKS}?kept=1"))
+    # Until then, the page does not know the other host.
+    with page.expect_request_finished(lambda request: "/hosts?" in request.url):
+        page.goto(address_of(second, f"{STACKS}?kept=1"))
     expect(page.get_by_role("link", name="old")).to_be_visible()
-    # Until then, the page may not know the other host.
-    page.wait_for_load_state("networkidle")
+    hosts = page.context.new_page()
+    hosts.goto(address_of(first, "/env/1a5/infra/hosts"))
+    row = hosts.get_by_role("row").filter(has=hosts.get_by_role("link", name="h2"))
+    expect(row.get_by_text("active", exact=True)).to_be_visible()
     cluster.kill(second)
-    expect(page.get_by_text("has not answered since")).to_be_visible(timeout=LATE)
+    expect(page.get_by_text("has not answered since")).to_be_visible()
     expect(page.get_by_role("link", name=first.name)).to_have_attribute("href", re.compile(f"{first.address}.*kept=1"))
     first.ask("DELETE", f"{PROJECT}/environments/{made}")
     first.ask("POST", f"{PROJECT}/environments", {"name": "new"})
+    expect(row.get_by_text(re.compile("no answer|does not answer"))).to_be_visible()
     cluster.start(second)
-    expect(page.get_by_text("has not answered since")).to_have_count(0, timeout=LATE)
-    expect(page.locator("main")).to_contain_text("new")
+    expect(row.get_by_text("active", exact=True)).to_be_visible()
+    expect(page.get_by_text("has not answered since")).to_have_count(0)
+    expect(page.get_by_role("link", name="new", exact=True)).to_be_visible()
     expect(page.get_by_role("link", name="old")).to_have_count(0)
 
 
-class OtherSite(BaseHTTPRequestHandler):
-    """A page with an empty frame."""
-
-    def do_GET(self) -> None:
-        """Return it."""
-        self.send_response(200)
-        self.send_header("Content-Type", "text/html")
-        self.end_headers()
-        self.wfile.write(b"<iframe></iframe>")
-
-    def log_message(self, format: str, *arguments: object) -> None:
-        """Say nothing."""
-
-
-@pytest.fixture
-def other_site() -> Iterator[str]:
-    """The address of a page that is not ours."""
-    with ThreadingHTTPServer((f"{NETWORK}.5", 0), OtherSite) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://h5:{server.server_port}/"
-        server.shutdown()
-
-
-def test_page_of_another_site_changes_nothing_and_shows_nothing(
-    page: Page, cluster: LightCluster, other_site: str
-) -> None:
+def test_page_of_another_site_changes_nothing_and_shows_nothing(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     target = address_of(node)
-    page.goto(other_site)
+    with other_site(f"{NETWORK}.5", "<iframe></iframe>") as port:
+        page.goto(f"http://h5:{port}/")
     send = "url => fetch(url, { method: 'POST', mode: 'no-cors', body: '{\"name\":\"stolen\"}' }).then(() => 'sent')"
     assert page.evaluate(send, f"{target}{PROJECT[1:]}/environments") == "sent"
     names = [row["name"] for row in node.ask("GET", f"{PROJECT}/environments").body["data"]]

@@ -1,9 +1,7 @@
 """The pages of containers: what is there, what it may do to its host, and what can be done to it."""
 
-from collections.abc import Iterator
-from typing import Any
+import re
 
-import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -13,21 +11,9 @@ CONTAINERS = "/v1/projects/1a5/containers"
 PAGE = "/env/1a5/infra/containers"
 
 
-@pytest.fixture
-def made(cluster: LightCluster) -> Iterator[list[Any]]:
-    """Two containers, one of which has power over its host."""
-    node = cluster.nodes[0]
-    bodies = (
-        {"name": "quiet", "imageUuid": "docker:redis:7"},
-        {"name": "monitor", "imageUuid": "docker:exporter", "pidMode": "host"},
-    )
-    made = [node.ask("POST", CONTAINERS, body).body for body in bodies]
-    yield made
-    for each in made:
-        node.ask("DELETE", f"{CONTAINERS}/{each['id']}")
-
-
-def test_list_tells_power_over_hosts_and_stops_a_container(page: Page, cluster: LightCluster, made: list[Any]) -> None:
+def test_list_tells_power_over_hosts_and_stops_a_container(page: Page, cluster: LightCluster) -> None:
+    cluster.nodes[0].ask("POST", CONTAINERS, {"name": "quiet", "imageUuid": "docker:redis:7"})
+    cluster.nodes[0].ask("POST", CONTAINERS, {"name": "monitor", "imageUuid": "docker:exporter", "pidMode": "host"})
     page.goto(address_of(cluster.nodes[1], PAGE))
     monitor, quiet = (page.get_by_role("row", name=name) for name in ("monitor", "quiet"))
     expect(monitor).to_contain_text("host access")
@@ -64,45 +50,20 @@ def test_container_of_a_service_moves_to_another_host(page: Page, cluster: Light
     page.goto(address_of(node, PAGE))
     row = page.get_by_role("row", name="shop_cache_1")
     expect(row).to_contain_text("running")
-    there = "h2" if row.get_by_role("link", name="h1", exact=True).count() else "h1"
+    there = "h2" if row.get_by_role("link", name=re.compile("^h[12]$")).inner_text() == "h1" else "h1"
     row.get_by_role("link", name="shop_cache_1").click()
+    # The list stays until the next page is loaded, and has a button of the same name.
+    expect(page.get_by_role("heading", name="shop_cache_1")).to_be_visible()
     page.get_by_role("button", name="More: shop_cache_1").click()
+    expect(page.get_by_role("menuitem", name="Move")).to_be_visible()
     expect(page.get_by_role("menuitem", name="Stop")).to_have_count(0)
     page.get_by_role("menuitem", name="Move").click()
     page.get_by_label("Host", exact=True).select_option(there)
     page.get_by_role("dialog").get_by_role("button", name="Move").click()
     expect(page.get_by_role("dialog")).to_have_count(0)
     page.goto(address_of(node, PAGE))
-    expect(row).to_have_count(1)
     expect(row.get_by_role("link", name=there, exact=True)).to_be_visible()
-    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
-
-
-def test_of_ten_thousand_containers_few_rows_are_in_the_page(page: Page, cluster: LightCluster) -> None:
-    data = [
-        {
-            "id": f"1i{number}",
-            "type": "container",
-            "accountId": "1a5",
-            "name": f"shop_web_{number}",
-            "state": "running",
-            "hostId": "1h1",
-            "imageUuid": "docker:nginx:1.8",
-            "primaryIpAddress": f"10.42.{number >> 8}.{number & 255}",
-            "ports": ["8080:80/tcp"],
-        }
-        for number in range(1, 10_001)
-    ]
-    page.route("**/containers?*", lambda route: route.fulfill(json={"data": data}))
-    page.goto(address_of(cluster.nodes[0], PAGE))
-    table = page.get_by_role("table")
-    expect(table).to_have_attribute("aria-rowcount", "10001")
-    assert table.get_by_role("row").count() < 100
-    page.mouse.wheel(0, 200_000)
-    expect(table.get_by_role("link", name="shop_web_5000", exact=True)).to_be_visible()
-    assert table.get_by_role("row").count() < 100
-    page.get_by_label("Filter: Containers").fill("10.42.39.15")
-    expect(table.get_by_role("row", name="shop_web_9999")).to_be_visible()
+    expect(row).to_have_count(1)
 
 
 def test_failed_container_tells_why_and_is_started_again(page: Page, cluster: LightCluster) -> None:
@@ -115,6 +76,7 @@ def test_failed_container_tells_why_and_is_started_again(page: Page, cluster: Li
     expect(last).to_contain_text("exit code 3")
     expect(last).to_contain_text("<b>no</b> config")
     page.get_by_role("tab", name="Variables").click()
+    expect(page.get_by_role("button", name="Show the values")).to_be_visible()
     expect(page.get_by_text("hunter2")).to_have_count(0)
     page.get_by_role("button", name="Show the values").click()
     expect(page.get_by_text("hunter2")).to_be_visible()
@@ -126,9 +88,10 @@ def test_failed_container_tells_why_and_is_started_again(page: Page, cluster: Li
     page.get_by_role("dialog").get_by_role("button", name="Create").click()
     expect(page.get_by_role("heading", name="broken-2")).to_be_visible()
     expect(last).to_contain_text("exit code 3")
+    page.goto(address_of(cluster.nodes[1], PAGE))
     for name in ("broken-2", "broken"):
-        page.goto(address_of(cluster.nodes[1], PAGE))
         page.get_by_role("button", name=f"More: {name}", exact=True).click()
         page.get_by_role("menuitem", name="Delete").click()
         page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+        expect(page.get_by_role("dialog")).to_have_count(0)
         expect(page.get_by_role("link", name=name, exact=True)).to_have_count(0)

@@ -6,22 +6,41 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, Page, Request, expect
+from playwright.sync_api import Browser, Page, expect
 
 from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
-from tests.ui.conftest import PATIENCE_MS, address_of, findings_of, profile
+from tests.ui.conftest import address_of, emptied, findings_of, profile
 
 WEB = ROOT / "node" / "web"
 ROUTES = re.findall(r'path: "(/[^"]+)",\s+load', (WEB / "src" / "routes.ts").read_text())
 CHINESE = re.compile(r"[\u4e00-\u9fff]")
 GO = "(path) => { history.pushState(null, '', path); dispatchEvent(new PopStateEvent('popstate')) }"
+COUNT_REQUESTS = """{
+    const send = fetch;
+    window.requests = { begun: 0, ended: 0 };
+    window.fetch = (...given) => {
+        requests.begun++;
+        const answer = send(...given);
+        answer.then((each) => each.clone().blob()).catch(() => {}).then(() => requests.ended++);
+        return answer;
+    };
+}"""
+SETTLE = """async () => {
+    const picture = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
+    for (let quiet = 0, before = -1; quiet < 3; before = requests.ended) {
+        await picture();
+        quiet = requests.begun === before ? quiet + 1 : 0;
+    }
+    return true;
+}"""
+"""Waits for three pictures without a request: effects, which ask for more, run after a picture."""
 LONG = "a-name-that-is-as-long-as-people-really-make-them-in-the-end"
 
 
 @pytest.fixture(scope="module")
-def node(cluster: LightCluster) -> LightNode:
+def node(shared_cluster: LightCluster) -> LightNode:
     """A cluster with one of everything, some of it with a long name."""
-    node, project = cluster.nodes[0], "/v1/projects/1a5"
+    node, project = emptied(shared_cluster).nodes[0], "/v1/projects/1a5"
     stack = node.ask("POST", f"{project}/environments", {"name": LONG}).body["id"]
     launch = {"imageUuid": f"docker:registry.example.com:5000/{LONG}:1", "ports": ["10086:80"]}
     wish = {"name": LONG, "environmentId": stack, "scale": 2, "startOnCreate": True, "launchConfig": launch}
@@ -35,17 +54,9 @@ class Tab:
 
     def __init__(self, page: Page, node: LightNode) -> None:
         self.page = page
-        self._open: set[Request] = set()
-        self._requests = 0
-        page.on("request", self._begin)
-        page.on("requestfinished", lambda request: self._open.discard(request))
-        page.on("requestfailed", lambda request: self._open.discard(request))
+        page.add_init_script(COUNT_REQUESTS)
         page.goto(address_of(node))
         expect(page.get_by_role("link", name=LONG).first).to_be_visible()
-
-    def _begin(self, request: Request) -> None:
-        self._open.add(request)
-        self._requests += 1
 
     def show(self, path: str) -> None:
         """Go to a page by way of none, and wait until it has all that it asks for."""
@@ -53,12 +64,7 @@ class Tab:
         expect(self.page.locator("main > .empty > h2")).to_be_visible()
         self.page.evaluate(GO, path)
         expect(self.page.locator("main h1")).to_be_visible()
-        for _ in range(PATIENCE_MS // 100):
-            before, was_busy = self._requests, bool(self._open)
-            self.page.evaluate("new Promise((done) => requestAnimationFrame(() => setTimeout(done, 100)))")
-            if not was_busy and self._requests == before:
-                return
-        pytest.fail(f"{path} does not stop loading: {self._open}")
+        self.page.wait_for_function(SETTLE)
 
 
 @pytest.fixture(scope="module")

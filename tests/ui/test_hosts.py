@@ -7,24 +7,22 @@ from pathlib import Path
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster, LightNode
-from tests.ui.conftest import NETWORK, address_of
+from tests.ui.conftest import NETWORK, address_of, wait_state
 
 HOSTS = "/env/1a5/infra/hosts"
 
 
-def run_service(node: LightNode, name: str, scale: int, **fields: object) -> str:
-    """Start a service in a stack of its own; returns the id of the stack."""
+def run_service(node: LightNode, name: str, scale: int, **fields: object) -> None:
+    """Start a service in a stack of its own."""
     stack = node.ask("POST", "/v1/projects/1a5/environments", {"name": name}).body["id"]
     launch = {"imageUuid": "docker:nginx", **fields}
-    wanted = {"name": "web", "environmentId": stack, "scale": scale, "launchConfig": launch}
-    service = node.ask("POST", "/v1/projects/1a5/services", wanted).body
-    node.ask("POST", f"/v1/projects/1a5/services/{service['id']}/?action=activate")
-    return str(stack)
+    wanted = {"name": "web", "environmentId": stack, "scale": scale, "startOnCreate": True, "launchConfig": launch}
+    assert node.ask("POST", "/v1/projects/1a5/services", wanted).status == 201
 
 
 def test_host_is_drained_and_taken_back_while_one_looks_on(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
-    stack = run_service(node, "drained", 2)
+    run_service(node, "shop", 2)
     page.goto(address_of(node, HOSTS))
     row = page.get_by_role("row").filter(has=page.get_by_role("link", name="h2"))
     expect(row.get_by_role("img", name="1 running")).to_be_visible()
@@ -34,8 +32,7 @@ def test_host_is_drained_and_taken_back_while_one_looks_on(page: Page, cluster: 
     expect(row.get_by_text("drained")).to_be_visible()
     expect(row.get_by_text("no containers")).to_be_visible()
     row.get_by_role("button", name="End the drain").click()
-    expect(row.get_by_text("active")).to_be_visible()
-    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
+    expect(row.get_by_text("active", exact=True)).to_be_visible()
 
 
 def test_page_of_a_host_shows_what_it_uses_now(page: Page, cluster: LightCluster) -> None:
@@ -53,6 +50,7 @@ def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -
         expect(page.get_by_text("The new host must know the name h1.")).to_be_visible()
         page.get_by_label("Address of the cluster").fill(first.url)
         page.get_by_role("button", name="Save").click()
+        expect(page.get_by_text(f"must reach {first.url}.")).to_contain_text("UDP 8090 and 51820")
         page.get_by_label("Name 1").fill("owner")
         page.get_by_label("Value 1").fill("the shop")
         line = page.get_by_text(f"node join {first.url}").inner_text()
@@ -84,29 +82,27 @@ def test_changes_of_one_environment_never_show_in_a_tab_of_another(page: Page, c
     node.ask("POST", f"/v1/projects/{other}/environments", {"name": "own"})
     expect(page.get_by_role("link", name="own")).to_be_visible()
     assert page.evaluate("window.foreign") == []
-    node.ask("DELETE", f"/v1/projects/{other}")
-    for host_id in ("1h1", "1h2"):
-        node.ask("PUT", f"/v1/projects/1a5/hosts/{host_id}", {"description": ""})
 
 
 def test_volume_is_listed_with_the_container_that_uses_it(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     wanted = {"name": "db", "imageUuid": "docker:redis", "dataVolumes": ["files:/data:ro"], "requestedHostId": "1h1"}
     container = node.ask("POST", "/v1/projects/1a5/containers", wanted).body["id"]
+    # Volumes are read again only now and then.
+    wait_state(node, f"containers/{container}", "running")
     page.goto(address_of(node, "/env/1a5/infra/volumes"))
     row = page.get_by_role("row").filter(has_text="files")
     expect(row.get_by_role("link", name="db")).to_be_visible()
     expect(row).to_contain_text("/data read-only")
     row.get_by_role("link", name="h1").click()
     page.get_by_role("tab", name="Volumes").click()
-    expect(page.get_by_role("row").filter(has_text="files")).to_be_visible()
-    node.ask("DELETE", f"/v1/projects/1a5/containers/{container}")
+    expect(row).to_be_visible()
 
 
 def test_hosts_are_evened_out_after_the_moves_were_shown(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     node.ask("POST", "/v1/projects/1a5/hosts/1h2/?action=deactivate")
-    stack = run_service(node, "uneven", 4)
+    run_service(node, "uneven", 4)
     page.goto(address_of(node, HOSTS))
     rows = [page.get_by_role("row").filter(has=page.get_by_role("link", name=name)) for name in ("h1", "h2")]
     expect(rows[0].get_by_role("img", name="4 running")).to_be_visible()
@@ -119,12 +115,11 @@ def test_hosts_are_evened_out_after_the_moves_were_shown(page: Page, cluster: Li
     dialog.get_by_role("button", name="Move 2 containers").click()
     for row in rows:
         expect(row.get_by_role("img", name="2 running")).to_be_visible()
-    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
 
 
 def test_map_shows_what_runs_where_and_on_which_port(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
-    stack = run_service(node, "mapped", 1, ports=["10086:80"])
+    run_service(node, "mapped", 1, ports=["10086:80"])
     page.goto(address_of(node, "/env/1a5/map"))
     boxes = [page.get_by_role("region", name=name, exact=True) for name in ("h1", "h2")]
     expect(boxes[0].or_(boxes[1]).get_by_role("link", name="mapped/web")).to_have_count(1)
@@ -132,9 +127,9 @@ def test_map_shows_what_runs_where_and_on_which_port(page: Page, cluster: LightC
     page.get_by_label("Filter").fill("mapped")
     expect(boxes[0].or_(boxes[1])).to_have_count(1)
     page.get_by_role("tab", name="Links").click()
+    expect(boxes[0].or_(boxes[1])).to_have_count(0)
     page.get_by_role("link", name="mapped/web").click()
     expect(page.get_by_role("heading", name="web")).to_be_visible()
-    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
 
 
 def test_host_is_examined_from_its_page(page: Page, cluster: LightCluster) -> None:
@@ -142,14 +137,3 @@ def test_host_is_examined_from_its_page(page: Page, cluster: LightCluster) -> No
     page.get_by_role("button", name="Examine this host").click()
     expect(page.get_by_text("h1 has looked at it from outside.")).to_be_visible()
     expect(page.get_by_role("listitem").filter(has_text="clock")).to_be_visible()
-
-
-def test_host_that_is_down_says_so_with_the_reason(page: Page, cluster: LightCluster) -> None:
-    first, second = cluster.nodes
-    page.goto(address_of(first, HOSTS))
-    row = page.get_by_role("row").filter(has=page.get_by_role("link", name="h2"))
-    expect(row.get_by_text("active")).to_be_visible()
-    cluster.kill(second)
-    expect(row.get_by_text(re.compile("no answer|does not answer"))).to_be_visible()
-    cluster.start(second)
-    expect(row.get_by_text("active")).to_be_visible()

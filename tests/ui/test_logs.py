@@ -1,36 +1,44 @@
 """Logs in the browser: long ones, those of several containers, and hostile ones."""
 
-from collections.abc import Iterator
-from typing import Any
-
-import pytest
 from playwright.sync_api import Locator, Page, WebSocketRoute, expect
 
-from scripts.lightlib.cluster import LightCluster
-from tests.ui.conftest import address_of
+from scripts.lightlib.cluster import LightCluster, run_node
+from tests.ui.conftest import address_of, wait_state
 
 PROJECT = "/v1/projects/1a5"
 HOSTILE = "<img src=x onerror=alert(1)>"
-LONG = f"seq 100000; printf '\\033[31mred\\033[0m {HOSTILE}\\n'; echo oops >&2; sleep 1d"
-
-
-@pytest.fixture
-def talker(cluster: LightCluster) -> Iterator[Any]:
-    """A container that has written 100,002 lines."""
-    node = cluster.nodes[0]
-    body = {"name": "talker", "imageUuid": "docker:busybox", "command": ["sh", "-c", LONG]}
-    made = node.ask("POST", f"{PROJECT}/containers", body).body
-    yield made
-    node.ask("DELETE", f"{PROJECT}/containers/{made['id']}")
+LONG = f"seq 100000 >/proc/1/fd/1; printf '\\033[31mred\\033[0m {HOSTILE}\\n' >/proc/1/fd/1; echo oops >/proc/1/fd/2"
+WATCH = """(log) => {
+    window.seen = { mostLines: 0, mostChanges: 0 };
+    let changes = 0;
+    new MutationObserver((all) => {
+        seen.mostLines = Math.max(seen.mostLines, log.querySelectorAll(".log-line").length);
+        seen.mostChanges = Math.max(seen.mostChanges, (changes += all.length));
+    }).observe(log, { subtree: true, childList: true });
+    const picture = () => {
+        changes = 0;
+        if (!log.textContent.includes("oops")) requestAnimationFrame(picture);
+    };
+    picture();
+}"""
+"""Notes how much the page draws for one picture: if that is little, it answers at once."""
 
 
 def lines_in_page(log: Locator) -> int:
     return log.locator(".log-line").count()
 
 
-def test_long_log_is_read_searched_and_taken_along(page: Page, cluster: LightCluster, talker: Any) -> None:
-    page.goto(address_of(cluster.nodes[1], f"/env/1a5/infra/container-log?instanceId={talker['id']}"))
+def test_long_log_is_followed_searched_and_taken_along(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    body = {"name": "talker", "imageUuid": "docker:busybox", "command": ["sh", "-c", "echo ready; sleep 1d"]}
+    talker = node.ask("POST", f"{PROJECT}/containers", body).body["id"]
+    wait_state(node, f"containers/{talker}", "running")
+    page.goto(address_of(node, f"/env/1a5/infra/container-log?instanceId={talker}"))
     log = page.get_by_role("log")
+    expect(log).to_contain_text("ready")
+    log.evaluate(WATCH)
+    ran = run_node("exec", "--url", node.url, "talker", "sh", "-c", LONG)
+    assert ran.code == 0, ran.err
     # Lines are still being written, the slower the busier the machine is: only a log that stands still is a fault.
     while not log.get_by_text("oops").count():
         shown = log.text_content() or ""
@@ -40,7 +48,9 @@ def test_long_log_is_read_searched_and_taken_along(page: Page, cluster: LightClu
     expect(log.get_by_text(HOSTILE)).to_be_visible()
     expect(log.get_by_text("red", exact=True)).to_have_class("is-red")
     expect(page.get_by_text("10,000 lines")).to_be_visible()
-    assert lines_in_page(log) < 100
+    seen = page.evaluate("seen")
+    assert seen["mostLines"] < 100
+    assert seen["mostChanges"] < 500
 
     log.hover()
     page.mouse.wheel(0, -60_000)
@@ -53,11 +63,15 @@ def test_long_log_is_read_searched_and_taken_along(page: Page, cluster: LightClu
     page.get_by_role("button", name="Newest lines").click()
     expect(log.get_by_text("oops")).to_be_in_viewport()
 
+    page.get_by_label("Which output").select_option("Without errors")
+    expect(log.locator(".log-line").last).to_contain_text(HOSTILE)
     page.get_by_label("Which output").select_option("Errors only")
     expect(log.locator(".log-line")).to_have_text(["oops"])
     with page.expect_download() as download:
         page.get_by_role("link", name="Download").click()
-    assert len(download.value.path().read_text().splitlines()) == 100_000
+    lines = download.value.path().read_text().splitlines()
+    assert lines[:-2] == [str(number) for number in range(3, 100_001)]
+    assert lines[-1] == "oops"
 
 
 def test_log_goes_on_after_a_break_without_doubles(page: Page, cluster: LightCluster) -> None:
@@ -78,10 +92,10 @@ def test_log_goes_on_after_a_break_without_doubles(page: Page, cluster: LightClu
     expect(log.get_by_text("second")).to_have_count(2)
     expect(log.get_by_text("choir_voice_1")).to_have_count(2)
 
+    wait_state(node, f"services/{service['id']}", "active")
     connections[0].close()
     container = node.ask("GET", f"{PROJECT}/containers?name=choir_voice_1").body["data"][0]
     node.ask("POST", f"{PROJECT}/containers/{container['id']}/?action=restart", {})
     expect(log.get_by_text("second")).to_have_count(3)
     expect(log.get_by_text("first")).to_have_count(3)
     assert len(connections) == 2
-    node.ask("DELETE", f"{PROJECT}/environments/{stack['id']}")

@@ -5,8 +5,9 @@ import shlex
 
 from playwright.sync_api import Page, expect
 
+from node.assembly import TIMING
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
-from tests.ui.conftest import address_of
+from tests.ui.conftest import address_of, drop_timers
 
 SERVICES = "/v1/projects/1a5/services"
 STACKS = "/v1/projects/1a5/environments"
@@ -70,6 +71,7 @@ def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page
     page.keyboard.press("Backspace")
     page.keyboard.type("9")
     expect(page.get_by_role("table", name="What changes: 1 change")).to_contain_text("nginx:1.8")
+    expect(page.get_by_role("button", name="Upgrade")).to_be_enabled()
     page.keyboard.press("Enter")
     expect(page.get_by_role("heading", name="odd", exact=True)).to_be_visible()
     after = service_named(cluster, "odd")
@@ -106,18 +108,34 @@ def test_error_is_shown_at_its_field_in_a_group_that_opens(page: Page, cluster: 
     expect(page.get_by_label("Memory at most")).to_have_accessible_description(re.compile("whole number"))
 
 
-def test_text_is_kept_while_the_cluster_has_no_leader_and_over_a_reload(page: Page, cluster: LightCluster) -> None:
+def test_changes_are_off_and_text_is_kept_while_the_cluster_has_no_leader(page: Page, cluster: LightCluster) -> None:
     first, second = cluster.nodes
+    first.ask("POST", STACKS, {"name": "web"})
+    listing = page.context.new_page()
+    listing.goto(address_of(second, "/env/1a5/apps/stacks"))
+    listing.get_by_role("button", name="More: web").click()
+    delete = listing.get_by_role("menuitem", name="Delete")
+    expect(delete).to_be_enabled()
+    # The banner is due 3 s after the leader's death, and the host takes its part of them to notice it.
+    drop_timers(page, round((3 - TIMING.election_timeout - TIMING.election_spread) * 1000))
     page.goto(address_of(second, "/env/1a5/apps/add-service"))
     page.get_by_label("Image").fill("redis:3")
-    create = page.get_by_role("button", name="Create")
+    create, banner = page.get_by_role("button", name="Create"), page.get_by_text("The cluster has no leader")
     expect(create).to_be_enabled()
-    cluster.stop(first)
-    expect(page.get_by_text("The cluster has no leader")).to_be_visible()
+    page.evaluate("window.isSamePage = true")
+    cluster.kill(first)
+    expect(banner).to_be_visible()
     expect(create).to_be_disabled()
+    expect(delete).to_be_disabled()
+    delete.press("Enter")
+    expect(listing.get_by_role("menuitem", name="Add service")).to_be_enabled()
     page.get_by_label("Image").fill("redis:3.2")
     cluster.start(first)
+    expect(banner).to_have_count(0)
     expect(create).to_be_enabled()
+    expect(delete).to_be_enabled()
+    expect(page.get_by_label("Image")).to_have_value("redis:3.2")
+    assert page.evaluate("window.isSamePage")
     page.reload()
     expect(page.get_by_label("Image")).to_have_value("redis:3.2")
     page.get_by_role("button", name="Create").click()
@@ -129,11 +147,12 @@ def test_leaving_asks_before_text_is_lost_and_back_keeps_it(page: Page, cluster:
     page.get_by_role("link", name="Add service").click()
     page.get_by_label("Image").fill("redis")
     page.go_back()
-    expect(page.get_by_role("heading", name="Stacks")).to_be_visible()
+    expect(page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
     page.go_forward()
     expect(page.get_by_label("Image")).to_have_value("redis")
     page.once("dialog", lambda dialog: dialog.dismiss())
     page.get_by_role("link", name="Applications").click()
+    assert page.evaluate("location.pathname").endswith("/add-service")
     expect(page.get_by_label("Image")).to_have_value("redis")
     page.once("dialog", lambda dialog: dialog.accept())
     page.get_by_role("link", name="Applications").click()

@@ -5,11 +5,19 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from scripts.lightlib.cluster import LightCluster, LightNode, eventually
-from tests.ui.conftest import address_of
+from scripts.lightlib.cluster import LightCluster, LightNode, eventually, free_port, run_node
+from tests.ui.conftest import address_of, drop_timers, other_site, wait_for_event, wait_state
 
 PROJECT = "/v1/projects/1a5"
 PORT = 10086
+COUNT_RUNNING = """() => {
+    const count = (row) => [row.querySelector("a").textContent, row.querySelectorAll(".fence > .is-good").length];
+    const note = () => running.push(Object.fromEntries([...document.querySelectorAll("tbody > tr")].map(count)));
+    window.running = [];
+    new MutationObserver(note).observe(document.body, { subtree: true, childList: true, attributes: true });
+    note();
+}"""
+"""Notes after each change of a stack's page how many containers of each service it shows as running."""
 
 
 class Shop:
@@ -31,6 +39,7 @@ class Shop:
 
     def act(self, service: str, action: str, fields: dict[str, Any] | None = None) -> None:
         """Do something by the API, as a colleague or a script does."""
+        wait_state(self.nodes[0], f"services/{service}", "active")
         answer = self.nodes[0].ask("POST", f"{PROJECT}/services/{service}?action={action}", fields or {})
         assert answer.status < 300, answer.body
 
@@ -49,12 +58,8 @@ class Shop:
 
 
 @pytest.fixture
-def shop(cluster: LightCluster) -> Any:
-    shop = Shop(cluster)
-    yield shop
-    node, path = shop.nodes[0], f"{PROJECT}/environments/{shop.id}"
-    node.ask("DELETE", path)
-    eventually(lambda: node.ask("GET", path).body["removed"], "its name and its ports are free again")
+def shop(cluster: LightCluster) -> Shop:
+    return Shop(cluster)
 
 
 def rows_of(page: Page, label: str = "Containers") -> Locator:
@@ -70,23 +75,29 @@ def test_one_container_more_goes_to_the_other_host(page: Page, shop: Shop) -> No
     page.get_by_role("button", name="One more container").click()
     expect(page.get_by_text("asked")).to_be_visible()
     expect(page.get_by_role("textbox", name="Scale")).to_have_value("1")
-    eventually(lambda: page.evaluate("0") or held, "the change is on its way")[0].continue_()
+    wait_for_event(page, lambda: held, "the change is on its way")
+    held[0].continue_()
     expect(rows_of(page).filter(has_text="running")).to_have_count(2)
     expect(rows_of(page).filter(has_text="h1")).to_have_count(1)
     expect(rows_of(page).filter(has_text="h2")).to_have_count(1)
     expect(page.get_by_text("2 of 2 run")).to_be_visible()
 
 
-def test_scale_is_typed_and_follows_what_others_change(page: Page, shop: Shop) -> None:
+def test_scale_is_typed_and_follows_what_others_change_within_a_second(page: Page, shop: Shop) -> None:
     service = shop.add_service("web")
+    drop_timers(page, 500)
     page.goto(shop.page_of(service))
     scale = page.get_by_role("textbox", name="Scale")
     scale.fill("3")
     scale.press("Enter")
     expect(rows_of(page).filter(has_text="running")).to_have_count(3)
-    shop.nodes[1].ask("PUT", f"{PROJECT}/services/{service}", {"scale": 2})
-    expect(scale).to_have_value("2")
-    expect(rows_of(page)).to_have_count(2)
+    for count in (2, 4):
+        # What `rancher-compose scale` sends (tests/clients/rancher_compose.py), to the other host.
+        wait_state(shop.nodes[1], f"services/{service}", "active")
+        assert shop.nodes[1].ask("PUT", f"/v1/services/{service}", {"scale": count}).status < 300
+        expect(scale).to_have_value(str(count))
+        expect(rows_of(page)).to_contain_text(["running"] * count)
+        expect(rows_of(page)).to_have_count(count)
 
 
 def test_upgrade_keeps_old_containers_until_it_is_finished(page: Page, shop: Shop) -> None:
@@ -122,7 +133,6 @@ def test_earlier_version_runs_again(page: Page, shop: Shop) -> None:
     page.goto(shop.page_of(service, "versions"))
     expect(rows_of(page, "Versions").filter(has_text="runs now")).to_have_count(1)
     shop.upgrade(service, "nginx:1.9")
-    expect(page.get_by_role("button", name="Finish")).to_be_visible()
     page.get_by_role("button", name="Finish").click()
     page.get_by_role("button", name="Go back to it").click()
     dialog = page.get_by_role("dialog")
@@ -133,6 +143,7 @@ def test_earlier_version_runs_again(page: Page, shop: Shop) -> None:
 
 def test_page_says_why_no_host_fits_until_one_does(page: Page, shop: Shop) -> None:
     first = shop.add_service("first", scale=2, ports=[f"{PORT}:80"])
+    wait_state(shop.nodes[0], f"services/{first}", "active")
     second = shop.add_service("second", ports=[f"{PORT}:80"])
     page.goto(shop.page_of(second))
     page.get_by_role("link", name="Why not, host by host").click()
@@ -173,14 +184,38 @@ def test_newest_line_of_a_log_is_in_the_window(page: Page, shop: Shop) -> None:
 
 
 def test_service_that_replaces_another_takes_over_live(page: Page, shop: Shop) -> None:
-    old, new = shop.add_service("old", scale=2), shop.add_service("new", scale=0)
+    node = shop.nodes[0]
+    old, _ = shop.add_service("old", scale=2), shop.add_service("new", scale=0, ports=[f"{PORT}:80"])
     page.goto(shop.page_of())
-    services = rows_of(page, "Services")
-    expect(services.filter(has_text="old").get_by_role("img", name="2 containers: 2 running")).to_be_visible()
-    strategy = {"toServiceId": new, "finalScale": 2, "intervalMillis": 100}
-    shop.act(old, "upgrade", {"toServiceStrategy": strategy})
-    expect(services.filter(has_text="new").get_by_role("img", name="2 containers: 2 running")).to_be_visible()
-    expect(services.filter(has_text="old").get_by_text("no containers")).to_be_visible()
+    expect(rows_of(page, "Services")).to_have_count(2)
+    page.evaluate(COUNT_RUNNING)
+    wait_state(node, f"services/{old}", "active")
+    eventually(lambda: page.evaluate("running.at(-1)") == {"old": 2, "new": 0}, "the old ones run")
+    page.evaluate("running.splice(0, running.length - 1)")
+    # The port leaves no place for the second new container: half way, the upgrade waits for the other host.
+    node.ask("POST", f"{PROJECT}/hosts/1h2?action=deactivate")
+    wait_state(node, "hosts/1h2", "inactive")
+    ran = run_node("service", "replace", "--url", node.url, "--no-wait", "--interval", "0.1", "shop/old", "shop/new")
+    assert ran.code == 0, ran.err
+    eventually(lambda: page.evaluate("running.at(-1)") == {"old": 1, "new": 1}, "half of them are replaced")
+    node.ask("POST", f"{PROJECT}/hosts/1h2?action=activate")
+    expect(rows_of(page, "Services").filter(has_text="old").get_by_text("no containers")).to_be_visible()
+    seen = page.evaluate("running")
+    assert seen[-1] == {"old": 0, "new": 2}
+    assert min(each["old"] + each["new"] for each in seen) == 2
+
+
+def test_endpoint_opens_what_listens_there_in_a_tab_of_its_own(page: Page, shop: Shop) -> None:
+    # Containers in memory listen nowhere: a server at the published port of the host takes that part.
+    port = free_port("0.0.0.0")
+    service = shop.add_service("web", ports=[f"{port}:80"])
+    [endpoint] = eventually(lambda: wait_state(shop.nodes[0], f"services/{service}", "active")["publicEndpoints"], "up")
+    page.goto(shop.page_of(service))
+    with other_site(endpoint["ipAddress"], "<h1>Welcome to nginx!</h1>", port):
+        with page.context.expect_page() as opened:
+            page.get_by_role("link", name=f":{port} ↗").click()
+        expect(opened.value.get_by_role("heading")).to_have_text("Welcome to nginx!")
+    assert opened.value.evaluate("[window.opener, document.referrer]") == [None, ""]
 
 
 def test_stack_is_renamed_by_keyboard(page: Page, shop: Shop) -> None:
@@ -229,6 +264,7 @@ def test_service_is_found_scaled_and_finished_by_keyboard(page: Page, shop: Shop
     expect(page.get_by_role("option", selected=True)).to_contain_text("shop/typed")
     page.keyboard.press("Enter")
     more = page.get_by_role("button", name="One more container")
+    expect(page.get_by_role("heading", name="typed", exact=True)).to_be_visible()
     expect(page.get_by_text("1 of 1 run")).to_be_visible()
     tab_to(more)
     for scale in (2, 3):
@@ -261,6 +297,7 @@ def test_back_forward_and_reload_keep_tab_and_filter(page: Page, shop: Shop) -> 
     expect(page.locator(f"a[href^='{endpoint}']").first).to_be_visible()
     page.get_by_role("tab", name="Versions").click()
     page.keyboard.type("gc")
+    expect(page.get_by_role("heading", name="Containers", level=1)).to_be_visible()
     page.get_by_label("Filter: Containers").press_sequentially("kept_2")
     page.go_back()
     expect(page.get_by_role("tab", selected=True)).to_contain_text("Versions")

@@ -4,14 +4,14 @@ import re
 
 from playwright.sync_api import Page, expect
 
-from scripts.lightlib.cluster import LightCluster, LightNode
-from tests.ui.conftest import address_of, findings_of
+from scripts.lightlib.cluster import LightCluster
+from tests.ui.conftest import address_of, findings_of, wait_state
 
 
 def test_first_visit_leads_to_the_stacks_of_the_first_environment(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0]))
     expect(page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
-    assert page.url.endswith("/env/1a5/apps/stacks")
+    expect(page).to_have_url(re.compile("/env/1a5/apps/stacks$"))
     expect(page.get_by_text("No stacks yet")).to_be_visible()
 
 
@@ -28,7 +28,7 @@ def test_stack_made_elsewhere_appears_and_goes_without_a_reload(page: Page, clus
 def test_stack_is_added_and_deleted_by_hand(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[1], "/env/1a5/apps/stacks"))
     page.get_by_role("link", name="Add stack").click()
-    page.get_by_label("Name").fill("shop")
+    page.get_by_label("Name", exact=True).fill("shop")
     page.get_by_role("button", name="Create").click()
     expect(page).to_have_url(re.compile("/apps/stacks/1e"))
     page.goto(address_of(cluster.nodes[1], "/env/1a5/apps/stacks"))
@@ -64,7 +64,7 @@ def test_stack_is_added_from_files_once_their_error_is_corrected(page: Page, clu
     assert not findings_of(page)
     assert not node.ask("GET", "/v1/projects/1a5/environments?name=files").body["data"]
     page.get_by_role("button", name="Create").click()
-    expect(page.get_by_role("row", name="web")).to_contain_text("nginx:1.8")
+    expect(page.get_by_role("region", name="Services").get_by_role("row", name="web")).to_contain_text("nginx:1.8")
     expect(page.get_by_role("button", name="Start all")).to_be_visible()
     expect(page.get_by_role("group").filter(has_text="without effect")).to_contain_text("build")
     node.ask("DELETE", f"/v1/projects/1a5/environments/{page.url.rpartition('/')[2]}")
@@ -75,6 +75,8 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     node = cluster.nodes[0]
     wish = {"name": "again", "dockerCompose": COMPOSE, "environment": {"TAG": "1.8"}, "startOnCreate": True}
     stack = node.ask("POST", "/v1/projects/1a5/environments", wish).body["id"]
+    [web] = node.ask("GET", f"/v1/projects/1a5/environments/{stack}/services").body["data"]
+    wait_state(node, f"services/{web['id']}", "active")
     page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
     page.get_by_role("button", name="More: again").click()
     page.get_by_role("menuitem", name="Upgrade from files").click()
@@ -83,14 +85,13 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     plan = page.get_by_role("region", name="Plan")
     expect(plan.get_by_role("table", name="What changes: 1 change")).to_contain_text(re.compile("1.8.*1.9"))
     # The plan does not follow this change of a colleague, but it is not applied any more.
-    [web] = node.ask("GET", f"/v1/projects/1a5/environments/{stack}/services").body["data"]
     link = {"serviceLink": {"serviceId": web["id"], "name": "itself"}}
     assert node.ask("POST", f"/v1/projects/1a5/services/{web['id']}?action=addservicelink", link).status < 300
     page.get_by_role("button", name="Upgrade", exact=True).click()
     expect(page.get_by_role("alert")).to_contain_text("look at the new plan")
     expect(plan.get_by_role("table", name="What changes: 2 changes")).to_contain_text("web:itself")
     page.get_by_role("button", name="Upgrade", exact=True).click()
-    expect(page.get_by_role("row", name="web")).to_contain_text("nginx:1.9")
+    expect(page.get_by_role("region", name="Services").get_by_role("row", name="web")).to_contain_text("nginx:1.9")
     expect(page.get_by_role("button", name="Finish")).to_be_visible()
     node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
     expect(page.get_by_text("There is no such stack")).to_be_visible()
@@ -122,9 +123,3 @@ def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("checkbox")).to_have_count(1)
     expect(page.get_by_role("link", name="two")).to_be_visible()
-    node.ask("DELETE", f"/v1/projects/1a5/environments/{_id_of(node, 'two')}")
-
-
-def _id_of(node: LightNode, name: str) -> str:
-    rows = node.ask("GET", f"/v1/projects/1a5/environments?name={name}&state=active").body["data"]
-    return str(rows[0]["id"])
