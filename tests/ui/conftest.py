@@ -32,9 +32,8 @@ FLAGS = (
     "--disable-component-update",
     "--disable-sync",
     "--no-first-run",
-    # Fewer processes, and no optimizing of scripts that run only once: a page opens with a quarter less work.
+    # One process less, and no optimizing of scripts that run only once.
     "--in-process-gpu",
-    "--enable-features=NetworkServiceInProcess2",
     "--js-flags=--max-optimized-bytecode-size=0 --no-maglev --single-threaded-gc --min-semi-space-size=32",
     f"--host-resolver-rules={NAMES}",
 )
