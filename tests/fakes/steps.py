@@ -85,11 +85,6 @@ class StepClock(trio.abc.Instrument):
             self.took[what] = min(took, self.took.get(what, took))
             self._longest, self._began = outer, time.thread_time()
 
-    def allow_for_slowness(self, what: str, took: float) -> float:
-        """Count a step that was too long as on a usual processor; return the least that it has taken."""
-        self.took[what] = min(self.took[what], took / slowness())
-        return self.took[what]
-
     def check(self) -> None:
         """Print the longest steps, and fail with the names of those that are too long."""
         longest = sorted(self.took.items(), key=lambda pair: pair[1], reverse=True)

@@ -81,7 +81,7 @@ class Trial:
             with self.clock.measuring(name) as took:
                 response = await self.client.raw(method, url, data)
             self.replica.take_back()
-            if took() <= LONGEST or self.clock.allow_for_slowness(name, took()) <= LONGEST:
+            if took() <= LONGEST:
                 break
         assert response.status < 500, (name, response.body[:300])
         return response.body
