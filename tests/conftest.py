@@ -28,6 +28,17 @@ SECOND_LAB = (
     "test_refusals.py",
 )
 """End-to-end tests that take about half of the time: they have a lab of their own if two processes share the work."""
+LONGEST = (
+    "node/api/test_steps.py",
+    "sim/test_simulate.py",
+    "sim/test_read_only.py",
+    "e2e/test_chaos.py",
+    "light/test_failpoints.py",
+    "light/test_releases.py",
+    "light/test_chaos.py",
+    "light/test_disk.py",
+)
+"""Files that take minutes."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -52,8 +63,14 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out tests of the other kind whose file was named, and begin with the long ones."""
     items[:] = [item for item in items if not _is_left_out(item.path, config)]
-    # What begins last keeps a processor waiting.
-    items.sort(key=lambda item: item.path.parent.name == "light")
+    items.sort(key=_turn_of)
+
+
+def _turn_of(item: pytest.Item) -> int:
+    """Return 0 for what shares a lab or a browser, 1 for long files, 2 for others: the last keep a processor idle."""
+    if any(item.path.match(each) for each in LONGEST):
+        return 1
+    return 0 if item.path.parent.name in ("e2e", "live", "ui") else 2
 
 
 def pytest_collection_finish() -> None:
@@ -76,6 +93,6 @@ class ByLab(LoadScopeScheduling):  # type: ignore[misc]
     def _split_scope(self, nodeid: str) -> str:
         path = Path(nodeid.partition("::")[0])
         folder = path.parent.name
-        if folder == "e2e":
+        if folder == "e2e" and path.name != "test_chaos.py":  # That has hosts of its own.
             return "e2e-2" if path.name in SECOND_LAB else "e2e-1"
         return folder if folder in ("live", "ui") else str(path)

@@ -1,4 +1,4 @@
-"""A short chaos on lab hosts of its own, which are gone again before the other end-to-end tests bring up theirs."""
+"""A short chaos on lab hosts of its own."""
 
 import random
 import subprocess

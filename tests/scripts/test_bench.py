@@ -56,10 +56,15 @@ def test_help_says_what_is_measured_and_how_to_be_quick(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_unknown_flag_is_wrong_usage_and_measures_nothing(name: str) -> None:
-    done = subprocess.run([BENCH / name, "--slow"], capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 2
-    assert "--slow" in done.stderr
+def test_unknown_flag_is_wrong_usage_and_measures_nothing(
+    name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    program = load(name, monkeypatch)
+    monkeypatch.setattr(sys, "argv", [name, "--slow"])
+    with pytest.raises(SystemExit) as end:
+        program.main()
+    assert end.value.code == 2
+    assert "--slow" in capsys.readouterr().err
 
 
 # The closing line
