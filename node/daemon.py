@@ -6,12 +6,9 @@ STOP_TIMEOUT, unless the disk or the kernel hangs.  Containers, the overlay and 
 
 if __name__ == "__main__":
     # Before the other imports, which take a while: a signal in that time must not cause a traceback.
-    import gc
-
     from node.startup_signals import catch_signals
 
     catch_signals()
-    gc.disable()  # Until `run_node` has loaded all: the collector would take a tenth of the time, and find little.
 
 import argparse
 import errno
@@ -167,7 +164,8 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
     daemon.  So does a part that fails to start, and an error that means that this host cannot run.
     """
     parts = assemble(identity, folder, options)
-    _start_collector()
+    # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
+    gc.freeze()
     stop = trio.Event()
     operations = NodeOperations(parts, stop)
     try:
@@ -198,12 +196,6 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
     finally:
         parts.base.store.close()
     _report_slow_steps(watchdog)
-
-
-def _start_collector() -> None:
-    """Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load."""
-    gc.freeze()
-    gc.enable()
 
 
 async def _remove_folders(folder: DataFolder, options: Options) -> None:
