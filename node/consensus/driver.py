@@ -138,6 +138,7 @@ class Consensus(LocalReplica):
         self._commit_on_disk, self._caught_up = Index(0), CaughtUp()
         self._saving_since = inf
         """When the present write began; inf if there is none, or if it saves a term or a vote."""
+        self._until_write = trio.lowlevel.ParkingLot()
         self._stale_since: int | None = None
         self._disk, self._core, self._clocks = DiskFailure(), CoreFailure(), Clocks()
         self.on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None
@@ -264,7 +265,9 @@ class Consensus(LocalReplica):
         """Send keepalives while a write takes long, so that a slow disk causes no election."""
         task_status.started()
         while True:
-            await trio.sleep(self._timing.heartbeat_interval)
+            if self._saving_since == inf:
+                await self._until_write.park()  # An idle node saves nothing, and need not wake up for this.
+            await trio.sleep(self._timing.heartbeat_interval / 2)
             if 0 <= trio.current_time() - self._saving_since < DISK_PATIENCE:
                 for each in raft.keepalives():
                     self._transport.send(each.to, encode_message(each.message))
@@ -465,6 +468,7 @@ class Consensus(LocalReplica):
         """
         ready, write = durable_before(output), partial(self._storage.write, output, commit)
         self._saving_since = trio.current_time() if output.hard is None else inf
+        self._until_write.unpark_all()
         try:
             await (beside(write, partial(self._machine.apply, ready)) if len(ready) > 1 else write())
         finally:
