@@ -43,7 +43,7 @@ from node.host.resolvers import HostResolvers
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.usage import Usages
-from node.joining.addresses import AddressUnclear, local_interfaces, pick_advertise_address
+from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
@@ -435,11 +435,10 @@ def _make_overlay_loop(
 def _address_finder(options: Options) -> Callable[[Identity], str | None]:
     def find(identity: Identity) -> str | None:
         """Return the address that this host has now, or None if that is unclear."""
-        interfaces = local_interfaces()
-        if not options.has_overlay or any(identity.address in each.addresses for each in interfaces):
+        if not options.has_overlay or has_address(identity.address):
             return identity.address
         try:
-            return pick_advertise_address(interfaces, None, overlay_network=identity.overlay_network).address
+            return pick_advertise_address(local_interfaces(), None, overlay_network=identity.overlay_network).address
         except AddressUnclear:
             return None
 

@@ -137,6 +137,11 @@ def local_interfaces() -> tuple[Interface, ...]:
     return tuple(Interface(name, tuple(found), _mtu(name), name in default) for name, found in addresses.items())
 
 
+def has_address(address: str) -> bool:
+    """Whether this host has an address; much cheaper than `local_interfaces`, which reads a file for each container."""
+    return any(address == own for _, own in (_ipv6_addresses() if ":" in address else _ipv4_addresses()))
+
+
 def _ipv4_addresses() -> list[tuple[str, str]]:
     # struct ifreq is 16 bytes of name and a union of 24 that begins with a sockaddr_in on 64-bit Linux.
     size = 16 + 24 if struct.calcsize("P") == 8 else 16 + 16

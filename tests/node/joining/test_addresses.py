@@ -8,6 +8,7 @@ from node.joining.addresses import (
     Interface,
     Route,
     find_overlaps,
+    has_address,
     local_interfaces,
     local_routes,
     parse_routes,
@@ -93,3 +94,9 @@ def test_this_hosts_interfaces_include_loopback() -> None:
     assert "127.0.0.1" in loopback.addresses
     assert loopback.mtu > 1500
     assert isinstance(local_routes(), tuple)
+
+
+def test_this_host_has_the_addresses_of_its_interfaces_and_no_others() -> None:
+    loopback = next(each for each in local_interfaces() if each.name == "lo")
+    assert all(map(has_address, loopback.addresses))
+    assert not any(map(has_address, ("198.51.100.77", "2001:db8::77", "")))
