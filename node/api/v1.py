@@ -263,7 +263,8 @@ class Api:
         if isinstance(body, Response):
             exchange.is_html = False
             return body
-        return _json(status, await encode_in_pieces(body))
+        may_be_large = "data" in body or "include" in query
+        return _json(status, await encode_in_pieces(body) if may_be_large else msgspec.json.encode(body))
 
     async def _answer_join(self, asked: Asked, urls: Urls) -> Response | None:
         """Return what a joining host must know about the cluster."""

@@ -82,6 +82,8 @@ class Link:
     """The child's field that refers to the parent after a POST to this link."""
     prepare: Callable[[Call, Any], Iterator[None]] | None = None
     """Computes with pauses what `follow` needs, if that can take long.  Then every row has the link."""
+    exists: Callable[[Any], bool] | None = None
+    """Says whether a row has the link, where that costs much less than `follow`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -215,15 +215,20 @@ def _stats(path: str, kind: str, what: str) -> Callable[[Call, Any], Access | No
     """Return a `follow` function for stats; which containers or hosts they cover is determined while connected."""
 
     def follow(call: Call, row: Any) -> Access | None:
-        is_gone = getattr(row, "removed", None) is not None
         end = row.seen.external_id or "" if isinstance(row, Container) else ""
-        return None if is_gone else Access(f"{path}{end}", {STATS: {"kind": kind, "id": row.id, "of": what}})
+        return Access(f"{path}{end}", {STATS: {"kind": kind, "id": row.id, "of": what}}) if _is_there(row) else None
 
     return follow
 
 
+def _is_there(row: Any) -> bool:
+    return getattr(row, "removed", None) is None
+
+
 def _links(kind: str, **paths: tuple[str, str]) -> tuple[Link, ...]:
-    return tuple(Link(name, "statsAccess", _stats(path, kind, what)) for name, (path, what) in paths.items())
+    return tuple(
+        Link(name, "statsAccess", _stats(path, kind, what), exists=_is_there) for name, (path, what) in paths.items()
+    )
 
 
 CONTAINER_LINKS = _links("container", stats=("stats/", "containers"), containerStats=("containerstats/", "containers"))

@@ -20,8 +20,6 @@ MAX_CHUNK_LINE = 256
 
 _REQUEST_LINE = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,32}) ([!-~]++) HTTP/([0-9]\.[0-9])\Z")
 _FIELD_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]++\Z")
-_CONTROL = re.compile(r"[\0\v\f]|\r(?!\n)|(?<!\r)\n")
-"""Characters that some parsers take for the end of a line or of a text."""
 _BARE_END = re.compile(rb"(?<!\r)\n")
 _DIGITS = re.compile(r"[0-9]{1,18}\Z")
 _CHUNK_LINE = re.compile(rb"([0-9A-Fa-f]{1,8})(?:[ \t]*+;[^\r\n]*+)?\Z")
@@ -68,7 +66,7 @@ class Head:
 def parse_head(data: bytes) -> Head:
     """Parse a head, given without the final empty line."""
     text = data.decode("latin-1")
-    if _CONTROL.search(text) is not None:
+    if _has_control(text):
         raise InvalidFraming("a line of the head ends without CR LF, or holds a control character")
     first, *lines = text.split("\r\n")
     line = _REQUEST_LINE.match(first)
@@ -83,6 +81,12 @@ def parse_head(data: bytes) -> Head:
     if hosts > 1 or (not hosts and line[3] != "1.0"):
         raise InvalidFraming("a request has one Host header")
     return Head(line[1], line[2], line[3], fields, _length_of(fields, line[3]))
+
+
+def _has_control(text: str) -> bool:
+    """Whether a head has characters, besides CR LF, that some parsers take for the end of a line or of a text."""
+    rest = text.replace("\r\n", "")
+    return "\r" in rest or "\n" in rest or "\0" in rest or "\v" in rest or "\f" in rest
 
 
 def _parse_field(line: str) -> tuple[str, str]:
@@ -112,7 +116,7 @@ def render_head(status: int, fields: Iterable[tuple[str, str]] = ()) -> bytes:
     """Render an answer's head; ValueError for line breaks or control characters in a field."""
     lines = [f"HTTP/1.1 {status} {_REASONS.get(status, '')}", *(f"{name}: {value}" for name, value in fields)]
     text = "\r\n".join(lines)
-    if text.count("\n") != len(lines) - 1 or _CONTROL.search(text) is not None:
+    if text.count("\n") != len(lines) - 1 or _has_control(text):
         raise ValueError("a header field of the answer has a line break or a control character")
     return text.encode("latin-1") + b"\r\n\r\n"
 

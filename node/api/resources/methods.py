@@ -92,7 +92,9 @@ async def read_one(call: Call, definition: Definition, text: str, params: Params
     require(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     only = chosen_fields(call, definition, values_named(params, "fields"))
-    return await render_whole(call, definition, row, values_named(params, "include"), ResourceWriter(), only=only)
+    if includes := values_named(params, "include"):
+        return await render_whole(call, definition, row, includes, ResourceWriter(), only=only)
+    return render(call, definition, row, only=only)
 
 
 async def read_link(call: Call, definition: Definition, text: str, name: str, params: Params) -> Json | Response:

@@ -159,7 +159,8 @@ def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
     if definition is PROJECT:
         return {**links, **_project_links(call, self_url)}
     for link, path in _visible_links(definition, call.role, _is_ruling(call)):
-        if link.many or link.prepare is not None or link.follow(call, row) is not None:
+        is_certain = link.many or link.prepare is not None
+        if is_certain or (link.follow(call, row) is not None if link.exists is None else link.exists(row)):
             links[link.name] = f"{self_url}/{path}"
     for file in definition.files:
         links[file.name] = f"{self_url}/{file.name.lower()}"
