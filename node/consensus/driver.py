@@ -9,7 +9,6 @@ error is replaced in the same way.
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from math import inf
 from random import Random
 
 import trio
@@ -24,6 +23,7 @@ from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
 from node.consensus.disk_failure import DiskFailure, stand_in, transfer_on_failure
 from node.consensus.group import Group
 from node.consensus.inbox import Inbox
+from node.consensus.keepalives import Keepalives
 from node.consensus.local_replica import LocalReplica
 from node.consensus.output_order import durable_before, is_durable, split_sends
 from node.consensus.pause_detector import PauseDetector
@@ -70,8 +70,6 @@ MAX_STEPS_WITHOUT_TIMER = 8
 INPUTS_PER_STEP = 256
 SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
-DISK_PATIENCE = 2.0
-"""Seconds for which a leader sends keepalives while it waits for its disk.  Then another voter may lead."""
 log = logging.getLogger("corral.consensus")
 
 
@@ -136,9 +134,7 @@ class Consensus(LocalReplica):
         self.quotas, self.supervisor = machine.quotas, Supervisor()
         self._group_listeners: list[Callable[[], None]] = []
         self._commit_on_disk, self._caught_up = Index(0), CaughtUp()
-        self._saving_since = inf
-        """When the present write began; inf if there is none, or if it saves a term or a vote."""
-        self._until_write = trio.lowlevel.ParkingLot()
+        self._keepalives = Keepalives(self._timing.heartbeat_interval)
         self._stale_since: int | None = None
         self._disk, self._core, self._clocks = DiskFailure(), CoreFailure(), Clocks()
         self.on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None
@@ -247,7 +243,8 @@ class Consensus(LocalReplica):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.supervisor.run, "state check", self._group.state_check.run)
                 nursery.start_soon(self.supervisor.run, "quotas", self.quotas.run)
-                nursery.start_soon(self.supervisor.run, "keepalive", partial(self._keep_alive, raft))
+                keep_alive = partial(self._keepalives.run, partial(self._send_keepalives, raft))
+                nursery.start_soon(self.supervisor.run, "keepalive", keep_alive)
                 nursery.start_soon(self.supervisor.run, "timer", self._alarm.run)
                 while not self.crash_loop.bars():
                     await self._wait_for_input()
@@ -261,16 +258,9 @@ class Consensus(LocalReplica):
             failed = first_error(errors)
         return failed
 
-    async def _keep_alive(self, raft: Raft, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Send keepalives while a write takes long, so that a slow disk causes no election."""
-        task_status.started()
-        while True:
-            if self._saving_since == inf:
-                await self._until_write.park()  # An idle node saves nothing, and need not wake up for this.
-            await trio.sleep(self._timing.heartbeat_interval / 2)
-            if 0 <= trio.current_time() - self._saving_since < DISK_PATIENCE:
-                for each in raft.keepalives():
-                    self._transport.send(each.to, encode_message(each.message))
+    def _send_keepalives(self, raft: Raft) -> None:
+        for each in raft.keepalives():
+            self._transport.send(each.to, encode_message(each.message))
 
     def _suspend(self, raft: Raft, error: StoreFailedError) -> None:
         """Stop taking part in the group.
@@ -467,12 +457,12 @@ class Consensus(LocalReplica):
         A single entry is applied after the write: it would only delay the disk's thread and the replies.
         """
         ready, write = durable_before(output), partial(self._storage.write, output, commit)
-        self._saving_since = trio.current_time() if output.hard is None else inf
-        self._until_write.unpark_all()
+        if output.hard is None:  # Until a term or a vote is saved, nothing may be sent.
+            self._keepalives.begin_write()
         try:
             await (beside(write, partial(self._machine.apply, ready)) if len(ready) > 1 else write())
         finally:
-            self._saving_since = inf
+            self._keepalives.end_write()
         self._commit_on_disk = commit
 
     def _note_events(self, raft: Raft, output: Output) -> None:

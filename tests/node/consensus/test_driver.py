@@ -19,7 +19,8 @@ from node.commands import (
     encode_proposal,
 )
 from node.consensus.commit_notifier import HOLD
-from node.consensus.driver import DISK_PATIENCE, Consensus
+from node.consensus.driver import Consensus
+from node.consensus.keepalives import DISK_PATIENCE
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.consensus.snapshots import EVERY_BYTES
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
