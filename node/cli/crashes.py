@@ -91,7 +91,9 @@ class Watch:
 
     def _is_over(self, row: Json, now: float) -> bool:
         each = str(row.get("id"))
-        patience = START_PATIENCE if _run_of(row) in self.at_rest and row["state"] == "starting" else PATIENCE
+        # The first end of one that was there before may be a restart, as for a secret with a new value.
+        may_be_stopped = _run_of(row) in self.at_rest or not (self.is_new or self.restarts[each])
+        patience = START_PATIENCE if may_be_stopped and row["state"] == "starting" else PATIENCE
         has_ended = is_ended(row) and (row["state"] == "stopped" or now - self.ended_at[each] >= patience)
         return has_ended or self.restarts[each] >= MAX_RESTARTS
 

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.crashes import PATIENCE, Watch, is_ended
+from node.cli.crashes import PATIENCE, START_PATIENCE, Watch, is_ended
 from node.cli.errors import CliError, NotConverged
 from node.cli.session import Session
 from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, count_running, look, progress_of, wait_for
@@ -264,6 +264,16 @@ def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, ha
     watch.note([{**row, "startCount": 1}], 0)
     watch.note([{**row, "startCount": starts}], 2 * PATIENCE)
     assert watch.has_crashed(2 * PATIENCE) == has_crashed
+
+
+@pytest.mark.parametrize("code", [0, 137, 143])
+def test_container_whose_restart_is_slow_has_not_crashed_until_it_takes_far_too_long(code: int) -> None:
+    watch = Watch()
+    ended = {"id": "1i1", "startCount": 2, "state": "starting", "transitioningMessage": f"Exited with code {code}"}
+    watch.note([{"id": "1i1", "startCount": 2, "state": "running"}], 0)
+    watch.note([ended], 1)
+    assert not watch.has_crashed(1 + 2 * PATIENCE)
+    assert watch.has_crashed(1 + START_PATIENCE)
 
 
 @pytest.mark.parametrize(("until", "watched"), [(None, [2, 3]), (2, [1, 3])])
