@@ -23,7 +23,6 @@ AT_ONCE = 2000
 """Mounts, labels or rows that are processed between two pauses."""
 ON_HOST = frozenset({"running", "paused", "stopped", "stopping", "starting", "restarting"})
 """States of a container that exists on its host, and has mounts."""
-_NAMESPACE = uuid.NAMESPACE_URL.bytes
 
 
 class Derived(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -111,9 +110,8 @@ def digest_id(*parts: object, size: int = 6) -> int:
 
 
 def uuid_of(key: str) -> str:
-    """Return `str(uuid5(NAMESPACE_URL, key))` (RFC 9562, 5.5) in a quarter of the time: filters need it of each row."""
-    text = hashlib.sha1(_NAMESPACE + key.encode(), usedforsecurity=False).hexdigest()
-    return f"{text[:8]}-{text[8:12]}-5{text[13:16]}-{'89ab'[int(text[16], 16) & 3]}{text[17:20]}-{text[20:32]}"
+    """Return the uuid of something without a row."""
+    return str(uuid.uuid5(uuid.NAMESPACE_URL, key))
 
 
 def volume_id(row: Container, source: str) -> int:
