@@ -90,7 +90,7 @@ def check_command(call: Call, command: Any) -> None:
 
 
 def shell_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
-    """Yield the fields that give a shell in the container privileges on its host, with their values."""
+    """Yield the fields with which a shell in the container has privileges on its host, and their values."""
     for field, text in host_privileges(launch):
         if field in OF_DRIVERS:
             continue
