@@ -10,7 +10,7 @@ from node.model import Container
 from node.plan.leader.balancing import Move, find_moves
 from node.plan.leader.builder import Steps
 from node.plan.leader.explaining import allocations_of
-from node.plan.leader.staying import why_none_moves
+from node.plan.leader.staying import AwaitedJobs, why_none_moves
 
 
 def _moves(index: Index, environment_id: int, service_id: int | None) -> Steps[tuple[Move, ...]]:
@@ -60,7 +60,7 @@ BALANCE_OF_SERVICE = Link(
 def _migrate(call: Call, row: Container, data: Input) -> MoveContainer:
     service = None if row.service_id is None else call.state.services.get(row.service_id)
     unit = [each for each in call.index.containers_of_service.get(row.service_id or 0, ()) if _is_beside(each, row)]
-    if data.get("hostId") is not None and (why := why_none_moves(call.state, service, unit or [row])) is not None:
+    if data.get("hostId") is not None and (why := why_none_moves(AwaitedJobs(call.state), service, unit or [row])):
         raise ApiError("InvalidOption", f"{row.title} stays on its host: {why}", field="hostId")
     return MoveContainer(id=row.id, host_id=data.get("hostId"))
 

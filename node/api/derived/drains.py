@@ -6,7 +6,7 @@ from typing import Any, Literal
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, State
 from node.plan.leader.recovery import CALM
-from node.plan.leader.staying import why_none_moves
+from node.plan.leader.staying import AwaitedJobs, why_none_moves
 from node.state.health import has_ended
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
@@ -23,11 +23,11 @@ def drain_values(state: State, drain: Drain, containers: Iterable[Container], of
     for row in containers:
         if row.removed is None:
             units.setdefault(row.deployment_unit or row.uuid, []).append(row)
-    found, replacing = [], _replacing(units.values(), of_service)
+    found, replacing, jobs = [], _replacing(units.values(), of_service), AwaitedJobs(state)
     for unit in units.values():
         first = next((row for row in unit if not row.sidekick), unit[0])
         if any(map(_counts, unit)):
-            progress, why = _ends(unit) if drain.is_over else _moves(state, first, unit, replacing)
+            progress, why = _ends(unit) if drain.is_over else _moves(state, jobs, first, unit, replacing)
             found.append(
                 {"id": format_id("container", first.id), "name": first.title, "progress": progress, "why": why}
             )
@@ -56,12 +56,12 @@ def _ends(unit: Iterable[Container]) -> tuple[Progress, str | None]:
 
 
 def _moves(
-    state: State, row: Container, unit: list[Container], replacing: Mapping[int, Container]
+    state: State, jobs: AwaitedJobs, row: Container, unit: list[Container], replacing: Mapping[int, Container]
 ) -> tuple[Progress, str | None]:
     if row.desired != "running":
         return "moving", "it stops"
     service = None if row.service_id is None else state.services.get(row.service_id)
-    if (why := why_none_moves(state, service, unit)) is not None:
+    if (why := why_none_moves(jobs, service, unit)) is not None:
         return "staying", why
     new = replacing.get(row.id)
     if new is not None and new.host_id is not None:

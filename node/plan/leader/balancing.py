@@ -16,7 +16,7 @@ from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.explaining import compare, without
 from node.plan.leader.recovery import CALM
 from node.plan.leader.scheduler import Scheduler
-from node.plan.leader.staying import why_none_moves
+from node.plan.leader.staying import AwaitedJobs, why_none_moves
 from node.state import Allocations
 
 BALANCE_LABEL = "corral.rebalance"
@@ -56,13 +56,13 @@ def find_moves(
     With `to`, only moves to these hosts.  `allocations` are as before in the end.
     """
     scheduler, moves = Scheduler(state, allocations), list[Move]()
-    moved = list[tuple[Container, Container]]()
+    jobs, moved = AwaitedJobs(state), list[tuple[Container, Container]]()
     try:
         for service in services:
             yield
             while len(moves) < most:
                 done = {each.container.id for each in moves}
-                move = yield from _next_move(state, scheduler, allocations, service, done, to=to)
+                move = yield from _next_move(jobs, scheduler, allocations, service, done, to=to)
                 if move is None:
                     break
                 moves.append(move)
@@ -80,7 +80,7 @@ def find_moves(
 
 
 def _next_move(
-    state: State,
+    jobs: AwaitedJobs,
     scheduler: Scheduler,
     allocations: Allocations,
     service: Service,
@@ -107,7 +107,7 @@ def _next_move(
         host, unit = members.get(row.host_id or 0), allocations.unit_of(row)
         if host is None or host.id in seen or row.id in done or row.sidekick or row.desired != "running":
             continue
-        if why_none_moves(state, service, unit) is not None:
+        if why_none_moves(jobs, service, unit) is not None:
             continue
         of_service, containers, _ = fullness(row)
         is_lightest = not has_zones and of_service == 1 and containers - len(unit) <= least

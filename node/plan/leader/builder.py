@@ -9,6 +9,7 @@ from typing import TypeVar
 from node.commands import Placement, SingleCommand, encode_command
 from node.model import Container, Service, State
 from node.plan.leader.scheduler import Scheduler
+from node.plan.leader.staying import AwaitedJobs
 from node.state import Allocations
 from node.state.indexes import Named
 from protocol.ids import NodeId
@@ -90,6 +91,7 @@ class PlanBuilder:
         self._lost = lost
         self.allocations = allocations or Allocations(state.containers.values())
         self.scheduler = Scheduler(state, self.allocations)
+        self.jobs = AwaitedJobs(state)
         self.was_cut = False
         """Whether a command had no room in the plan."""
         self._replaced: Counter[tuple[int | None, int | None]] | None = None

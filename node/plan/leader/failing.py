@@ -28,7 +28,7 @@ def move_failing(plan: PlanBuilder, service: Service, rows: Sequence[Container])
             plan.emit(MoveContainer(id=row.id, host_id=None))
     replaced = {row.replaces for row in rows}
     waiting = [row for row in failing if row.moves_to is None and row.id not in replaced and _has_turn(plan, row)]
-    waiting = [row for row in waiting if why_none_moves(plan.state, service, plan.allocations.unit_of(row)) is None]
+    waiting = [row for row in waiting if why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None]
     if waiting:
         fitting = sorted(plan.scheduler.search_for(service).fitting(), key=lambda host: host.id)
         for row in waiting:

@@ -43,7 +43,7 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
     awaits: Awaits | None = None
     if service.state in CALM:
         for row in counting.values():
-            why_not = row.moves_to and why_none_moves(plan.state, service, plan.allocations.unit_of(row))
+            why_not = row.moves_to and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row))
             if why_not:
                 plan.emit(DelayMove(id=row.id, why=why_not))
         waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
@@ -73,7 +73,7 @@ def _should_leave(plan: PlanBuilder, service: Service, row: Container) -> bool:
     """Whether to start a replacement; containers on a host that is down are given up instead."""
     if not is_leaving(plan.state.hosts, row) or not plan.state.hosts[row.host_id or 0].up:
         return False
-    return row.desired == "running" and why_none_moves(plan.state, service, plan.allocations.unit_of(row)) is None
+    return row.desired == "running" and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None
 
 
 def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count: int) -> Steps[Awaits | None]:

@@ -1,6 +1,7 @@
 """What ties a container to its host: such a container waits when its host is down.  All others move."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from functools import cached_property
 
 from node.model import Container, LaunchConfig, Service, State
 from node.state.affinity import is_global
@@ -26,7 +27,28 @@ def why_it_stays(row: Container) -> str | None:
     return None
 
 
-def why_none_moves(state: State, service: Service | None, unit: Collection[Container]) -> str | None:
+class AwaitedJobs:
+    """Which services others wait for to complete; reads the services once, at the first question."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+
+    @cached_property
+    def _waiting(self) -> Mapping[tuple[int, str], Service]:
+        return {
+            (other.stack_id, name.lower()): other
+            for other in self._state.services.values()
+            if other.depends_on and other.removed is None
+            for name, condition in other.depends_on.items()
+            if condition == "completed"
+        }
+
+    def waiter_of(self, service: Service) -> Service | None:
+        """Return a service that waits for this one to complete."""
+        return self._waiting.get((service.stack_id, service.name.lower()))
+
+
+def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
     """Return why a container and its sidekicks stay on a host that is drained, None if they can be replaced elsewhere.
 
     Besides what keeps them on a host that is down: no other host would go on with what they have begun.
@@ -34,7 +56,7 @@ def why_none_moves(state: State, service: Service | None, unit: Collection[Conta
     if service is None:
         return "it belongs to no service, which would start another one"
     first = next((row for row in unit if not row.sidekick), None)
-    if first is not None and runs_once(first.launch) and (why := _why_job_stays(state, service, first)):
+    if first is not None and runs_once(first.launch) and (why := _why_job_stays(jobs, service, first)):
         return why
     upgrade = service.upgrade
     if upgrade is not None and any(
@@ -44,17 +66,13 @@ def why_none_moves(state: State, service: Service | None, unit: Collection[Conta
     return next(filter(None, map(why_it_stays, unit)), None)
 
 
-def _why_job_stays(state: State, service: Service, row: Container) -> str | None:
+def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str | None:
     """A container with the policy `on-failure` can begin again, and many servers have it: it moves unless it is known
     to be a job."""
     if has_ended(row) or not (row.launch.restart_policy or "").startswith("on-failure"):
         return "it runs only once, and would begin again elsewhere"
-    for other in state.services.values():
-        if other.stack_id == service.stack_id and other.removed is None:
-            awaited = (name.lower() for name, condition in other.depends_on.items() if condition == "completed")
-            if service.name.lower() in awaited:
-                return f"it is a job that {other.name} waits for, and would begin again elsewhere"
-    return None
+    other = jobs.waiter_of(service)
+    return None if other is None else f"it is a job that {other.name} waits for, and would begin again elsewhere"
 
 
 def _own_data(launch: LaunchConfig, volume: str) -> str | None:
