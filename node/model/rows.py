@@ -337,6 +337,13 @@ class ContainerStatus(
     """Whether the kernel has ended it because it used too much memory."""
     secrets_version: Annotated[int, Since(3)] = 0
     """That of the files with which it has started: `secrets_version` in node.state.secret_files."""
+    step_failed: Annotated[bool, Since(3)] = False
+    """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
+
+    @property
+    def has_only_exited(self) -> bool:
+        """Whether it has exited, and its host knows nothing that keeps it from starting again."""
+        return self.status == "exited" and not self.step_failed
 
 
 class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

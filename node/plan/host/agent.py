@@ -55,7 +55,14 @@ MAX_OBSERVATIONS = 128
 """Containers in one report."""
 ENDED_UNSEEN = "ended while Docker did not answer"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
-_NEW_IN_REPORTS = {"paused": False, "health": "", "taken_address": None, "finished": None, "out_of_memory": False}
+_NEW_IN_REPORTS = {
+    "paused": False,
+    "health": "",
+    "taken_address": None,
+    "finished": None,
+    "out_of_memory": False,
+    "step_failed": False,
+}
 """What earlier releases could not read, with the values that they need not read."""
 PULL_LABEL = "io.rancher.container.pull_image"
 _FOR_ALL_HOSTS = frozenset(
@@ -164,13 +171,12 @@ def host_steps(
                     step = replace(step, spec=_with_details(spec, row, state, bond, host_search))
                 slots.note(row, actions.take(answering.delay(step, row, now)))
             seen = observe(row, there, attempt, _warning(state, row, host, attempt))
-            if state.feature_level < 3:
-                seen = msgspec.structs.replace(seen, **_NEW_IN_REPORTS)
-            else:
-                seen = _with_backoff(seen, row, there, attempt)
+            seen = _with_backoff(seen, row, there, attempt) if state.feature_level >= 3 else seen
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
+        if state.feature_level < 3:
+            seen = msgspec.structs.replace(seen, **_NEW_IN_REPORTS)
         if row.removed is None and seen != row.seen and memory.reported.get(row.id) != seen:
             observations.append(Observation(container_id=row.id, seen=seen))
     for stray in strays if state_is_current else ():
@@ -503,7 +509,7 @@ def count_starts(row: Container, there: EngineContainer) -> int:
 
 def _observe_failure(row: Container) -> ContainerStatus:
     status = "error" if row.seen.status == "none" else row.seen.status
-    return msgspec.structs.replace(row.seen, status=status, message=CANNOT_PLAN)
+    return msgspec.structs.replace(row.seen, status=status, message=CANNOT_PLAN, step_failed=True)
 
 
 def _warning(state: State, row: Container, host: Host, attempt: Attempt) -> str | None:
@@ -541,6 +547,7 @@ def observe(
         finished=there.finished,
         out_of_memory=there.out_of_memory,
         secrets_version=there.secrets_version,
+        step_failed=attempt.error is not None,
     )
 
 
@@ -556,7 +563,7 @@ def _observe_absent(row: Container, attempt: Attempt) -> ContainerStatus:
         taken = attempt.taken_address if attempt.taken_address == row.address else None
         return msgspec.structs.replace(before, message=attempt.error, taken_address=taken)
     if attempt.error is not None:
-        return msgspec.structs.replace(before, status="error", message=attempt.error)
+        return msgspec.structs.replace(before, status="error", message=attempt.error, step_failed=True)
     if attempt.busy is Pull or _needs_pull(row, attempt):
         return msgspec.structs.replace(before, status="pulling", message=f"pulling {row.launch.image}")
     return before

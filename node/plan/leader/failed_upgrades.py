@@ -56,8 +56,7 @@ def _last_start(begun_at: int, new: Sequence[Container]) -> int:
 
 def fails(row: Container) -> bool:
     """Whether a container that is to run cannot start, has crashed or is unhealthy."""
-    # One that has run before stays exited if Docker refuses to start it; only its message tells.
-    has_tried = row.seen.starts > row.restarts_wanted or not (row.seen.message or "exited").startswith("exited")
+    has_tried = row.seen.starts > row.restarts_wanted or row.seen.step_failed
     has_crashed = row.seen.status == "exited" and has_tried and not has_ended(row)
     is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
     return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)

@@ -78,7 +78,7 @@ def _is_outdated(row: Container, secrets: Mapping[str, Secret]) -> bool:
 
 def _has_error(row: Container) -> bool:
     """That a container has exited in the middle of its restart is no error."""
-    return row.seen.message is not None and not row.seen.message.startswith("exited")
+    return row.seen.message is not None and not row.seen.has_only_exited
 
 
 def _is_restarting(row: Container) -> bool:

@@ -191,7 +191,7 @@ def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
 def _was_stopped(plan: PlanBuilder, row: Container) -> bool:
     """Whether a container only says that it has exited, and was told to start since: that is no trouble."""
     is_due = plan.state.feature_level >= 3 and row.restarts_wanted >= row.seen.starts
-    return is_due and (row.seen.message or "").startswith("exited")
+    return is_due and row.seen.has_only_exited
 
 
 def _tell_health(row: Container) -> str | None:

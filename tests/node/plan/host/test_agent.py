@@ -114,6 +114,18 @@ def test_end_is_reported_with_its_time_and_cause(level: int, finished: int | Non
     assert seen.message == "exited with code 137: out of memory"
 
 
+@pytest.mark.parametrize(("level", "step_failed"), [(2, False), (3, True)])
+def test_start_that_docker_refuses_is_told_from_an_exit(level: int, step_failed: bool) -> None:
+    state, row = one()
+    state = msgspec.structs.replace(state, feature_level=level)
+    there = make(row, "exited", exit_code=0)
+    plan = planned_steps(state, there)
+    assert plan.observations[0].seen.has_only_exited
+    memory = note_failed(FRESH, plan.actions[0], "failed", "port is already allocated", NOW)
+    [refused] = planned_steps(state, there, memory=memory).observations
+    assert (refused.seen.status, refused.seen.step_failed) == ("exited", step_failed)
+
+
 def test_label_leaves_out_the_healthcheck_of_the_image() -> None:
     for labels, ignores in (({}, False), ({HEALTHCHECK_LABEL: "none"}, True)):
         [create] = planned_steps(one(launch=launch(labels=labels))[0]).actions

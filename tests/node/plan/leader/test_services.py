@@ -160,7 +160,8 @@ def test_service_says_why_it_waits_when_no_host_fits_and_goes_on_when_one_does()
 @pytest.mark.parametrize("status", ["error", "pulling", "exited"])
 def test_service_says_what_its_hosts_report_when_a_container_does_not_run(status: str) -> None:
     state = planned(shop(scale=1))
-    seen = msgspec.convert({"status": status, "message": "no such image"}, ContainerStatus)
+    told = {"status": status, "message": "no such image", "step_failed": status != "pulling"}
+    seen = msgspec.convert(told, ContainerStatus)
     state = planned(report(state, live(state)[0], seen))
     assert state.services[1].message == "shop_web_1: no such image"
 

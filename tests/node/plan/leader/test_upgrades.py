@@ -161,9 +161,14 @@ def test_rollback_takes_no_next_batch_while_an_old_container_may_still_be_stoppi
     assert cluster.run() == "active"
 
 
-@pytest.mark.parametrize("message", ["exited with code 0", "port is already allocated"])
+@pytest.mark.parametrize(
+    ("message", "step_failed"),
+    [("exited with code 0", False), ("port is already allocated", True), ("exited early: the volume plugin", True)],
+)
 @pytest.mark.parametrize("command", [RollBackUpgrade(id=1), RestartService(id=1)])
-def test_container_that_is_to_start_again_is_trouble_only_if_it_cannot(command: Command, message: str) -> None:
+def test_container_that_is_to_start_again_is_trouble_only_if_it_cannot(
+    command: Command, message: str, step_failed: bool
+) -> None:
     cluster = Cluster(scale=1)
     if isinstance(command, RollBackUpgrade):
         cluster.upgrade()
@@ -172,10 +177,11 @@ def test_container_that_is_to_start_again_is_trouble_only_if_it_cannot(command: 
     cluster.do(command)
     cluster.step(acts=False)
     row = cluster.state.containers[1]
-    ended = Observation(container_id=1, seen=msgspec.structs.replace(row.seen, status="exited", message=message))
+    seen = msgspec.structs.replace(row.seen, status="exited", message=message, step_failed=step_failed)
+    ended = Observation(container_id=1, seen=seen)
     cluster.do(ReportContainers(node=cluster.state.hosts[1].node, observations=(ended,)))
     cluster.step(acts=False)
-    assert (message in str(cluster.state.services[1].message)) == ("port" in message)
+    assert (message in str(cluster.state.services[1].message)) == step_failed
 
 
 def test_canceled_upgrade_stays_as_it_is_and_can_go_on() -> None:
