@@ -32,7 +32,7 @@ class Limits:
     """For neighbouring addresses, which may belong to one attacker: a /24 of IPv4, a /64 of IPv6."""
     requests_at_a_time: int = 8
     """Requests, or parts of them, that are processed in one round of the event loop."""
-    chunks: int = 4096
+    chunks: int = 1024
     """In one body; one more is allowed for each 64 bytes."""
     handshakes: int = 256
     """TLS handshakes at the same time; each costs 40 KB, and the client is not authenticated yet."""
