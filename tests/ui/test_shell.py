@@ -2,7 +2,7 @@
 
 import re
 
-from playwright.sync_api import Dialog, Page, expect
+from playwright.sync_api import Dialog, Page, Route, expect
 
 from scripts.lightlib.cluster import LightCluster
 from tests.ui.conftest import address_of, wait_for_event, wait_state
@@ -65,6 +65,19 @@ def test_shell_takes_all_keys_and_tells_how_it_ended(page: Page, cluster: LightC
     expect(screen).to_contain_text(re.compile(rf"exit 3{PROMPT}"))
     page.keyboard.type("echo again\r")
     expect(screen.get_by_text("again", exact=True)).to_be_visible()
+
+
+def test_keys_that_are_typed_while_the_shell_connects_arrive(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    made = node.ask("POST", CONTAINERS, {"name": "far", "imageUuid": "docker:busybox"}).body
+    wait_state(node, f"containers/{made['id']}", "running")
+    held: list[Route] = []
+    page.route(re.compile("action=execute"), lambda route: held.append(route))
+    page.goto(address_of(node, f"/env/1a5/infra/console?instanceId={made['id']}"))
+    wait_for_event(page, lambda: held, "the page asks for a shell")
+    page.keyboard.type("exit 7\r")
+    held[0].continue_()
+    expect(page.get_by_text("exit code 7")).to_be_visible()
 
 
 def test_container_without_a_shell_says_so(page: Page, cluster: LightCluster) -> None:

@@ -108,7 +108,12 @@ function useShell(
     setEnding(null);
     setError(null);
     terminal.focus();
-    const typed = terminal.onData((text) => shell?.write(text));
+    // What is typed while the shell connects; null from then on.
+    let typedAhead: string | null = "";
+    const typed = terminal.onData((text) => {
+      if (typedAhead === null) shell?.write(text);
+      else typedAhead += text;
+    });
     const resized = terminal.onResize(({ cols, rows }) => shell?.resize(cols, rows));
     // The host's complaint comes as if the shell had written it.
     let said = "";
@@ -125,6 +130,8 @@ function useShell(
       if (isLeft) return made.close();
       shell = made;
       made.resize(terminal.cols, terminal.rows);
+      if (typedAhead) made.write(typedAhead);
+      typedAhead = null;
     }, setError);
     return () => {
       isLeft = true;
