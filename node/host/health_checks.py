@@ -3,8 +3,10 @@
 One loop starts all checks; each is a short connection, and their number at any time has a limit.
 """
 
+import errno
 import logging
 import os
+import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -37,25 +39,38 @@ log = logging.getLogger("corral.health")
 
 async def check_health(address: str, check: HealthCheck) -> str | None:
     """Connect to a container, and ask if the check has a request; return what is wrong, or None."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with trio.move_on_after(check.answers_within):
         try:
-            with trio.socket.socket() as connection:
-                await connection.connect((address, check.port))
+            # A plain socket: with that of trio a check takes a quarter more processor time.
+            with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
+                await _connect(connection, address, check.port)
                 return await _ask(connection, address, check.request_line) if check.request_line else None
         except OSError as error:
             return os.strerror(error.errno).lower() if error.errno else "no connection"
     return f"no answer within {check.answers_within:g} s"
 
 
-async def _ask(connection: trio.socket.SocketType, address: str, request_line: str) -> str | None:
+async def _connect(connection: socket.socket, address: str, port: int) -> None:
+    """Connect without blocking, as connect(2) describes it; `address` is an IP address, so no name is looked up."""
+    code = connection.connect_ex((address, port))
+    if code == errno.EINPROGRESS:
+        await trio.lowlevel.wait_writable(connection)
+        code = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    if code:
+        raise OSError(code, os.strerror(code))
+
+
+async def _ask(connection: socket.socket, address: str, request_line: str) -> str | None:
     left = _request(address, request_line)
     if left is None:
         return "the request line of the check is not valid"
-    while left:
-        left = left[await connection.send(left) :]
+    while left := left[connection.send(left) :]:
+        await trio.lowlevel.wait_writable(connection)
     answer = b""
     while b"\n" not in answer and len(answer) < MAX_LINE:
-        more = await connection.recv(MAX_LINE)
+        await trio.lowlevel.wait_readable(connection)
+        more = connection.recv(MAX_LINE)
         if not more:
             break
         answer += more

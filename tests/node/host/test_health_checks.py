@@ -60,6 +60,10 @@ async def test_check_without_a_request_wants_a_connection_only() -> None:
     assert await check_health("127.0.0.1", HealthCheck(port=port)) == "connection refused"
 
 
+async def test_check_that_the_kernel_refuses_at_once_says_why() -> None:
+    assert await check_health("224.0.0.1", HealthCheck(port=80)) == "network is unreachable"
+
+
 class Ward:
     """The hosts of a cluster check the containers of one service; `faults` has those that are ill."""
 
