@@ -217,7 +217,7 @@ class Swim:
         # comes in their rounds.
         crowd = max(1, self._group.table.healthy_others())
         if self._rng.random() * crowd < SECOND_OPINIONS:
-            self._prober.probe_next(suspect.node)
+            self._prober.probe_next(suspect.node, self._now)
 
     def _notice_stall(self, now: float) -> None:
         # We received no answers while this host was paused, so missing answers are no reason to suspect a member.

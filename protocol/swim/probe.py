@@ -151,10 +151,12 @@ class Prober:
         if len(self._round) < 2 * len(self._table.rows):
             self._round.insert(self._rng.randrange(len(self._round) + 1), node)
 
-    def probe_next(self, node: NodeId) -> None:
-        """Probe a member next."""
+    def probe_next(self, node: NodeId, now: float) -> None:
+        """Probe a member next; at once, if the last probe is answered."""
         if len(self._round) < 2 * len(self._table.rows):
             self._round.append(node)
+            if self._probe is not None and self._probe.answered:
+                self._next_at = min(self._next_at, now)
 
     def _ask_others(self, probe: _Probe) -> list[Outgoing]:
         others = [row for row in self._table.others() if row.node != probe.target]

@@ -59,9 +59,19 @@ def test_the_gone_and_we_ourselves_are_not_probed() -> None:
 
 def test_member_put_first_is_probed_next() -> None:
     prober, _, _ = prober_with(B, C, D, E)
-    begin(prober)
-    prober.probe_next(E)
-    assert begin(prober)[1].target == E
+    began_at, _ = begin(prober)
+    prober.probe_next(E, began_at + 0.1)
+    now, ping = begin(prober)
+    assert (now, ping.target) == (began_at + TIMING.probe_interval, E), "the probe under way has all its time"
+
+
+def test_member_put_first_is_probed_at_once_if_the_last_probe_is_answered() -> None:
+    prober, _, _ = prober_with(B, C, D, E)
+    began_at, ping = begin(prober)
+    prober.handle_ack(Ack(ping.seq, ping.target), ping.target)
+    prober.probe_next(E, began_at + 0.1)
+    now, ping = begin(prober)
+    assert (now, ping.target) == (began_at + 0.1, E)
 
 
 def test_newcomer_gets_a_place_in_the_round_under_way() -> None:
