@@ -13,7 +13,9 @@ import trio
 
 from protocol.ids import NodeId
 
-ANSWER_TIMEOUT = 1.0
+ANSWER_TIMEOUT = 0.6
+ASK_AFTER = (0.0, 0.2)
+"""Seconds after which connections are opened: a packet may be lost, and the kernel repeats it only after a second."""
 
 log = logging.getLogger("corral.reach")
 
@@ -42,14 +44,27 @@ class HostReachability:
 
 async def answers(address: str, port: int) -> bool:
     """Tell whether a host's kernel accepts or refuses a connection, instead of staying silent."""
+    has_answered = trio.Event()
+
+    async def ask(after: float) -> None:
+        await trio.sleep(after)
+        # The time begins here: a pause of this daemon before the first packet must not count against the other host.
+        with trio.move_on_after(ANSWER_TIMEOUT - after):
+            if await _connect(address, port):
+                has_answered.set()
+                nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for after in ASK_AFTER:
+            nursery.start_soon(ask, after)
+    return has_answered.is_set()
+
+
+async def _connect(address: str, port: int) -> bool:
     family = trio.socket.AF_INET6 if ":" in address else trio.socket.AF_INET
     with trio.socket.socket(family, trio.socket.SOCK_STREAM) as sock:
-        with trio.move_on_after(ANSWER_TIMEOUT):
-            try:
-                await sock.connect((address, port))
-            except ConnectionRefusedError:
-                return True
-            except OSError:
-                return False
-            return True
-    return False
+        try:
+            await sock.connect((address, port))
+        except OSError as error:
+            return isinstance(error, ConnectionRefusedError)
+    return True
