@@ -18,6 +18,7 @@ from node.model import RefusedError, State
 from node.plan.host.troubles import read_only_nodes, troubled_nodes
 from node.plan.leader.builder import Failure
 from node.plan.leader.features import plan_feature_level
+from node.plan.leader.hosts import next_down_in
 from node.plan.leader.members import drained_nodes, plan_members
 from node.plan.leader.quotas import fitting
 from node.plan.leader.rounds import ClusterView, Planner, Round
@@ -81,6 +82,8 @@ class LeaderLoop:
         """Hosts that report to be read-only, and since when this leader knows."""
         self._gone_since: dict[NodeId, float] = {}
         self._hand_over_at = -inf
+        self._down_at = inf
+        """When the next grace time of a dead host ends."""
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
@@ -97,10 +100,11 @@ class LeaderLoop:
             else:
                 self._absent_since.clear()
                 self._read_only_since.clear()
-                self._hand_over_at = -inf
+                self._hand_over_at, self._down_at = -inf, inf
                 self._planner = Planner()
                 await self._seal_for_the_leader()
-            await self.wakeup.wait(at_most=AT_LEAST_EVERY, settle=SETTLE, apart=APART)
+            at_most = min(AT_LEAST_EVERY, max(APART, self._down_at - trio.current_time()))
+            await self.wakeup.wait(at_most=at_most, settle=SETTLE, apart=APART)
 
     async def _plan_once(self) -> bool:
         """Run one round; return whether the next has to follow at once."""
@@ -116,6 +120,7 @@ class LeaderLoop:
         ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
         ages |= {node: now - since for node, since in dead_since.items()}
         lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
+        self._down_at = now + next_down_in(ages, lost)
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         commands = fitting(self._consensus.quotas.usage, state, (*self._plan_seals(state), *planned.commands))
         if not commands:

@@ -16,7 +16,7 @@ def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[Single
     """Return the commands that take the state towards what is wanted; `now` in milliseconds since the epoch."""
     builder = PlanBuilder(state, now, rng, lost=view.lost)
     finish(plan_purge(builder))
-    finish(plan_hosts(builder, view.dead_for))
+    finish(plan_hosts(builder, view.dead_for, view.lost))
     for service in state.services.values():
         if not builder.is_full:
             finish(plan_service(builder, service))

@@ -919,7 +919,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "host given up at the first silence",
         "node.plan.leader.hosts",
-        "dead is not None and dead >= down_after",
+        "dead is not None and dead >= grace_time(host.node, lost)",
         "dead is not None",
         SERVICES,
     ),

@@ -5,17 +5,31 @@ It also stops drained hosts at their deadline.
 Pure; the caller says for how long gossip has declared each node dead.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from math import inf
 
 from node.commands import MarkHostDown, MarkHostUp, StopDrainedHost
 from node.plan.leader.builder import PlanBuilder, Steps
 from protocol.ids import NodeId
 
 DOWN_AFTER = 3.0
-"""Seconds for which gossip must have declared a host dead.  Its containers move then: 8 s after it fell silent."""
+"""The grace time: seconds for which gossip must have declared a host dead.  Enough for its daemon to restart."""
+LOST_AFTER = 2.0
+"""The grace time if its kernel is silent too.  Its containers move then: 5 to 6 s after it fell silent."""
 
 
-def plan_hosts(plan: PlanBuilder, dead_for: Mapping[NodeId, float], *, down_after: float = DOWN_AFTER) -> Steps[None]:
+def grace_time(node: NodeId, lost: Collection[NodeId]) -> float:
+    """Return the seconds from gossip's verdict until a host is marked down."""
+    return LOST_AFTER if node in lost else DOWN_AFTER
+
+
+def next_down_in(dead_for: Mapping[NodeId, float], lost: Collection[NodeId]) -> float:
+    """Return the seconds until the next grace time ends; infinite if none runs."""
+    left = (grace_time(node, lost) - dead for node, dead in dead_for.items())
+    return min((seconds for seconds in left if seconds > 0), default=inf)
+
+
+def plan_hosts(plan: PlanBuilder, dead_for: Mapping[NodeId, float], lost: Collection[NodeId]) -> Steps[None]:
     """Mark hosts down or up; a node that is not in `dead_for` is alive or was never seen."""
     yield
     for host in plan.state.hosts.values():
@@ -24,7 +38,7 @@ def plan_hosts(plan: PlanBuilder, dead_for: Mapping[NodeId, float], *, down_afte
         if host.removed is not None:
             continue
         dead = dead_for.get(host.node)
-        if host.up and dead is not None and dead >= down_after:
+        if host.up and dead is not None and dead >= grace_time(host.node, lost):
             plan.emit(MarkHostDown(id=host.id, why=f"{host.name} has not answered for {dead:.0f} s"))
         elif not host.up and dead is None:
             plan.emit(MarkHostUp(id=host.id, why=f"{host.name} answers again"))

@@ -107,7 +107,7 @@ class Planner:
             ):  # First: it makes room, which the rest may be waiting for.
                 self._purge_at = now + PURGE_EVERY_MS
                 yield from _part(plan, "rows that ended", plan_purge(plan))
-            yield from _part(plan, "hosts", plan_hosts(plan, view.dead_for))
+            yield from _part(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
             yield from self._plan_services(plan)
             yield from self._plan_unplaced(plan)
             yield from _part(plan, "stacks", self._plan_stacks(plan))

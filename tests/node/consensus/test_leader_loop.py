@@ -11,13 +11,16 @@ from node.commands import Batch, SetContainerDesired, SingleCommand
 from node.consensus.leader_loop import SILENT, LeaderLoop, missed_since
 from node.model import Done, RefusedError
 from node.plan.leader.builder import Steps
+from node.plan.leader.hosts import LOST_AFTER
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView, Planner
 from node.tasks.slices import SLICE, in_slices
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import make_config
 from protocol.raft.vocabulary import PeerStatus, ProgressState
+from tests.fakes.consensus import ME, OTHER, Voter, make_consensus, now_ms, running, two_voters
 from tests.fakes.states import grown
+from tests.node.host.test_agent import until
 from tests.node.plan.host.test_troubles import member
 
 
@@ -136,6 +139,23 @@ async def test_planner_that_fails_is_replaced_and_its_error_logged_once(
     assert "AttributeError" in caplog.text
     loop._planner = Planner()
     assert (await loop._plan_state(state, ClusterView())).failures == ()
+
+
+@pytest.mark.parametrize("known_for", [0.3, 0.6, 0.9])
+async def test_host_is_marked_down_as_soon_as_its_grace_time_is_over(
+    autojump_clock: MockClock, known_for: float
+) -> None:
+    transport = Voter()
+    transport.consensus = consensus = make_consensus(two_voters(), transport)
+    dead: dict[NodeId, float] = {}
+    loop = LeaderLoop(ME, consensus, dead_since=dead.copy, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1))
+    async with running(consensus), trio.open_nursery() as nursery:
+        await until(lambda: consensus.leads_currently)
+        dead[OTHER] = trio.current_time() - known_for
+        nursery.start_soon(loop.run)
+        await until(lambda: not all(host.up for host in consensus.state.hosts.values()))
+        assert trio.current_time() - dead[OTHER] == pytest.approx(LOST_AFTER, abs=0.15)
+        nursery.cancel_scope.cancel()
 
 
 async def test_long_computation_gives_others_their_turn() -> None:

@@ -16,6 +16,13 @@ def test_host_is_marked_down_once_it_has_been_dead_for_3_seconds() -> None:
     assert plan(done(state, command), ClusterView(dead_for={node_id(2): 11.0}), 1, Random(1)) == ()
 
 
+def test_host_whose_kernel_is_silent_too_is_marked_down_after_2_seconds() -> None:
+    state, lost = grown(2), frozenset({node_id(2)})
+    assert plan(state, ClusterView(dead_for={node_id(2): 1.9}, lost=lost), 1, Random(1)) == ()
+    (command,) = plan(state, ClusterView(dead_for={node_id(2): 2.0}, lost=lost), 1, Random(1))
+    assert command == MarkHostDown(id=2, why="h2 has not answered for 2 s")
+
+
 def test_host_is_marked_up_when_it_is_not_dead_any_more() -> None:
     state = done(grown(2), MarkHostDown(id=2, why="test"))
     assert plan(state, ClusterView(), 1, Random(1)) == (MarkHostUp(id=2, why="h2 answers again"),)
