@@ -15,6 +15,8 @@ from typing import Self
 
 HOLDER_MARK = "corral-lab-holder"
 _PROC = Path("/proc")
+_last_holders: dict[tuple[str, str], int] = {}
+"""Where to look first for the holder of a lab's host: each command and request needs it, and a search takes long."""
 
 
 def pids() -> Iterator[int]:
@@ -27,10 +29,15 @@ def pids() -> Iterator[int]:
 def command_line(pid: int) -> list[str]:
     """Return a process's arguments; empty if it is gone or a kernel thread."""
     try:
-        raw = (_PROC / str(pid) / "cmdline").read_bytes()
+        return _read(pid, "cmdline").rstrip("\0").split("\0")
     except OSError:
         return []
-    return [part.decode(errors="replace") for part in raw.rstrip(b"\0").split(b"\0")]
+
+
+def _read(pid: int, name: str) -> str:
+    # Without pathlib, which would double the time: this is done for every process of the machine.
+    with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
+        return file.read().decode(errors="replace")
 
 
 class Namespace:
@@ -56,7 +63,7 @@ class Namespace:
 
     def _has(self, pid: int, own: os.stat_result) -> bool:
         try:
-            return os.path.samestat(os.stat(_PROC / str(pid) / "ns" / self._kind), own)
+            return os.path.samestat(os.stat(f"/proc/{pid}/ns/{self._kind}"), own)
         except OSError:
             return False
 
@@ -91,21 +98,33 @@ def children(parent: int) -> list[int]:
 def _stat(pid: int) -> list[str]:
     try:
         # The name in front may hold blanks and brackets; what counts follows the last bracket.
-        return (_PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
+        return _read(pid, "stat").rpartition(")")[2].split()
     except OSError:
         return ["", "0"]
 
 
 def holders(lab: str) -> dict[str, int]:
     """Return the process that holds each host's namespaces, by host; the switch is among them."""
-    found: dict[str, int] = {}
-    for pid in pids():
-        argv = command_line(pid)
-        # The `unshare` and `setsid` in front of a holder carry the same words; only the holder itself is PID 1
-        # of a namespace of its own.
-        if len(argv) >= 3 and argv[-3:-1] == [HOLDER_MARK, lab] and "python" in os.path.basename(argv[0]):
-            found[argv[-1]] = pid
-    return found
+    return {host: pid for pid in pids() if (host := _held_by(pid, lab)) is not None}
+
+
+def holder(lab: str, host: str) -> int | None:
+    """Return the process that holds one host's namespaces; None if the host has no power."""
+    last = _last_holders.get((lab, host))
+    if last is not None and _held_by(last, lab) == host:
+        return last
+    found = holders(lab)
+    _last_holders.update({(lab, name): pid for name, pid in found.items()})
+    return found.get(host)
+
+
+def _held_by(pid: int, lab: str) -> str | None:
+    """Return the host of a lab whose holder a process is."""
+    argv = command_line(pid)
+    # The `unshare` and `setsid` in front of a holder carry the same words; only the holder itself is PID 1
+    # of a namespace of its own.
+    is_holder = len(argv) >= 3 and argv[-3:-1] == [HOLDER_MARK, lab] and "python" in os.path.basename(argv[0])
+    return argv[-1] if is_holder else None
 
 
 def labs() -> set[str]:

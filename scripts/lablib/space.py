@@ -119,7 +119,7 @@ def open_space(layout: Layout, host: str) -> Space:
 
 def find_space(layout: Layout, host: str) -> Space | None:
     """Return the namespaces of a host if it is powered on."""
-    holder = procs.holders(layout.name).get(host)
+    holder = procs.holder(layout.name, host)
     return None if holder is None else Space(layout, host, holder)
 
 
