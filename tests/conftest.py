@@ -26,6 +26,8 @@ SECOND_LAB = (
     "test_people.py",
     "test_pulls.py",
     "test_refusals.py",
+    "test_secrets.py",
+    "test_upgrades.py",
 )
 """End-to-end tests that take about half of the time: they have a lab of their own if two processes share the work."""
 LONGEST = (
