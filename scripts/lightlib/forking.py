@@ -29,6 +29,7 @@ LOADED = (
     "node.engine.memory",
     "node.joining.bootstrap",
     "node.joining.join",
+    "node.overlay.overlay",
 )
 
 _context = multiprocessing.get_context("forkserver")

@@ -1,9 +1,13 @@
-"""Runs one step of the overlay inside a namespace: `python -m tests.live.overlay_driver STEP`, its input on stdin.
+"""Runs one step of the overlay inside the namespaces of a host.
 
-A process of its own for each step, as a daemon that is gone right after.
+A process of its own for each step, as a daemon that is gone right after.  As a program, it watches the overlay.
 """
 
+import ctypes
+import multiprocessing
+import os
 import sys
+from concurrent.futures import ProcessPoolExecutor
 
 import msgspec
 import trio
@@ -13,27 +17,35 @@ from node.plan.host.overlay_model import OverlayConfig
 from tests.node.overlay.contract import check_contract
 
 
-async def main() -> None:
-    """Carry the step out and print the report."""
+def drive(holder: int, step: str, text: str) -> str:
+    """Carry a step out where the process `holder` is, and return its report as JSON."""
+    # A fork of the process that light nodes come from: loading the modules takes longer than most steps.
+    with ProcessPoolExecutor(1, multiprocessing.get_context("forkserver")) as process:
+        return process.submit(_drive_inside, holder, step, text).result()
+
+
+def _drive_inside(holder: int, step: str, text: str) -> str:
+    libc = ctypes.CDLL(None, use_errno=True)
+    for kind in ("net", "mnt"):
+        with open(f"/proc/{holder}/ns/{kind}", "rb") as namespace:
+            if libc.setns(namespace.fileno(), 0):
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return msgspec.json.encode(trio.run(_carry_out, step, text)).decode()
+
+
+async def _carry_out(step: str, text: str) -> object:
     overlay = Overlay()
-    match sys.argv[1]:
+    match step:
         case "apply":
-            report: object = await overlay.apply(
-                msgspec.json.decode(sys.stdin.buffer.read(), type=OverlayConfig | None)
-            )
+            return await overlay.apply(msgspec.json.decode(text, type=OverlayConfig | None))
         case "inspect":
-            report = await overlay.inspect()
+            return await overlay.inspect()
         case "probe":
-            report = await overlay.probe("10.42.0.0/16", 51820)
+            return await overlay.probe("10.42.0.0/16", 51820)
         case "contract":
-            config = msgspec.json.decode(sys.stdin.buffer.read(), type=OverlayConfig)
-            await check_contract(overlay, config)
-            report = "kept"
-        case "watch":
-            report = await wakes(overlay)
-        case step:
-            raise SystemExit(f"no step {step}")
-    sys.stdout.buffer.write(msgspec.json.encode(report))
+            await check_contract(overlay, msgspec.json.decode(text, type=OverlayConfig))
+            return "kept"
+    raise ValueError(f"no step {step}")
 
 
 async def wakes(overlay: Overlay) -> int:
@@ -57,4 +69,4 @@ async def wakes(overlay: Overlay) -> int:
 
 
 if __name__ == "__main__":
-    trio.run(main)
+    sys.stdout.write(str(trio.run(wakes, Overlay())))

@@ -17,6 +17,7 @@ from pathlib import Path
 import msgspec
 
 from node.plan.host.overlay_model import Findings, OverlayConfig, OverlayReport
+from tests.live import overlay_driver
 
 ROOT = Path(__file__).parents[2]
 
@@ -107,7 +108,7 @@ class Host(Space):
 
     def drive(self, step: str, text: str = "") -> str:
         """Run one step of the overlay in a process of its own."""
-        return self.run(sys.executable, "-m", "tests.live.overlay_driver", step, text=text)
+        return overlay_driver.drive(self.pid, step, text)
 
     def apply(self, config: OverlayConfig | None) -> OverlayReport:
         """Apply a configuration; nothing may fail."""

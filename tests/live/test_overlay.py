@@ -73,7 +73,7 @@ def looks_like(host: Host, picture: dict[str, object]) -> bool:
 @contextmanager
 def watching(space: Space) -> Iterator[subprocess.Popen[bytes]]:
     """Watch in a process of its own; once its stdin ends, it prints how often it was woken."""
-    words = [sys.executable, "-m", "tests.live.overlay_driver", "watch"]
+    words = [sys.executable, "-m", "tests.live.overlay_driver"]
     with subprocess.Popen(space.enter(*words), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as watch:
         assert watch.stdout is not None
         assert watch.stdout.readline() == b"ready\n"
