@@ -148,7 +148,8 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     if is_swapping:
         message = trouble(plan, _begun(slots)) or told
         settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
-        return "change"
+        # A rollback also gets stuck by time alone.
+        return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
     if waiting:
         down = [slot for slot in waiting if slot.is_down and not _is_stuck(plan, slot)]
         if service.state == "rolling-back" and down:

@@ -644,6 +644,9 @@ def test_upgrade_cannot_end_a_rollback_until_that_has_waited_for_a_minute() -> N
     assert world.try_(RollBackUpgrade(id=1))
     pass_time(world, 4)
     assert not world.try_(UpgradeService(id=1, launch=NEW))
-    world.now += STUCK_MS
+    world.now += STUCK_MS - 10_000
+    pass_time(world, 1)  # The planner's look at all services comes too early to see it.
+    assert not world.try_(UpgradeService(id=1, launch=NEW))
+    world.now += 10_000
     pass_time(world, 4)
     assert world.try_(UpgradeService(id=1, launch=NEW))
