@@ -34,6 +34,7 @@ from node.plan.host.agent_steps import (
     note_begun,
     note_done,
     note_failed,
+    note_leftovers,
     note_report_lost,
     note_reported,
     pruned,
@@ -232,6 +233,7 @@ class Agent:
             )
         )
         self._errors.note(plan.failures)
+        self._memory = note_leftovers(self._memory, plan.leftovers)
         if plan.observations:
             self._memory = note_reported(self._memory, plan.observations)
             nursery.start_soon(self._report, plan.observations)

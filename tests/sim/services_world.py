@@ -16,7 +16,16 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import carry_out
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
 from node.plan.host.agent import plan_host
-from node.plan.host.agent_steps import AgentMemory, AnyAction, Launch, Pull, note_begun, note_done, note_failed
+from node.plan.host.agent_steps import (
+    AgentMemory,
+    AnyAction,
+    Launch,
+    Pull,
+    note_begun,
+    note_done,
+    note_failed,
+    note_leftovers,
+)
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError
 from node.sealing import copy_key, draw_key
@@ -223,6 +232,7 @@ class World:
         left = {row.uuid for row in rows} & {one.uuid for one in have}
         starts = any(isinstance(action, Launch) for action in plan.actions)
         assert not (left and starts), f"h{machine.id} starts a container before it has removed what was replaced"
+        machine.memory = note_leftovers(machine.memory, plan.leftovers)
         for action in plan.actions:
             is_slow = isinstance(action, Pull) and machine.trouble == "pulling slowly"
             ends_at = machine.trouble_until if is_slow else self.now + self.rng.choice([1, 1, 1, 3]) * TICK_MS

@@ -39,6 +39,7 @@ from node.plan.host.agent_steps import (
     note_begun,
     note_done,
     note_failed,
+    note_leftovers,
     note_report_lost,
     note_reported,
     pruned,
@@ -295,6 +296,7 @@ class StateStory:
         keys |= {one.external_id for one in have}
         seat.memory = pruned(seat.memory, keys, {row.id for row in state.containers.values() if row.host_id == host.id})
         plan = plan_host(state, host.id, have, seat.memory, self.now, state_is_current=seat.is_current)
+        seat.memory = note_leftovers(seat.memory, plan.leftovers)
         if plan.observations:
             self._report(seat, ReportContainers(node=seat.node, observations=plan.observations))
         for action in plan.actions:

@@ -4,8 +4,8 @@ Level-triggered: the plan depends on the state, the engine's list, the memory an
 it.  One step per container at a time; the next one follows when the engine's list shows the first.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
@@ -84,6 +84,9 @@ class HostPlan:
 
     failures: tuple[Failure, ...] = ()
     """Containers that cost the others nothing."""
+
+    leftovers: Mapping[str, int] = field(default_factory=dict)
+    """Until when each keeps the host from starting containers; for `note_leftovers`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +185,8 @@ def host_steps(
     for stray in strays if state_is_current else ():
         actions.take(_away(stray.external_id, stray, "the cluster does not know it"))
         yield
-    return HostPlan(tuple(actions.chosen), tuple(observations), min(actions.waits, default=None), tuple(failures))
+    wake_at = min(actions.waits, default=None)
+    return HostPlan(tuple(actions.chosen), tuple(observations), wake_at, tuple(failures), actions.leftovers)
 
 
 def running_ids(state: State, host_id: int) -> frozenset[str]:
@@ -241,7 +245,7 @@ class _Actions:
         self._memory = memory
         self._now = now
         self._may_run = may_run
-        self._leftovers: dict[str, int] = {}
+        self.leftovers: dict[str, int] = {}
         self._pulling = {one.missing_image for one in memory.attempts.values() if one.busy is Pull}
         self._under_way = sum(one.busy is not None for one in memory.attempts.values())
 
@@ -254,7 +258,7 @@ class _Actions:
             # If the clock was set back, the wait must still not be longer.
             if not is_refused and self._now < until <= self._now + LEFTOVER_MS:
                 self._may_run = False
-                self._leftovers[key] = until
+                self.leftovers[key] = until
                 self.waits.append(until)
 
     def has_room_for(self, key: str) -> bool:
@@ -282,8 +286,6 @@ class _Actions:
             if self.pulls(step.image):
                 return None
             self._pulling.add(step.image)
-        if step.key in self._leftovers:
-            step = replace(step, holds_until=self._leftovers[step.key])
         self._under_way += 1
         self.chosen.append(step)
         return step

@@ -28,8 +28,6 @@ class Action:
 
     key: str
     why: str
-    holds_until: int = 0
-    """For a step that takes a leftover away: how long the host starts nothing because of that container."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,7 +119,7 @@ class Attempt:
     quick_exits: int = 0
     """How many times in a row the container ended soon after its start."""
     holds_until: int = 0
-    """That of the first step against a leftover."""
+    """For a leftover: until when the host starts nothing because of it."""
 
     def has_failed(self, kind: type[Action], times: int) -> bool:
         """Whether the latest attempts, at least so many, were of this kind and failed."""
@@ -166,9 +164,13 @@ def backoff_ms(failures: int) -> int:
 
 def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:
     """The action has started: plan nothing else for its container until it ends."""
-    before = memory.attempt(action.key)
-    holds_until = before.holds_until or action.holds_until
-    return _with(memory, action.key, replace(before, busy=type(action), holds_until=holds_until))
+    return _with(memory, action.key, replace(memory.attempt(action.key), busy=type(action)))
+
+
+def note_leftovers(memory: AgentMemory, leftovers: Mapping[str, int]) -> AgentMemory:
+    """Remember until when each leftover holds the host up, so that the next plan does not begin the wait again."""
+    held = {key: replace(memory.attempt(key), holds_until=until) for key, until in leftovers.items()}
+    return replace(memory, attempts={**memory.attempts, **held}) if held else memory
 
 
 def note_done(memory: AgentMemory, action: AnyAction, *, without_login: bool = False) -> AgentMemory:

@@ -39,6 +39,7 @@ from node.plan.host.agent_steps import (
     note_begun,
     note_done,
     note_failed,
+    note_leftovers,
     note_report_lost,
     note_reported,
     pruned,
@@ -685,9 +686,12 @@ def test_leftover_that_docker_refuses_to_end_holds_up_its_host_for_three_attempt
     assert kinds(planned_steps(state, make(old, status), memory=memory, now=now)) == [type(step), Create]
 
 
-def test_leftover_whose_stop_hangs_holds_up_its_host_for_a_minute() -> None:
+@pytest.mark.parametrize("was_stopping", [False, True])
+def test_leftover_whose_stop_hangs_holds_up_its_host_for_a_minute(was_stopping: bool) -> None:
     state, old = returned()
-    memory = note_begun(FRESH, only(planned_steps(state, make(old))))
+    stop = Stop(key=old.uuid, external_id=make(old).external_id, timeout=3600, why="it is removed")
+    before = note_begun(FRESH, stop) if was_stopping else FRESH
+    memory = note_leftovers(note_begun(FRESH, stop), planned_steps(state, make(old), memory=before).leftovers)
     waiting = planned_steps(state, make(old), memory=memory, now=NOW + LEFTOVER_MS - 1)
     assert (waiting.actions, waiting.wake_at) == ((), NOW + LEFTOVER_MS)
     for now in (NOW + LEFTOVER_MS, NOW - LEFTOVER_MS):
