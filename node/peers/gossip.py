@@ -205,7 +205,8 @@ class Gossip:
 async def _send_raw(sock: "trio.socket.SocketType", data: bytes, to: Address) -> None:
     try:
         await sock.sendto(data, tuple(to))
-    except (OSError, ValueError, OverflowError) as error:  # Members can announce unusable addresses.
+    except (OSError, ValueError, OverflowError, trio.BusyResourceError) as error:
+        # Members can announce unusable addresses.  Busy: the kernel's buffer is full, and our other task waits for it.
         log.debug("cannot send to %s: %s", to.ip, error)
 
 

@@ -159,6 +159,28 @@ async def test_datagram_that_breaks_anything_is_lost_alone(autojump_clock: MockC
         await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
 
 
+async def test_datagram_is_dropped_while_the_other_task_waits_for_a_full_buffer(autojump_clock: MockClock) -> None:
+    a, b = await make_speaker(A), await make_speaker(B)
+
+    class FullOnce:
+        is_full = True
+        recvfrom = a.sock.recvfrom
+
+        async def sendto(self, data: bytes, to: tuple[str, int]) -> int:
+            if self.is_full:
+                self.is_full = False
+                raise trio.BusyResourceError
+            return await a.sock.sendto(data, to)
+
+    with a.sock, b.sock:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(a.gossip.run, FullOnce())
+            await nursery.start(b.run)
+            a.gossip.join([b.address])
+            await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
+            nursery.cancel_scope.cancel()
+
+
 async def test_who_has_another_key_is_not_heard(autojump_clock: MockClock) -> None:
     async with pair(Keyring(bytes([1]) * 32)) as (a, _):
         await trio.sleep(10)
