@@ -248,7 +248,7 @@ class ServicesStory:
         """A moment of silence costs nothing.  After a longer one containers move, unless they must wait."""
         machine = self._busy_machine()
         self._begin(self.scale, self.scale, keeps=True, may_storm=False)
-        self.world.afflict(machine, "cut off", 3)
+        self.world.afflict(machine, "cut off", 2)  # Ends just before the grace time does.
         await self._wait(6, harms=False)
         self.world.afflict(machine, self.rng.choice(sorted(AWAY)), PATIENCE)
         if self.kind in STAYING:
