@@ -6,6 +6,7 @@ A process of its own for each step, as a daemon that is gone right after.  As a 
 import ctypes
 import multiprocessing
 import os
+import signal
 import sys
 from concurrent.futures import ProcessPoolExecutor
 
@@ -16,6 +17,8 @@ from node.overlay.overlay import Overlay
 from node.plan.host.overlay_model import OverlayConfig
 from tests.node.overlay.contract import check_contract
 
+STEP_TIMEOUT = 60
+
 
 def drive(holder: int, step: str, text: str) -> str:
     """Carry a step out where the process `holder` is, and return its report as JSON."""
@@ -25,6 +28,7 @@ def drive(holder: int, step: str, text: str) -> str:
 
 
 def _drive_inside(holder: int, step: str, text: str) -> str:
+    signal.alarm(STEP_TIMEOUT)  # Ends this process if a step hangs, and so fails the test.
     libc = ctypes.CDLL(None, use_errno=True)
     for kind in ("net", "mnt"):
         with open(f"/proc/{holder}/ns/{kind}", "rb") as namespace:
