@@ -20,7 +20,7 @@ async def test_kernel_that_refuses_and_one_that_accepts_are_alive() -> None:
     assert await answers("127.0.0.1", port)
 
 
-async def test_address_to_which_the_kernel_opens_nothing_does_not_answer() -> None:
+async def test_address_to_which_the_kernel_opens_nothing_does_not_answer(autojump_clock: MockClock) -> None:
     assert not await answers("224.0.0.1", 8090)
 
 
