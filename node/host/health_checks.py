@@ -42,7 +42,7 @@ async def check_health(address: str, check: HealthCheck) -> str | None:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with trio.move_on_after(check.answers_within):
         try:
-            # A plain socket: with that of trio a check takes a quarter more processor time.
+            # A plain socket: trio's yields to the scheduler in each call, which costs processor time.
             with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
                 await _connect(connection, address, check.port)
                 return await _ask(connection, address, check.request_line) if check.request_line else None
