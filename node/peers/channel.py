@@ -9,6 +9,8 @@ import ssl
 
 import trio
 
+from node.tasks.turns import Turns
+
 READ_BYTES = 65536
 CHUNK_BYTES = 16384
 """The largest TLS record."""
@@ -43,9 +45,14 @@ class Channel:
         """Whether the kernel has taken everything that was written."""
         return not self._unsent
 
-    async def do_handshake(self) -> None:
-        """Return once TLS is up; a server's last handshake message leaves with its first write."""
+    async def do_handshake(self, turns: Turns | None = None) -> None:
+        """Return once TLS is up; a server's last handshake message leaves with its first write.
+
+        Each step computes for about a millisecond; with `turns` it waits for its turn first.
+        """
         while True:
+            if turns is not None:
+                await turns.take()
             try:
                 self._tls.do_handshake()
             except ssl.SSLWantReadError:

@@ -22,6 +22,7 @@ from node.peers.credentials import Credentials, server_name
 from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
 from node.peers.outbox import NETWORK_ERRORS, Outbox
 from node.ports import Unavailable
+from node.tasks.turns import Turns
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import MAX_JOIN_BYTES
@@ -38,6 +39,8 @@ FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0
 MAX_CONNECTIONS = 4096
 MAX_UNKNOWN, MAX_UNKNOWN_PER_ADDRESS = 1024, 256
 """Limits on connections that have not authenticated yet, in total and for one address; each costs 40 KB."""
+HANDSHAKES_AT_A_TIME = 4
+"""Steps of incoming handshakes in one round of the event loop; a thousand at once would cause an election."""
 MAX_STRANGERS = 64
 MAX_STRANGERS_PER_ADDRESS = 8
 MAX_STRANGER_FRAME_BYTES = MAX_JOIN_BYTES + ENVELOPE_BYTES
@@ -134,6 +137,7 @@ class Link:
         self._peers: dict[NodeId, _Peer] = {}
         self._nursery: trio.Nursery | None = None
         self._connections = 0
+        self._turns = Turns(HANDSHAKES_AT_A_TIME)
         self._unknown = Counter[str]()
         self._strangers = Counter[str]()
         self._incoming: dict[NodeId, set[trio.CancelScope]] = {}
@@ -383,9 +387,13 @@ class Link:
             with trio.fail_after(HANDSHAKE_TIMEOUT):
                 # Create the TLS objects only after the first byte: idle connections then cost little.
                 await tcp.socket.recv(1, socket.MSG_PEEK)
+                await self._turns.take()
                 channel = Channel(tcp, self._credentials.server, server_side=True)
-                await channel.do_handshake()
+                await channel.do_handshake(self._turns)
                 return channel
+        except (trio.TooSlowError, *NETWORK_ERRORS):
+            await self._turns.take()
+            raise
         finally:
             self._unknown[address] -= 1
             if not self._unknown[address]:

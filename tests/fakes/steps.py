@@ -55,6 +55,30 @@ def processor_time() -> Iterator[Callable[[], float]]:
             gc.enable()
 
 
+class Rounds(trio.abc.Instrument):
+    """Counts the steps in each round of the event loop; a task that is woken waits for all of its round."""
+
+    def __init__(self) -> None:
+        self.steps = [0]
+
+    def before_io_wait(self, timeout: float) -> None:
+        self.steps.append(0)
+
+    def after_task_step(self, task: trio.lowlevel.Task) -> None:
+        self.steps[-1] += 1
+
+
+@contextmanager
+def crowded_rounds(crowd: int) -> Iterator[Callable[[], int]]:
+    """The value says how many rounds inside the block had at least `crowd` steps."""
+    rounds = Rounds()
+    trio.lowlevel.add_instrument(rounds)
+    try:
+        yield lambda: sum(steps >= crowd for steps in rounds.steps)
+    finally:
+        trio.lowlevel.remove_instrument(rounds)
+
+
 @dataclass(slots=True, eq=False)
 class StepClock(trio.abc.Instrument):
     """Measures each step, and remembers the longest one of each thing that was done."""

@@ -22,7 +22,6 @@ from node.api.http_server.framing import Body, Head, Inbox, InvalidFraming, rend
 from node.api.http_server.messages import Gate, Handler, Limits, Request, Response, Tunnel, Tunneller
 from node.api.http_server.places import Places, Wait, count_down
 from node.api.http_server.tls import Contexts, TlsStream, begins_tls
-from node.api.http_server.turns import Turns
 from node.api.http_server.websocket import (
     Socket,
     SocketServer,
@@ -32,6 +31,7 @@ from node.api.http_server.websocket import (
     run_socket,
     wants_websocket,
 )
+from node.tasks.turns import Turns
 
 log = logging.getLogger(__name__)
 
@@ -160,6 +160,13 @@ class ConnectionPool:
         except* Exception:
             log.exception("a connection to the API failed; the others go on")
         finally:
+            await self._close(stream)
+
+    async def _close(self, stream: trio.abc.Stream) -> None:
+        """Close a connection in its turn: a thousand may end at the same time."""
+        try:
+            await self.turns.take()
+        finally:
             await trio.aclose_forcefully(stream)
 
     def close_idle(self) -> None:
@@ -239,9 +246,9 @@ class _Connection:
         try:
             request = await self._read_request()
         except InvalidFraming as bad:
-            return await self._respond(http_error(bad.status, bad.detail), close=True)
+            return await self._reject(http_error(bad.status, bad.detail))
         except _Refused as refused:
-            return await self._respond(refused.response, close=True)
+            return await self._reject(refused.response)
         if request is None:
             return False
         answer = await self._answer(request)
@@ -252,6 +259,11 @@ class _Connection:
         else:
             await self._become_socket(request, answer)
         return False
+
+    async def _reject(self, response: Response) -> bool:
+        """Answer an incomplete request in its turn: many may be late, or cut off, at the same time."""
+        await self._pool.turns.take()
+        return await self._respond(response, close=True)
 
     async def _answer(self, request: Request) -> Response | Tunnel | SocketServer:
         try:
@@ -458,7 +470,7 @@ class _Connection:
         with trio.move_on_after(LINGER):
             await self._stream.send_eof()
             while await self._stream.receive_some(RECEIVE_BYTES):
-                pass
+                await self._pool.turns.take()
 
 
 @lru_cache(maxsize=1)

@@ -13,7 +13,7 @@ import trio
 
 from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import KIB, Request, Response
-from node.api.http_server.turns import Turns
+from node.tasks.turns import Turns
 
 RECEIVE_BYTES = 8 * KIB
 """The most that is parsed at once: some 1,400 of the smallest frames."""
@@ -176,6 +176,7 @@ class Socket:
             await trio.sleep_until(self._heard_at + interval)
             if self._heard_at + interval > trio.current_time():
                 continue
+            await self._turns.take()  # Sockets that were opened together are due together.
             asked_at = trio.current_time()
             try:
                 await self._send(Ping())
@@ -187,6 +188,7 @@ class Socket:
                 self._heard_at = trio.current_time()
             elif self._heard_at < asked_at:
                 self._is_cut = True
+                await self._turns.take()
                 return
 
     async def _next_message(self) -> str | bytes | None:
@@ -249,13 +251,12 @@ class Socket:
             self._is_over = self._is_cut
 
     async def _receive_more(self) -> None:
-        chunk = await self._receive_some()
-        if not chunk:
+        if chunk := await self._receive_some():
+            self._heard_at = trio.current_time()
+            self._ws.receive_data(chunk)
+        else:
             self._is_over = self._is_cut = True
-            return
-        self._heard_at = trio.current_time()
-        await self._turns.take()
-        self._ws.receive_data(chunk)
+        await self._turns.take()  # Also at the end: behind a proxy, all sockets end at the same time.
 
     async def _receive_some(self) -> bytes:
         try:

@@ -1,8 +1,10 @@
 """The peer link: who may send what, the effects of a broken connection, and that invalid input does no harm."""
 
 import logging
+import socket
+import ssl
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -10,14 +12,15 @@ from typing import Any
 
 import pytest
 import trio
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.peers.credentials import stranger_context
-from node.peers.link import DEFERRED_AT_ONCE, Caller, Link, LinkDownError, Reply, RequestFailedError
+from node.peers.link import DEFERRED_AT_ONCE, HANDSHAKE_TIMEOUT, Caller, Link, LinkDownError, Reply, RequestFailedError
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.wire import Frame, FrameReader, encode_frame
+from tests.fakes.steps import crowded_rounds
 from tests.node.peers.certificates import ca_pem, credentials_of
 
 A, B = NodeId("a" * 32), NodeId("b" * 32)
@@ -278,6 +281,35 @@ async def test_random_bytes_at_the_port_harm_nobody(tmp_path: Path) -> None:
             await stream.send_all(rng.randbytes(rng.randrange(1, 600)))
             await stream.aclose()
         assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE)
+
+
+def client_hello() -> bytes:
+    sent = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname="b").do_handshake()
+    return sent.read()
+
+
+@pytest.mark.parametrize("acts", ["hello", "end", "silence", "hello end", "hello silence"])
+async def test_strangers_that_act_together_crowd_one_round_only(
+    tmp_path: Path, mock_clock: MockClock, acts: str
+) -> None:
+    """That round only notes who is ready; their handshakes in one round would take seconds."""
+    hello = client_hello()
+    async with pair(tmp_path) as (_, b):
+        with ExitStack() as stack:
+            strangers = [stack.enter_context(socket.create_connection(("127.0.0.1", b.port))) for _ in range(200)]
+            await wait_all_tasks_blocked()
+            for act in acts.split():
+                with crowded_rounds(100) as crowded:
+                    for each in strangers:
+                        if act == "hello":
+                            each.sendall(hello)
+                        elif act == "end":
+                            each.close()
+                    mock_clock.jump(HANDSHAKE_TIMEOUT if act == "silence" else 0)
+                    await wait_all_tasks_blocked()
+                assert crowded() <= 1
 
 
 async def test_link_reconnects_to_a_peer_that_comes_back(tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """Many connections to one listener: which are closed at the limit, whose turn it is, and that errors stay local."""
 
+import socket
 import ssl
 import time
 from collections.abc import AsyncIterator, Callable
@@ -8,14 +9,16 @@ from functools import partial
 
 import pytest
 import trio
-from trio.testing import MockClock, lockstep_stream_pair, memory_stream_pair
+from trio.testing import MockClock, lockstep_stream_pair, memory_stream_pair, wait_all_tasks_blocked
 
 from node.api.http_server.listeners import open_tcp_listeners
 from node.api.http_server.messages import Limits, Request, Response, Tunnel
 from node.api.http_server.places import network_of
 from node.api.http_server.server import ConnectionPool, serve
-from node.api.http_server.turns import Turns, with_checkpoints
+from node.api.http_server.turns import with_checkpoints
 from node.api.http_server.websocket import Socket, SocketServer
+from tests.fakes.steps import crowded_rounds
+from tests.node.api.http_server import test_websocket
 from tests.node.api.http_server.test_server import echo, open_from, say
 
 GET = "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
@@ -109,23 +112,29 @@ async def test_bodies_in_chunks_of_one_byte_do_not_keep_others_from_the_loop() -
     assert longest < 0.5
 
 
-async def test_a_few_requests_are_answered_each_time_the_loop_comes_round() -> None:
-    turns, done = Turns(4), []
-
-    async def work(number: int) -> None:
-        await turns.take()
-        done.append(number)
-
-    most = 0
+@pytest.mark.parametrize("end", ["closed", "late"])
+@pytest.mark.parametrize("sent", [*HALVES, "a request", "an upgrade"])
+async def test_connections_that_end_together_crowd_one_round_only(sent: str, end: str, mock_clock: MockClock) -> None:
+    """A thousand once took five rounds of a tenth of a second each, and their leader was replaced."""
+    texts = HALVES | {"a request": GET, "an upgrade": f"GET / HTTP/1.1\r\n{test_websocket.HEADERS}\r\n"}
+    pool = ConnectionPool(echo, Limits(requests_at_a_time=2), test_websocket.upgrading(test_websocket.echo))
+    pairs = [socket.socketpair() for _ in range(100)]
     async with trio.open_nursery() as nursery:
-        for number in range(100):
-            nursery.start_soon(work, number)
-        while len(done) < 100:
-            before = len(done)
-            await trio.lowlevel.checkpoint()
-            most = max(most, len(done) - before)
-    assert sorted(done) == list(range(100))
-    assert most <= 8
+        for ours, theirs in pairs:
+            ours.sendall(texts[sent].encode())
+            nursery.start_soon(pool.run, trio.SocketStream(trio.socket.from_stdlib_socket(theirs)))
+        await wait_all_tasks_blocked()
+        with crowded_rounds(50) as crowded:
+            if end == "late":
+                mock_clock.jump(pool.limits.idle_timeout)
+            else:
+                for ours, _ in pairs:
+                    ours.shutdown(socket.SHUT_RDWR)
+            await wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    for ours, _ in pairs:
+        ours.close()
+    assert crowded() == 1
 
 
 async def test_large_answers_are_refused_while_others_are_not_read_and_small_ones_are_given() -> None:
@@ -167,26 +176,6 @@ async def test_of_many_long_answers_one_goes_on_each_time_the_loop_comes_round()
             most = max(most, len(pieces) - before)
     assert len(pieces) == 900
     assert most <= 2
-
-
-async def test_turn_of_a_task_that_is_cancelled_goes_to_the_next() -> None:
-    turns, done = Turns(1), []
-
-    async def work(number: int, scope: trio.CancelScope) -> None:
-        with scope:
-            await turns.take()
-            done.append(number)
-
-    scopes = [trio.CancelScope() for _ in range(30)]
-    with trio.fail_after(5):
-        async with trio.open_nursery() as nursery:
-            for number, scope in enumerate(scopes):
-                nursery.start_soon(work, number, scope)
-            for scope in scopes[::2]:
-                await trio.lowlevel.checkpoint()
-                scope.cancel()
-        await work(99, trio.CancelScope())
-    assert set(done) >= {*range(1, 30, 2), 99}
 
 
 def raising(*_: object) -> Response:
