@@ -47,6 +47,7 @@ from node.config import DATA_DIR, RUN_DIR, Folders, api_url, sends_keys_in_clear
 from node.error_groups import first_error
 from node.logs import name_error, set_up
 from node.operations import NodeOperations
+from node.peers.datagrams import UdpDatagrams
 from node.ports import ConsensusView
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
@@ -237,13 +238,14 @@ async def _run_work(
 async def _start_base(parts: Parts, base: trio.Nursery) -> None:
     identity, bind = parts.identity, parts.options.bind
     tcp = await _listen("peer port", bind, identity.peer_port)
-    udp = trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
-        await udp.bind((bind, identity.peer_port))
+        udp.bind((bind, identity.peer_port))
     except OSError as error:
         raise _port_taken(error, "peer port", "UDP", bind, identity.peer_port) from None
     await base.start(partial(parts.supervisor.run, "probes", parts.base.probes.run), name="probes")
-    await base.start(partial(parts.supervisor.run, "gossip", partial(parts.base.gossip.run, udp)), name="gossip")
+    gossip = partial(parts.base.gossip.run, UdpDatagrams(udp))
+    await base.start(partial(parts.supervisor.run, "gossip", gossip), name="gossip")
     await base.start(parts.base.link.run, tcp)
     await base.start(parts.base.consensus.run)
     parts.base.gossip.join(_seeds(parts))

@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from node.logs import tell_error
+from node.peers.datagrams import Datagrams
 from node.peers.invalid_input import InvalidInput, InvalidInputLog
 from node.plan.host.troubles import LABEL
 from node.ports import MemberView
@@ -27,9 +28,8 @@ from protocol.swim.members import Member
 from protocol.swim.messages import Address, Meta, State
 from protocol.swim.timing import SwimTiming
 
-MAX_DATAGRAM = 65535
-DRAIN = 64
-"""Datagrams that are read before other tasks run."""
+DRAIN = 8
+"""Datagrams that are read before the timer and other tasks run."""
 
 RESTART_PAUSE = 1.0
 """Seconds before a failed core is replaced."""
@@ -62,7 +62,8 @@ class Gossip:
         self._is_host: Callable[[NodeId], bool] = lambda node: True
         self._swim = self._make_core(meta, incarnation)
         self._listeners: list[Callable[[Event], None]] = []
-        self._wake = trio.Event()
+        self._waiting = trio.CancelScope()
+        """Cancelling it makes the driver take the core's output."""
         self._views: dict[NodeId, MemberView] | None = None
         self._probe_keys = probe_keys
         self.labels: Callable[[float], dict[str, str]] = lambda now: {}
@@ -107,36 +108,38 @@ class Gossip:
     def join(self, seeds: Sequence[tuple[str, int]]) -> None:
         """Contact these addresses until one answers."""
         self._swim.join([Address(*seed) for seed in seeds], trio.current_time())
-        self._wake.set()
+        self._waiting.cancel()
 
     def update_meta(self, meta: Meta) -> None:
         """Announce a new address or release of this node."""
         self._swim.update_meta(meta, trio.current_time())
-        self._wake.set()
+        self._waiting.cancel()
 
     async def leave(self) -> None:
         """Announce that this node leaves, and wait long enough for that to spread."""
         self._swim.leave(trio.current_time())
-        self._wake.set()
+        self._waiting.cancel()
         await trio.sleep(0.5)
 
-    async def run(
-        self, sock: "trio.socket.SocketType", *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
-    ) -> None:
-        """Send and receive on `sock`, a bound UDP socket, until cancelled; after a restart, keep the known members."""
+    async def run(self, sock: Datagrams, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Send and receive on `sock` until cancelled; after a restart, keep the known members."""
         self._views = None  # Listeners may have missed changes before a failure; they check by themselves, too.
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._receive, sock)
-            task_status.started()
-            while True:
-                output = await self._next_output()
-                for event in output.events:
-                    self._tell(event)
-                for datagram in output.send:
-                    await self._send(sock, datagram.data, datagram.to)
-                with trio.move_on_at(output.wake_at):
-                    await self._wake.wait()
-                self._wake = trio.Event()
+        task_status.started()
+        while True:
+            waiting = self._waiting = trio.CancelScope()
+            output = await self._next_output()
+            for event in output.events:
+                self._tell(event)
+            for datagram in output.send:
+                await sock.send(seal_datagram(self._keyring, datagram.data, os.urandom(NONCE_BYTES)), datagram.to)
+            waiting.deadline = output.wake_at
+            with waiting:
+                await sock.wait()
+            # Datagrams come before the timer, so that a late loop suspects no member whose answer is here.
+            for _ in range(DRAIN):
+                if (arrived := sock.receive()) is None:
+                    break
+                await self._take(sock, *arrived)
 
     async def _next_output(self) -> SwimOutput:
         """Return the core's output; if the core fails, replace it and rejoin through the members that were alive."""
@@ -159,40 +162,23 @@ class Gossip:
             self._swim.update_meta(msgspec.structs.replace(meta, labels=labels), now)
             self._views = None
 
-    async def _receive(self, sock: "trio.socket.SocketType") -> None:
-        while True:
-            for _ in range(DRAIN):
-                try:
-                    data, source = await sock.recvfrom(MAX_DATAGRAM)
-                except OSError as error:  # An ICMP error for an earlier datagram; the socket still works.
-                    log.debug("gossip socket: %s", error)
-                    continue
-                await self._take(sock, data, Address(source[0], source[1]))
-            await trio.sleep(0)
-
-    async def _take(self, sock: "trio.socket.SocketType", data: bytes, source: Address) -> None:
+    async def _take(self, sock: Datagrams, data: bytes, source: Address) -> None:
         """Handle one datagram; an error affects only this datagram."""
         now = trio.current_time()
         try:
             if is_probe(data):
                 if (answer := self._probe_keys.answer(data, now)) is not None:
-                    await _send_raw(sock, answer, source)
+                    await sock.send(answer, source)
                 return
             self._swim.handle_datagram(open_datagram(self._keyring, data), source, now)
         except ProtocolError as error:
             self._invalid_inputs.note(InvalidInput.DATAGRAM, source.ip, str(error), now)
-            return
         except Exception as error:
             # If the core is in a wrong state now, the next timer fails and replaces it.
             log.debug("a datagram made the gossip core fail", exc_info=error)
             self._invalid_inputs.note(
                 InvalidInput.DATAGRAM, source.ip, f"a datagram that made the core fail: {tell_error(error)}", now
             )
-            return
-        self._wake.set()
-
-    async def _send(self, sock: "trio.socket.SocketType", data: bytes, to: Address) -> None:
-        await _send_raw(sock, seal_datagram(self._keyring, data, os.urandom(NONCE_BYTES)), to)
 
     def _tell(self, event: Event) -> None:
         self._views = None
@@ -200,14 +186,6 @@ class Gossip:
         if member.node != self._me and not isinstance(event, MemberForgotten):
             log.info("%s (%s) is %s", member.meta.name, member.node[:8], _STATUS[member.state])
         notify(self._listeners, event)
-
-
-async def _send_raw(sock: "trio.socket.SocketType", data: bytes, to: Address) -> None:
-    try:
-        await sock.sendto(data, tuple(to))
-    except (OSError, ValueError, OverflowError, trio.BusyResourceError) as error:
-        # Members can announce unusable addresses.  Busy: the kernel's buffer is full, and our other task waits for it.
-        log.debug("cannot send to %s: %s", to.ip, error)
 
 
 def _view(member: Member) -> MemberView:

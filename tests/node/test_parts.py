@@ -35,6 +35,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.host.secret_keys import KeyDistributor
 from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
+from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError
 from node.plan.leader.quota_usage import PIECE_ROWS
 from node.state.health import container_health
@@ -462,7 +463,7 @@ async def leader_wakes_in_time(folder: Path) -> None:
 async def members_hear_each_other(folder: Path) -> None:
     fault, a, b = Fault(), await make_speaker(A), await make_speaker(B)
     with a.sock, b.sock:
-        async with supervised("gossip", partial(a.gossip.run, fault.within(a.sock, "sendto"))):
+        async with supervised("gossip", partial(a.gossip.run, fault.within(UdpDatagrams(a.sock), "send"))):
             a.gossip.join([b.address])
             await strike(fault)
             async with trio.open_nursery() as nursery:

@@ -10,7 +10,7 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from random import Random
-from typing import Any, Literal, cast
+from typing import Any, Literal
 
 import trio
 from trio._core import _run as trio_run
@@ -99,7 +99,6 @@ class Unforgiving(Supervisor):
         await part(task_status=task_status)
 
 
-class WatchedConsensus(Consensus):
     """The production driver, on a host that may stand still, with its core's outputs shown to the watch."""
 
     watch: RaftWatch
@@ -314,7 +313,6 @@ class Cluster:
             incarnation=Incarnation(now_ms() // 1000),
             rng=self._rng(),
         )
-        consensus = WatchedConsensus(
             host.node,
             host.disk,
             SimTransport(host.node, self.network, partial(self._saw_message, host)),
@@ -384,8 +382,7 @@ class Cluster:
 
     async def _live(self, host: SimHost, life: Life) -> None:
         to_gossip, datagrams = trio.open_memory_channel[tuple[bytes, tuple[str, int]]](DATAGRAMS)
-        sock = SimSocket(host.node, host.address, self.network, datagrams, host.pace)
-        socket = cast("trio.socket.SocketType", sock)
+        socket = SimSocket(host.node, host.address, self.network, datagrams, host.pace)
         with life.scope:
             try:
                 await self._run_parts(host, life, socket, to_gossip)
@@ -412,7 +409,7 @@ class Cluster:
         self,
         host: SimHost,
         life: Life,
-        socket: "trio.socket.SocketType",
+        socket: SimSocket,
         to_gossip: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]],
     ) -> None:
         async with trio.open_nursery() as nursery:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, TypeVar
+from typing import TypeVar
 from zlib import crc32
 
 import trio
@@ -239,24 +239,24 @@ class Pace:
     """How fast a host's processes get on; they pass here before each step."""
 
     lag: float = 0.0
-    _is_paused: bool = False
+    is_paused: bool = False
     _resumed: trio.Event = field(default_factory=trio.Event)
 
     @property
     def is_even(self) -> bool:
-        return not self._is_paused and not self.lag
+        return not self.is_paused and not self.lag
 
     async def wait(self) -> None:
         if self.lag:
             await trio.sleep(self.lag)
-        while self._is_paused:
+        while self.is_paused:
             await self._resumed.wait()
 
     def pause(self) -> None:
-        self._is_paused = True
+        self.is_paused = True
 
     def resume(self) -> None:
-        self._is_paused = False
+        self.is_paused = False
         self._resumed.set()
         self._resumed = trio.Event()
 
@@ -425,21 +425,28 @@ class SimTransport(Transport):
 
 @dataclass(eq=False)
 class SimSocket:
-    """As much of a UDP socket as the gossip driver uses."""
+    """The Datagrams port of one node."""
 
     me: NodeId
     address: Address
     network: Network
     arrived: trio.MemoryReceiveChannel[tuple[bytes, tuple[str, int]]]
     pace: Pace
+    _first: tuple[bytes, tuple[str, int]] | None = None
 
-    async def recvfrom(self, size: int) -> tuple[bytes, Any]:
-        got = await self.arrived.receive()
+    async def wait(self) -> None:
+        self._first = self._first or await self.arrived.receive()
         await self.pace.wait()
-        return got
 
-    async def sendto(self, data: bytes, to: tuple[str, int]) -> int:
-        await trio.lowlevel.checkpoint()
+    def receive(self) -> tuple[bytes, Address] | None:
+        if self.pace.is_paused:
+            return None
+        got, self._first = self._first, None
+        if got is None and self.pace.is_even:
+            with suppress(trio.WouldBlock):
+                got = self.arrived.receive_nowait()
+        return got and (got[0], Address(*got[1]))
+
+    async def send(self, data: bytes, to: Address) -> None:
         await self.pace.wait()
-        self.network.send_datagram(self.address, self.me, Address(*to), data)
-        return len(data)
+        self.network.send_datagram(self.address, self.me, to, data)

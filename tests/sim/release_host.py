@@ -213,7 +213,7 @@ class Run:
                     )
                     socket = Datagrams(self.seat.place, self.wires, datagrams)
                     self._link.open(nursery)
-                    await nursery.start(self._gossip.run, cast("trio.socket.SocketType", socket))
+                    await nursery.start(self._gossip.run, socket)
                     await nursery.start(self._consensus.run)
                     self._gossip.join(others)
                     await nursery.start(self._leader_loop.run)

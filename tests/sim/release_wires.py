@@ -9,9 +9,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any
 
 import trio
+
+from protocol.swim.messages import Address
 
 Place = tuple[str, int]
 """Address and port."""
@@ -115,18 +116,20 @@ class Wires:
 
 @dataclass(eq=False)
 class Datagrams:
-    """As much of a UDP socket as gossip uses."""
+    """The Datagrams port of one daemon."""
 
     place: Place
     wires: Wires
     arrived: trio.MemoryReceiveChannel[tuple[bytes, Place]]
+    _first: tuple[bytes, Place] | None = None
 
-    async def recvfrom(self, size: int) -> tuple[bytes, Any]:
-        got = await self.arrived.receive()
+    async def wait(self) -> None:
+        self._first = await self.arrived.receive()
         await trio.sleep(self.wires.latency())
-        return got
 
-    async def sendto(self, data: bytes, to: Place) -> int:
-        await trio.lowlevel.checkpoint()
-        self.wires.send(self.place, (to[0], to[1]), data)
-        return len(data)
+    def receive(self) -> tuple[bytes, Address] | None:
+        got, self._first = self._first, None
+        return got and (got[0], Address(*got[1]))
+
+    async def send(self, data: bytes, to: Address) -> None:
+        self.wires.send(self.place, (to.ip, to.port), data)

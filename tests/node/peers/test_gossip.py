@@ -1,6 +1,7 @@
 """Two gossip drivers over loopback: they find each other, notice a death, and ignore invalid datagrams."""
 
 import os
+import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -10,6 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from node.peers.datagrams import UdpDatagrams
 from node.peers.gossip import Gossip
 from node.plan.host.troubles import LABEL
 from protocol.ids import Incarnation, NodeId
@@ -28,7 +30,7 @@ class Speaker:
     """A gossip driver on a loopback port."""
 
     gossip: Gossip
-    sock: "trio.socket.SocketType"
+    sock: socket.socket
     keys: ProbeKeys
     meta: Meta
     events: list[Event] = field(default_factory=list)
@@ -40,7 +42,7 @@ class Speaker:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         with self.scope:
-            await self.gossip.run(self.sock, task_status=task_status)
+            await self.gossip.run(UdpDatagrams(self.sock), task_status=task_status)
 
 
 async def loopback() -> "trio.socket.SocketType":
@@ -50,7 +52,8 @@ async def loopback() -> "trio.socket.SocketType":
 
 
 async def make_speaker(node: NodeId, keyring: Keyring = KEYRING) -> Speaker:
-    sock, keys = await loopback(), ProbeKeys()
+    sock, keys = socket.socket(socket.AF_INET, socket.SOCK_DGRAM), ProbeKeys()
+    sock.bind(("127.0.0.1", 0))
     meta = Meta(f"h-{node[0]}", "127.0.0.1", sock.getsockname()[1], 8080, version="1.0")
     gossip = Gossip(node, meta, keyring, probe_keys=keys, incarnation=Incarnation(1), rng=Random(node))
     speaker = Speaker(gossip, sock, keys, meta)
@@ -157,28 +160,6 @@ async def test_datagram_that_breaks_anything_is_lost_alone(autojump_clock: MockC
         with await loopback() as stranger:
             await stranger.sendto(encode_question(bytes(32), 1), a.address)
         await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
-
-
-async def test_datagram_is_dropped_while_the_other_task_waits_for_a_full_buffer(autojump_clock: MockClock) -> None:
-    a, b = await make_speaker(A), await make_speaker(B)
-
-    class FullOnce:
-        is_full = True
-        recvfrom = a.sock.recvfrom
-
-        async def sendto(self, data: bytes, to: tuple[str, int]) -> int:
-            if self.is_full:
-                self.is_full = False
-                raise trio.BusyResourceError
-            return await a.sock.sendto(data, to)
-
-    with a.sock, b.sock:
-        async with trio.open_nursery() as nursery:
-            await nursery.start(a.gossip.run, FullOnce())
-            await nursery.start(b.run)
-            a.gossip.join([b.address])
-            await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
-            nursery.cancel_scope.cancel()
 
 
 async def test_who_has_another_key_is_not_heard(autojump_clock: MockClock) -> None:
