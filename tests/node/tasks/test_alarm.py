@@ -56,3 +56,15 @@ async def test_alarm_that_is_put_off_all_the_time_never_wakes(autojump_clock: Mo
             await trio.sleep(0.002)
         nursery.cancel_scope.cancel()
     assert steps.of["alarm"] <= 2
+
+
+async def test_alarm_that_is_put_off_by_each_heartbeat_never_wakes(autojump_clock: MockClock) -> None:
+    steps, alarm = Steps(), Alarm(lambda: None)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(alarm.run, name="alarm")
+        trio.lowlevel.add_instrument(steps)
+        for _ in range(50):
+            alarm.set(trio.current_time() + 0.7)
+            await trio.sleep(0.25)
+        nursery.cancel_scope.cancel()
+    assert steps.of["alarm"] <= 2
