@@ -35,6 +35,8 @@ SETTLE = 0.01
 APART = 0.05
 """Least seconds between two rounds while changes keep coming."""
 AT_LEAST_EVERY = 1.0
+AT_REST_EVERY = 5.0
+"""Seconds between two rounds while all hosts are well and nothing waits for a time."""
 RETRY_AFTER = 0.5
 SEAL_TIMEOUT = 2.0
 VOTE_LABEL = "corral.vote"
@@ -84,6 +86,8 @@ class LeaderLoop:
         self._hand_over_at = -inf
         self._down_at = inf
         """When the next grace time of a dead host ends."""
+        self._is_at_rest = False
+        """Whether the last round found nothing to do, and nothing that time alone will change."""
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
@@ -104,7 +108,7 @@ class LeaderLoop:
                 self._planner = Planner()
                 await self._seal_for_the_leader()
             at_most = min(AT_LEAST_EVERY, max(APART, self._down_at - trio.current_time()))
-            await self.wakeup.wait(at_most=at_most, settle=SETTLE, apart=APART)
+            await self.wakeup.wait(at_most=AT_REST_EVERY if self._is_at_rest else at_most, settle=SETTLE, apart=APART)
 
     async def _plan_once(self) -> bool:
         """Run one round; return whether the next has to follow at once."""
@@ -123,6 +127,8 @@ class LeaderLoop:
         self._down_at = now + next_down_in(ages, lost)
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         commands = fitting(self._consensus.quotas.usage, state, (*self._plan_seals(state), *planned.commands))
+        is_done = not (planned.commands or planned.failures or commands or ages)
+        self._is_at_rest = is_done and self._is_group_at_rest(now) and self._planner.is_at_rest(state, self._now_ms())
         if not commands:
             return planned.more
         try:
@@ -134,6 +140,13 @@ class LeaderLoop:
             await trio.sleep(RETRY_AFTER)
         self.wakeup.set()
         return False
+
+    def _is_group_at_rest(self, now: float) -> bool:
+        """Whether all members keep up, and no change of the group or of its leader waits for a time."""
+        raft = self._consensus.raft
+        waits = self._read_only_since or self._gone_since or now < self._hand_over_at
+        is_settled = raft.is_config_committed and not waits and self._consensus.trouble is None
+        return is_settled and all(peer.is_caught_up for peer in raft.peers(now).values())
 
     async def _raise_feature_level(self, state: State) -> None:
         """Raise the cluster's feature level to what all hosts know.
@@ -177,8 +190,9 @@ class LeaderLoop:
 
     async def _seal_for_the_leader(self) -> None:
         """Give voters their copies of the CA key if this node has it: the leader may have none."""
-        if not (self._consensus.is_current and (seals := self._plan_seals(self._consensus.state))):
-            return
+        is_following = self._consensus.is_current and not self._consensus.is_leader
+        seals = self._plan_seals(self._consensus.state) if self._consensus.is_current else ()
+        self._is_at_rest = is_following and not seals
         for seal in seals:
             try:
                 await self._consensus.submit(seal, timeout=SEAL_TIMEOUT)

@@ -378,6 +378,7 @@ class Cluster:
         notice = TroubleNotice()
         life.gossip.labels = lambda now: notice.labels(life.consensus.trouble, now)
         life.consensus.listen(on_state)
+        life.consensus.listen_group(life.leader_loop.wakeup.set)
         life.gossip.listen(on_member)
 
     async def _live(self, host: SimHost, life: Life) -> None:

@@ -188,6 +188,7 @@ class Run:
             self._leader_loop.wakeup.set()
 
         consensus.listen(on_state)
+        consensus.listen_group(self._leader_loop.wakeup.set)
         consensus.on_unreadable = self._link.drop
         self._gossip.listen(lambda event: self._leader_loop.wakeup.set())
 

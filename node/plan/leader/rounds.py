@@ -90,6 +90,12 @@ class Planner:
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
 
+    def is_at_rest(self, state: State, now: int) -> bool:
+        """Whether only a change, or one of the periodic looks, can give the next rounds anything to do."""
+        if self._services or self._unplaced or self._stacks.held(now):
+            return False
+        return not any(_has_deadline(host) for host in state.hosts.values() if host.removed is None)
+
     def round(self, state: State, view: ClusterView, now: int, rng: Random) -> Round:
         """Run a whole round at once."""
         return finish(self.steps(state, view, now, rng))
@@ -252,6 +258,11 @@ def _part(plan: PlanBuilder, what: str, steps: Steps[None]) -> Steps[None]:
 def _is_time(at: int, now: int, every: int) -> bool:
     """Whether something due at `at` should run; if the clock was set back, it must not wait for years."""
     return not now < at <= now + every
+
+
+def _has_deadline(host: Host) -> bool:
+    """Whether time alone may change what is planned for a host."""
+    return bool(host.engine_trouble) or (host.drain is not None and not host.drain.is_over)
 
 
 def _came_about(state: State, allocations: Allocations, planned: Container) -> bool:

@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import Batch, SetContainerDesired, SingleCommand
-from node.consensus.leader_loop import SILENT, LeaderLoop, missed_since
+from node.consensus.leader_loop import AT_LEAST_EVERY, AT_REST_EVERY, SILENT, LeaderLoop, missed_since
 from node.model import Done, RefusedError
 from node.plan.leader.builder import Steps
 from node.plan.leader.hosts import LOST_AFTER
@@ -156,6 +156,25 @@ async def test_host_is_marked_down_as_soon_as_its_grace_time_is_over(
         await until(lambda: not all(host.up for host in consensus.state.hosts.values()))
         assert trio.current_time() - dead[OTHER] == pytest.approx(LOST_AFTER, abs=0.15)
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("trouble", ["none", "dead host"])
+async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_clock: MockClock, trouble: str) -> None:
+    transport, rounds = Voter(), list[float]()
+    transport.consensus = consensus = make_consensus(two_voters(), transport)
+    consensus._context.members = lambda: {node: member(1) for node in (ME, OTHER)}
+
+    def dead_since() -> dict[NodeId, float]:
+        rounds.append(trio.current_time())
+        return {OTHER: 0.0} if trouble == "dead host" else {}
+
+    loop = LeaderLoop(ME, consensus, dead_since=dead_since, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1))
+    async with running(consensus), trio.open_nursery() as nursery:
+        await until(lambda: consensus.leads_currently)
+        nursery.start_soon(loop.run)
+        await trio.sleep(30)
+        nursery.cancel_scope.cancel()
+    assert rounds[-1] - rounds[-2] == pytest.approx(AT_REST_EVERY if trouble == "none" else AT_LEAST_EVERY)
 
 
 async def test_long_computation_gives_others_their_turn() -> None:
