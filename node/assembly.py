@@ -310,6 +310,7 @@ def _connect(parts: Parts) -> None:
     parts.names.bridge_addresses = lambda: parts.agent.bridge_addresses
     notice = TroubleNotice()
     base.gossip.labels = lambda now: notice.labels(_trouble_of(parts), now)
+    base.gossip.watched = consensus.last_heard
     base.gossip.listen(on_member)
     base.gossip.know_hosts(_host_check(consensus))
 

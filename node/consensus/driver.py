@@ -1,6 +1,7 @@
 """Drives protocol.raft: persists, sends and applies what the core returns, in that order, and answers as a Replica.
 
 One task owns the core.  While it waits for the disk, new input queues up and becomes the next batch (group commit).
+Only while it waits for input, replies to heartbeats reach the core without it: they have no output.
 The driver decides nothing itself.  When the disk fails, the driver drops the core and its promises in memory.  Until
 the disk works again and a new core has started from it, this node only answers reads.  A core that raises an unexpected
 error is replaced in the same way.
@@ -8,6 +9,7 @@ error is replaced in the same way.
 
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from random import Random
 
@@ -78,6 +80,8 @@ class Consensus(LocalReplica):
 
     before_part: Callable[[], Awaitable[None]] = staticmethod(trio.lowlevel.checkpoint)
     """Awaited once, with the state from the disk, before this node sends or answers anything in the group."""
+    _resting: Raft | None = None
+    """The core while it leads, has committed everything, and the driver waits for input."""
 
     def __init__(
         self,
@@ -179,8 +183,20 @@ class Consensus(LocalReplica):
     def deliver(self, sender: NodeId, payload: bytes) -> None:
         """Queue a Raft message from the peer link."""
         is_heard = self._takes_part and not self._core.ignores(sender, trio.current_time())
-        if is_heard and self._inbox.put(sender, payload):
+        if is_heard and not self._takes_at_once(sender, payload) and self._inbox.put(sender, payload):
             self._wake.set()
+
+    def _takes_at_once(self, sender: NodeId, payload: bytes) -> bool:
+        """Give an idle leader's core the reply to a heartbeat without waking the driver; return whether it was one."""
+        raft, now = self._resting, trio.current_time()
+        if raft is None or self._wake.is_set():
+            return False
+        with suppress(Exception):  # The driver then gets the message, and deals with the error.
+            message = decode_message(payload)
+            if raft.handle_idle_reply(sender, message, now):
+                self._clocks.note(sender, message, now)
+                return True
+        return False
 
     def peer_lost(self, node: NodeId) -> None:
         """The link to `node` broke; if that node leads, it may be down."""
@@ -358,11 +374,16 @@ class Consensus(LocalReplica):
             self._wake.set()
 
     async def _wait_for_input(self) -> None:
-        if self._inbox or self._proposals.offered or self._calls or self._context.raft is None:
+        raft = self._context.raft
+        if self._inbox or self._proposals.offered or self._calls or raft is None:
             await trio.lowlevel.checkpoint()
         else:
-            self._alarm.set(min(self._pauses.time_of(self._context.raft.wake_at), self._notifier.due))
-            await self._wake.wait()
+            self._alarm.set(min(self._pauses.time_of(raft.wake_at), self._notifier.due))
+            self._resting = raft if raft.is_leader and raft.commit_index == raft.last_index else None
+            try:
+                await self._wake.wait()
+            finally:
+                self._resting = None
         self._wake = trio.Event()
 
     def _step(self, raft: Raft) -> Output:

@@ -96,6 +96,10 @@ class LocalReplica:
         """Hosts of a release that does not know all that the cluster uses; they may not lead."""
         return self._context.outdated()
 
+    def last_heard(self) -> Mapping[NodeId, float]:
+        """Return when this node last heard the members that it exchanges heartbeats with."""
+        return {} if self._context.raft is None else self._context.raft.last_heard()
+
     def may_speak(self, node: NodeId) -> bool:
         """Whether a node that shows a certificate of this cluster may take part in Raft."""
         return may_speak(node, self._machine.state, self._context.raft)

@@ -26,6 +26,7 @@ from protocol.swim.core import Swim, SwimOutput
 from protocol.swim.events import Event, MemberForgotten
 from protocol.swim.members import Member
 from protocol.swim.messages import Address, Meta, State
+from protocol.swim.probe import Watched
 from protocol.swim.timing import SwimTiming
 
 DRAIN = 8
@@ -60,6 +61,8 @@ class Gossip:
         self._rng = rng
         self._timing = timing or SwimTiming()
         self._is_host: Callable[[NodeId], bool] = lambda node: True
+        self.watched: Watched = dict
+        """Returns when Raft last heard the members that it hears all the time."""
         self._swim = self._make_core(meta, incarnation)
         self._listeners: list[Callable[[Event], None]] = []
         self._waiting = trio.CancelScope()
@@ -73,6 +76,7 @@ class Gossip:
         now = trio.current_time()
         swim = Swim(self._me, meta, timing=self._timing, rng=self._rng, now=now, incarnation=incarnation)
         swim.know_hosts(self._is_host)
+        swim.know_watched(lambda: self.watched())
         return swim
 
     def know_hosts(self, is_host: Callable[[NodeId], bool]) -> None:

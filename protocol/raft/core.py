@@ -147,6 +147,15 @@ class Raft:
         """Return what we know of the other members as the leader; empty on others."""
         return {} if self._leadership is None else self._leadership.status(now)
 
+    def last_heard(self) -> Mapping[NodeId, float]:
+        """Return when the leader last heard each member, or a voter its leader.
+
+        Learners return nothing: they may be a thousand, and must not all react to a leader that is late.
+        """
+        if self._leadership is not None:
+            return self._leadership.last_heard()
+        return {self.leader: self._election.heard_at} if self.leader and self.me in self.config.voters else {}
+
     def keepalives(self) -> tuple[Envelope, ...]:
         """Return what a leader may say at any time, also while the driver still saves an output: that it leads.
 
@@ -185,6 +194,15 @@ class Raft:
                 self._take_over(sender, message, now)
             case _:
                 assert_never(message)
+
+    def handle_idle_reply(self, sender: NodeId, message: RaftMessage, now: float) -> bool:
+        """Handle a message only if no output follows from it, as from most replies to heartbeats; return whether."""
+        leadership = self._leadership
+        if leadership is None or not isinstance(message, AppendReply) or message.term != self.term:
+            return False
+        if is_idle := leadership.is_idle_reply(sender, message):
+            leadership.handle_append_reply(sender, message, now)
+        return is_idle
 
     def handle_timer(self, now: float) -> None:
         """Handle deadlines that have passed; early calls are harmless."""

@@ -29,7 +29,7 @@ class Election:
         self._rng = rng
         self._votes: set[NodeId] = set()
         """The members that granted our last request."""
-        self._heard_at = -inf
+        self.heard_at = -inf
         """When we last heard the leader."""
         self._rise_from, self._rise_until = hard.term, -inf
         """The term at the start of the present one-second window, and the end of that window."""
@@ -83,11 +83,11 @@ class Election:
 
     def hears_leader(self, now: float) -> bool:
         """4.2.3: whether we heard the leader within the election timeout."""
-        return now - self._heard_at < self._timing.election_timeout
+        return now - self.heard_at < self._timing.election_timeout
 
     def note_heard(self, leader: NodeId, now: float) -> None:
         """`leader` leads our term."""
-        self._heard_at = now
+        self.heard_at = now
         if self._hard.vote is None:
             # 3.4: no other member can win this term, so count this as our vote.  If our disk was wiped, we may have
             # voted before.
@@ -95,7 +95,7 @@ class Election:
 
     def note_lost(self, now: float) -> float:
         """The link to the leader broke; return when to campaign."""
-        self._heard_at = -inf
+        self.heard_at = -inf
         return now + self._timing.lost_delay + self._rng.random() * self._timing.lost_spread
 
     # Votes for us.

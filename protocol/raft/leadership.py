@@ -97,6 +97,9 @@ class Leadership:
         """3.8: a voter that has lost its log may have lost its vote too: it does not count until it is a learner."""
         return nothing if self._progress[peer].has_lost_log else word
 
+    def last_heard(self) -> dict[NodeId, float]:
+        return {peer: progress.heard_at for peer, progress in self._progress.items()}
+
     def status(self, now: float) -> dict[NodeId, PeerStatus]:
         timeout = self._timing.election_timeout
         return {peer: progress.status(now, timeout) for peer, progress in sorted(self._progress.items())}
@@ -233,6 +236,13 @@ class Leadership:
         return self._seq
 
     # Replies.  A peer that is no longer a member has no progress, and its replies are ignored.
+
+    def is_idle_reply(self, peer: NodeId, reply: AppendReply) -> bool:
+        """Whether a reply only shows that a member which has all entries is still there, and nothing waits for it."""
+        progress = self._progress.get(peer)
+        if progress is None or self._reads or self.transferee is not None:
+            return False
+        return reply.ok and reply.index == progress.match and self._has_all(progress)
 
     def handle_append_reply(self, peer: NodeId, reply: AppendReply, now: float) -> None:
         progress = self._progress.get(peer)

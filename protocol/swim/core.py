@@ -40,7 +40,7 @@ from protocol.swim.messages import (
     encode_packet,
     validate_meta,
 )
-from protocol.swim.probe import Outgoing, Prober
+from protocol.swim.probe import Outgoing, Prober, Watched
 from protocol.swim.sync import Joining, encode_table
 from protocol.swim.timing import SwimTiming
 
@@ -118,6 +118,10 @@ class Swim:
     def know_hosts(self, is_host: Callable[[NodeId], bool]) -> None:
         """Set the check for known hosts; only a few other nodes are admitted as members."""
         self._group.is_host = is_host
+
+    def know_watched(self, watched: Watched) -> None:
+        """Set how to learn which members are heard anyway, and need few pings."""
+        self._prober.watched = watched
 
     @property
     def is_joining(self) -> bool:

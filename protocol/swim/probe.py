@@ -3,9 +3,14 @@
 One probe runs at a time, and each round probes every member once in a new random order (SWIM 4.3): a direct ping, then
 pings through others, then a suspicion.  Lifeguard adds nacks, and longer timeouts on an unhealthy host.  Sends nothing
 itself: the methods return messages.
+
+Not in the papers: Raft's heartbeats watch some members more closely than probes do.  Most pings to such a member are
+left out while it is heard, and it is probed out of turn when it falls silent.
 """
 
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from math import inf
 from random import Random
 from typing import Final, TypeAlias
 
@@ -19,8 +24,12 @@ MAX_RELAYS: Final = 256
 """Most probes relayed at a time; the oldest is dropped."""
 NACK_SHARE: Final = 0.8
 """The part of the probe timeout after which a relay sends a nack (memberlist)."""
+MAX_SKIPS: Final = 7
+"""Most pings in a row that are left out; the next one shows whether datagrams still pass."""
 
 Outgoing: TypeAlias = tuple[NodeId, Message]
+Watched: TypeAlias = Callable[[], Mapping[NodeId, float]]
+"""Returns the members from which other messages come all the time, and when the last one came."""
 
 
 @dataclass(slots=True)
@@ -57,6 +66,8 @@ class Prober:
         self._round: list[NodeId] = []
         self._probe: _Probe | None = None
         self._relays: dict[int, _Relay] = {}
+        self.watched: Watched = dict
+        self._began_at, self._skips = now, 0
         # Members that one script started together must not probe at the same moments.
         self._next_at = now + rng.random() * timing.probe_interval
 
@@ -127,13 +138,32 @@ class Prober:
     def _begin(self, now: float) -> list[Outgoing]:
         interval = self._health.stretch(self._timing.probe_interval)
         self._next_at = now + interval
-        target = self._next_target()
+        heard = self.watched()
+        target = self._newly_silent(heard, now) or self._next_target()
+        self._began_at, self._probe = now, None
         if target is None:
-            self._probe = None
             return []
+        if self._may_skip(target) and now < heard.get(target, -inf) + self._timing.silent_after:
+            self._skips += 1
+            return []
+        self._skips = 0
         timeout = self._health.stretch(self._timing.probe_timeout)
         self._probe = _Probe(target, self.next_seq(), now + timeout, now + interval)
         return [(target, Ping(self._probe.seq, target))]
+
+    def _newly_silent(self, heard: Mapping[NodeId, float], now: float) -> NodeId | None:
+        """Return one of the watched members that have fallen silent since the last probe."""
+        after = self._timing.silent_after
+        silent = [node for node, at in heard.items() if self._began_at < at + after <= now and self._is_alive(node)]
+        return self._rng.choice(silent) if silent else None
+
+    def _may_skip(self, node: NodeId) -> bool:
+        # A suspect learns of the suspicion from the ping, and only answered pings mend our own health.
+        return self._skips < MAX_SKIPS and self._is_alive(node) and not self._health.score
+
+    def _is_alive(self, node: NodeId) -> bool:
+        row = self._table.rows.get(node)
+        return row is not None and row.state is State.ALIVE
 
     def _next_target(self) -> NodeId | None:
         for _ in range(2):
@@ -152,10 +182,10 @@ class Prober:
             self._round.insert(self._rng.randrange(len(self._round) + 1), node)
 
     def probe_next(self, node: NodeId, now: float) -> None:
-        """Probe a member next; at once, if the last probe is answered."""
+        """Probe a member next; at once, if the last probe is answered or was left out."""
         if len(self._round) < 2 * len(self._table.rows):
             self._round.append(node)
-            if self._probe is not None and self._probe.answered:
+            if self._skips or (self._probe is not None and self._probe.answered):
                 self._next_at = min(self._next_at, now)
 
     def _ask_others(self, probe: _Probe) -> list[Outgoing]:

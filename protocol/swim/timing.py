@@ -11,6 +11,8 @@ class SwimTiming:
     probe_interval: float = 0.5
     probe_timeout: float = 0.2
     """How long to wait for a direct ack before the indirect probes."""
+    silent_after: float = 0.35
+    """When a member that other messages watch counts as silent; somewhat more than the time between two of those."""
     indirect_probes: int = 3
     gossip_interval: float = 0.2
     gossip_fanout: int = 3

@@ -538,6 +538,21 @@ BUGS: tuple[Bug, ...] = (
         "max(above, mine.incarnation)",
         GOSSIP,
     ),
+    Bug(
+        "member that falls silent waits for its turn",
+        "protocol.swim.probe",
+        "self._newly_silent(heard, now) or self._next_target()",
+        "self._next_target()",
+        GOSSIP,
+    ),
+    Bug("member that is heard never pinged", "protocol.swim.probe", "self._skips < MAX_SKIPS and ", "", GOSSIP),
+    Bug(
+        "reply that confirms a read taken for idle",
+        LEADERSHIP,
+        "progress is None or self._reads or",
+        "progress is None or",
+    ),
+    Bug("reply that commits taken for idle", LEADERSHIP, "reply.index == progress.match and ", ""),
     # Well-typed nonsense in the log.
     Bug(
         "account's number with thousands of digits",

@@ -99,6 +99,7 @@ class Unforgiving(Supervisor):
         await part(task_status=task_status)
 
 
+class WatchedConsensus(Consensus):
     """The production driver, on a host that may stand still, with its core's outputs shown to the watch."""
 
     watch: RaftWatch
@@ -313,6 +314,7 @@ class Cluster:
             incarnation=Incarnation(now_ms() // 1000),
             rng=self._rng(),
         )
+        consensus = WatchedConsensus(
             host.node,
             host.disk,
             SimTransport(host.node, self.network, partial(self._saw_message, host)),
@@ -379,6 +381,7 @@ class Cluster:
         life.gossip.labels = lambda now: notice.labels(life.consensus.trouble, now)
         life.consensus.listen(on_state)
         life.consensus.listen_group(life.leader_loop.wakeup.set)
+        life.gossip.watched = life.consensus.last_heard
         life.gossip.listen(on_member)
 
     async def _live(self, host: SimHost, life: Life) -> None:

@@ -1,7 +1,8 @@
 """The scene of gossip alone: a group under every fault that tests/sim/swim_cluster knows, watched for its rules.
 
 Always: what a host believes of another moves to higher claims only, and whoever refutes does so in a higher incarnation
-than it was accused in.  In the end: all who are up know of each other, and what each says of itself.
+than it was accused in.  In the end: all who are up know of each other, and what each says of itself.  In half of the
+groups the first host leads: it hears all others without datagrams, as by heartbeats, and must notice failures no later.
 """
 
 from contextlib import suppress
@@ -13,6 +14,7 @@ from protocol.errors import DecodeError
 from protocol.ids import Incarnation, NodeId
 from protocol.swim.core import Swim
 from protocol.swim.messages import State, decode_packet
+from protocol.swim.probe import MAX_SKIPS
 from protocol.swim.timing import SwimTiming
 from tests.sim.mangling import mangle
 from tests.sim.swim_cluster import Host, SwimCluster
@@ -36,6 +38,9 @@ class GossipStory:
         timing = SwimTiming(forget_timeout=FORGET) if self.rng.random() < 0.3 else None
         self.cluster = SwimCluster(self.rng.randint(3, 7), seed, timing)
         self._believed: dict[tuple[int, NodeId], tuple[Swim, Incarnation, State]] = {}
+        self._heard: dict[NodeId, float] = {}
+        """When the leader last heard each host."""
+        self._has_leader = seed % 2 == 1
 
     def run(self) -> None:
         cluster = self.cluster
@@ -56,9 +61,33 @@ class GossipStory:
         deaths = len(cluster.deaths())
         self._watch(10.0)
         self._require(len(cluster.deaths()) == deaths, "somebody was buried although nothing is wrong")
+        if self._has_leader:
+            self._fail_alone(is_heard=self.rng.random() < 0.5)
+
+    def _fail_alone(self, *, is_heard: bool) -> None:
+        """The leader suspects a killed host with its next probe; it also notices if only its datagrams get lost."""
+        cluster, (leader, *others) = self.cluster, self.cluster.hosts
+        if leader.swim.local_health:  # Its probes take longer.
+            return
+        victims = others if is_heard else [self.rng.choice(others)]
+        if is_heard:
+            cluster.cut([leader], victims)
+        else:
+            cluster.kill(victims[0])
+        probes = 2 + (MAX_SKIPS if is_heard else 0)
+        self._watch(cluster.timing.silent_after + probes * cluster.timing.probe_interval + 0.1)
+        is_noticed = any(leader.swim.members[host.node].state is not State.ALIVE for host in victims)
+        self._require(is_noticed, "the leader has noticed no failure")
+
+    def _hear_heartbeats(self) -> None:
+        leader, *others = self.cluster.hosts
+        leader.swim.know_watched(lambda: self._heard)
+        self._heard |= {host.node: self.cluster.now for host in others if host.is_up and not host.is_paused}
 
     def _watch(self, seconds: float) -> None:
         for _ in range(max(1, round(seconds / 0.1))):
+            if self._has_leader:
+                self._hear_heartbeats()
             self.cluster.run(0.1)
             for host in self.cluster.hosts:
                 self._check(host)

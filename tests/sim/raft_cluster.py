@@ -312,8 +312,19 @@ class Cluster:
 
     def _hand(self, raft: Raft, sender: NodeId, message: RaftMessage) -> None:
         member, before = self.members[raft.me], (raft.term, raft.is_leader)
-        raft.handle_message(sender, message, self.now)
+        if raft.handle_idle_reply(sender, message, self.now):
+            self._check_idle(raft)
+        else:
+            raft.handle_message(sender, message, self.now)
         self.check.check_heard(member, sender, message, before, self.now, self._timing.election_timeout)
+
+    def _check_idle(self, raft: Raft) -> None:
+        """A driver takes no output after an idle reply, so nothing may be in it, and no entry may wait for it."""
+        output, leadership = raft.take_output(), raft._leadership
+        assert leadership is not None
+        index = leadership.quorum_index()
+        may_commit = index > raft.commit_index and raft.term_at(index) == raft.term
+        assert not any((output.send, output.reads, output.events, may_commit)), f"{raft.me} overlooks a reply"
 
     def _apply(self, member: Member, output: Output) -> None:
         if output.install is not None:

@@ -190,6 +190,7 @@ class Run:
         consensus.listen(on_state)
         consensus.listen_group(self._leader_loop.wakeup.set)
         consensus.on_unreadable = self._link.drop
+        self._gossip.watched = consensus.last_heard
         self._gossip.listen(lambda event: self._leader_loop.wakeup.set())
 
     def _new_handlers(self) -> dict[Kind, Any]:

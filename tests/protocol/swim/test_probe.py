@@ -1,5 +1,6 @@
 """Probes: the order of a round, indirect probes, nacks and local health, and relays."""
 
+from math import inf
 from random import Random
 
 from protocol.ids import NodeId
@@ -7,7 +8,7 @@ from protocol.swim import State, SwimTiming
 from protocol.swim.health import LocalHealth
 from protocol.swim.members import MemberTable
 from protocol.swim.messages import Ack, Nack, Ping, PingRequest
-from protocol.swim.probe import MAX_RELAYS, Prober
+from protocol.swim.probe import MAX_RELAYS, MAX_SKIPS, Prober
 from tests.protocol.swim.builders import ME, B, C, D, E, member
 
 TIMING = SwimTiming()
@@ -72,6 +73,58 @@ def test_member_put_first_is_probed_at_once_if_the_last_probe_is_answered() -> N
     prober.probe_next(E, began_at + 0.1)
     now, ping = begin(prober)
     assert (now, ping.target) == (began_at + 0.1, E)
+
+
+def pings(prober: Prober, turns: int) -> list[NodeId | None]:
+    """Return whom each of the next turns pings; all answer."""
+    targets: list[NodeId | None] = []
+    for _ in range(turns):
+        sent, _ = prober.handle_timer(prober.wake_at())
+        targets.append(sent[0][0] if sent else None)
+        for node, ping in sent:
+            assert isinstance(ping, Ping)
+            prober.handle_ack(Ack(ping.seq, node), node)
+    return targets
+
+
+def test_member_that_is_heard_anyway_gets_few_pings() -> None:
+    prober, _, _ = prober_with(B)
+    prober.watched = lambda: {B: inf}
+    assert pings(prober, 2 * (MAX_SKIPS + 1)) == 2 * [*[None] * MAX_SKIPS, B]
+
+
+def test_suspect_is_pinged_although_it_is_heard() -> None:
+    prober, table, _ = prober_with(B)
+    prober.watched = lambda: {B: inf}
+    table.put(member(B, State.SUSPECT))
+    assert pings(prober, 2) == [B, B]
+
+
+def test_host_that_doubts_itself_pings_until_it_is_well() -> None:
+    prober, _, health = prober_with(B)
+    prober.watched = lambda: {B: inf}
+    health.worsen(2)
+    assert pings(prober, 3) == [B, B, None]
+
+
+def test_member_that_falls_silent_is_probed_out_of_turn_once() -> None:
+    prober, _, _ = prober_with(B, C, D, E)
+    heard = dict.fromkeys((B, C, D, E), inf)
+    prober.watched = heard.copy
+    pings(prober, 1)
+    heard[E] = prober.wake_at() - TIMING.silent_after - 0.01
+    first, *rest = pings(prober, 4)
+    assert first == E
+    assert rest.count(None) >= 2
+
+
+def test_member_put_first_is_probed_at_once_if_the_last_ping_was_left_out() -> None:
+    prober, _, _ = prober_with(B)
+    prober.watched = lambda: {B: inf}
+    now = prober.wake_at()
+    prober.handle_timer(now)
+    prober.probe_next(B, now + 0.1)
+    assert prober.wake_at() == now + 0.1
 
 
 def test_newcomer_gets_a_place_in_the_round_under_way() -> None:
