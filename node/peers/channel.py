@@ -48,16 +48,16 @@ class Channel:
     async def do_handshake(self, turns: Turns | None = None) -> None:
         """Return once TLS is up; a server's last handshake message leaves with its first write.
 
-        Each step computes for about a millisecond; with `turns` it waits for its turn first.
+        Each step computes for about a millisecond; with `turns`, each after the first waits for its turn.
         """
         while True:
-            if turns is not None:
-                await turns.take()
             try:
                 self._tls.do_handshake()
             except ssl.SSLWantReadError:
                 await self._send_handshake()
                 await self._fill()
+                if turns is not None:
+                    await turns.take()
             except (ssl.SSLError, ssl.CertificateError) as error:
                 raise trio.BrokenResourceError from error
             else:

@@ -7,6 +7,7 @@ Messages to an unconnected peer are dropped; the Raft core sends them again.
 
 import logging
 import socket
+import ssl
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
@@ -39,7 +40,8 @@ FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0
 MAX_CONNECTIONS = 4096
 MAX_UNKNOWN, MAX_UNKNOWN_PER_ADDRESS = 1024, 256
 """Limits on connections that have not authenticated yet, in total and for one address; each costs 40 KB."""
-HANDSHAKES_AT_A_TIME = 4
+FIRST_BYTES = 4096
+HANDSHAKES_AT_A_TIME = 8
 """Steps of incoming handshakes in one round of the event loop; a thousand at once would cause an election."""
 MAX_STRANGERS = 64
 MAX_STRANGERS_PER_ADDRESS = 8
@@ -386,13 +388,14 @@ class Link:
         try:
             with trio.fail_after(HANDSHAKE_TIMEOUT):
                 # Create the TLS objects only after the first byte: idle connections then cost little.
-                await tcp.socket.recv(1, socket.MSG_PEEK)
+                begun = bytes(await tcp.receive_some(FIRST_BYTES))
                 await self._turns.take()
-                channel = Channel(tcp, self._credentials.server, server_side=True)
+                channel = Channel(tcp, self._credentials.server, server_side=True, begun=begun)
                 await channel.do_handshake(self._turns)
                 return channel
-        except (trio.TooSlowError, *NETWORK_ERRORS):
-            await self._turns.take()
+        except (trio.TooSlowError, *NETWORK_ERRORS) as error:
+            if not isinstance(error.__cause__, ssl.SSLError):  # TLS has failed in a turn already.
+                await self._turns.take()
             raise
         finally:
             self._unknown[address] -= 1

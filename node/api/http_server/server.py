@@ -392,7 +392,7 @@ class _Connection:
         await self._pool.turns.take()
         late = trio.BrokenResourceError("the handshake took too long")
         with self._pool.handshake(self), self._waiting(Wait.HEAD, self._limits.handshake_timeout, late):
-            self._stream = await TlsStream.accept(self._stream, begun, await self._pool.contexts())
+            self._stream = await TlsStream.accept(self._stream, begun, await self._pool.contexts(), self._pool.turns)
 
     async def _read_body(self, head: Head) -> bytes:
         limit = self._limits.body_bytes

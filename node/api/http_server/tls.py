@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from node.peers.channel import Channel
+from node.tasks.turns import Turns
 
 HANDSHAKE = 0x16
 READ_BYTES = 16 * 1024
@@ -31,11 +32,11 @@ class TlsStream(trio.abc.HalfCloseableStream):
         self._channel = channel
 
     @classmethod
-    async def accept(cls, tcp: trio.SocketStream, begun: bytes, context: ssl.SSLContext) -> "TlsStream":
+    async def accept(cls, tcp: trio.SocketStream, begun: bytes, context: ssl.SSLContext, turns: Turns) -> "TlsStream":
         """Do the handshake with a client that has sent `begun`; BrokenResourceError if it fails."""
         channel = Channel(tcp, context, server_side=True, begun=begun, read_bytes=READ_BYTES)
         try:
-            await channel.do_handshake()
+            await channel.do_handshake(turns)
         finally:
             # Send the end of the TLS 1.2 handshake, for which the client waits, or the alert with the reason of a
             # failure.

@@ -1,5 +1,7 @@
 """Keys and certificates of a small cluster, created once for each test run."""
 
+import ssl
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -56,3 +58,11 @@ def show(shown: Shown, folder: Path, *names: str) -> None:
     context = new_context()
     context.load_cert_chain(file)
     shown.show(context, certificate)
+
+
+def client_hello() -> bytes:
+    """Return the first message of a TLS client."""
+    sent = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname="b").do_handshake()
+    return sent.read()

@@ -2,9 +2,8 @@
 
 import logging
 import socket
-import ssl
 from collections.abc import AsyncIterator, Callable
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -21,7 +20,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.wire import Frame, FrameReader, encode_frame
 from tests.fakes.steps import crowded_rounds
-from tests.node.peers.certificates import ca_pem, credentials_of
+from tests.node.peers.certificates import ca_pem, client_hello, credentials_of
 
 A, B = NodeId("a" * 32), NodeId("b" * 32)
 PATIENCE = 10.0
@@ -281,13 +280,6 @@ async def test_random_bytes_at_the_port_harm_nobody(tmp_path: Path) -> None:
             await stream.send_all(rng.randbytes(rng.randrange(1, 600)))
             await stream.aclose()
         assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE)
-
-
-def client_hello() -> bytes:
-    sent = ssl.MemoryBIO()
-    with suppress(ssl.SSLWantReadError):
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname="b").do_handshake()
-    return sent.read()
 
 
 @pytest.mark.parametrize("acts", ["hello", "end", "silence", "hello end", "hello silence"])

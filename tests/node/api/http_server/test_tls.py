@@ -1,13 +1,16 @@
 """TLS and plain HTTP on one port: both work, and invalid TLS affects no other connection."""
 
+import select
+import socket as sockets
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 import trio
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.api.calls.plain_http import refuse_plain_http
 from node.api.http_server.listeners import open_tcp_listeners
@@ -15,7 +18,7 @@ from node.api.http_server.messages import Gate, Handler, Limits, Request, Respon
 from node.api.http_server.server import serve
 from node.api.http_server.websocket import Socket, SocketServer
 from node.host.api_certificate import Shown, new_context
-from tests.node.peers.certificates import ca_pem, show
+from tests.node.peers.certificates import ca_pem, client_hello, show
 
 GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
 HELLO = b"\x16\x03\x01\x02\x00\x01"
@@ -253,3 +256,18 @@ async def test_thousands_of_silent_connections_leave_room_for_tls(shown: Shown, 
         for _ in range(1000):
             await port.dial()
         assert await ask(await port.dial_tls()) == "https 0"
+
+
+async def test_hellos_that_end_together_are_answered_a_few_at_a_time(shown: Shown) -> None:
+    hello, answered = client_hello(), [0]
+    async with served(shown, Limits(requests_at_a_time=2)) as port:
+        with ExitStack() as stack:
+            clients = [stack.enter_context(sockets.create_connection(("127.0.0.1", port.number))) for _ in range(40)]
+            for part in (hello[:10], hello[10:]):
+                await wait_all_tasks_blocked()
+                for each in clients:
+                    each.sendall(part)
+            while answered[-1] < len(clients):
+                await trio.lowlevel.checkpoint()
+                answered.append(len(select.select(clients, [], [], 0)[0]))
+    assert max(after - before for before, after in pairwise(answered)) <= 8
