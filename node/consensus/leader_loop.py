@@ -116,9 +116,11 @@ class LeaderLoop:
         dead_since = self._dead_since()
         self._note_absent(state, now)
         self._note_read_only(now)
+        self._is_at_rest = self._is_group_at_rest(now)  # Until one of the steps below finds something to do.
         try:
             await self._plan_group(state, dead_since, now)
         except Exception as error:
+            self._is_at_rest = False
             self._errors.note((Failure("who belongs to the Raft group", error),))
         await self._raise_feature_level(state)
         ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
@@ -127,8 +129,8 @@ class LeaderLoop:
         self._down_at = now + next_down_in(ages, lost)
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         commands = fitting(self._consensus.quotas.usage, state, (*self._plan_seals(state), *planned.commands))
-        is_done = not (planned.commands or planned.failures or commands or ages)
-        self._is_at_rest = is_done and self._is_group_at_rest(now) and self._planner.is_at_rest(state, self._now_ms())
+        is_done = not (planned.commands or planned.failures or commands)
+        self._is_at_rest &= is_done and self._planner.is_at_rest(state, ages, self._now_ms())
         if not commands:
             return planned.more
         try:
@@ -144,7 +146,7 @@ class LeaderLoop:
     def _is_group_at_rest(self, now: float) -> bool:
         """Whether all members keep up, and no change of the group or of its leader waits for a time."""
         raft = self._consensus.raft
-        waits = self._read_only_since or self._gone_since or now < self._hand_over_at
+        waits = self._read_only_since or now < self._hand_over_at
         is_settled = raft.is_config_committed and not waits and self._consensus.trouble is None
         return is_settled and all(peer.is_caught_up for peer in raft.peers(now).values())
 
@@ -154,6 +156,7 @@ class LeaderLoop:
         The command gets its own entry, because an earlier release skips the whole entry.
         """
         for command in plan_feature_level(state, self._consensus.members):
+            self._is_at_rest = False
             try:
                 await self._consensus.submit(command)
                 log.info("all hosts know feature level %d: the cluster now uses it", command.level)
@@ -186,6 +189,7 @@ class LeaderLoop:
         """Return members whose host was just removed: they stay in the group until they know that themselves."""
         gone = [node for node in config.members if node not in hosts and node != self._me]
         self._gone_since = {node: self._gone_since.get(node, now) for node in gone}
+        self._is_at_rest &= not gone
         return {node for node, since in self._gone_since.items() if now - since < FAREWELL}
 
     async def _seal_for_the_leader(self) -> None:
@@ -228,7 +232,7 @@ class LeaderLoop:
         if (self._me in drained or is_in_trouble) and transferees and now >= self._hand_over_at:
             # 3.10: a drained leader lets another voter lead, which then takes its vote.  A leader without room for
             # snapshots does so too, before its log is full and it has to refuse changes.
-            self._hand_over_at = now + HAND_OVER_AGAIN
+            self._hand_over_at, self._is_at_rest = now + HAND_OVER_AGAIN, False
             await self._consensus.step_down(max(transferees, key=lambda v: peers[v].match))
             return
         wanted = hosts.keys() | self._lately_removed(raft.config, hosts.keys(), now)
@@ -255,6 +259,7 @@ class LeaderLoop:
                 return
             log.info("changing who votes: %s", voters.why)
             config = voters.config
+        self._is_at_rest = False
         self._consensus.propose_config(config)
 
 

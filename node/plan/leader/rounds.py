@@ -90,11 +90,12 @@ class Planner:
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
 
-    def is_at_rest(self, state: State, now: int) -> bool:
+    def is_at_rest(self, state: State, dead: Collection[NodeId], now: int) -> bool:
         """Whether only a change, or one of the periodic looks, can give the next rounds anything to do."""
         if self._services or self._unplaced or self._stacks.held(now):
             return False
-        return not any(_has_deadline(host) for host in state.hosts.values() if host.removed is None)
+        hosts = (host for host in state.hosts.values() if host.removed is None)
+        return not any(host.node in dead or _has_deadline(host) for host in hosts)
 
     def round(self, state: State, view: ClusterView, now: int, rng: Random) -> Round:
         """Run a whole round at once."""

@@ -158,7 +158,7 @@ async def test_host_is_marked_down_as_soon_as_its_grace_time_is_over(
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("trouble", ["none", "dead host"])
+@pytest.mark.parametrize("trouble", ["none", "dead host", "dead stranger"])
 async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_clock: MockClock, trouble: str) -> None:
     transport, rounds = Voter(), list[float]()
     transport.consensus = consensus = make_consensus(two_voters(), transport)
@@ -166,7 +166,7 @@ async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_
 
     def dead_since() -> dict[NodeId, float]:
         rounds.append(trio.current_time())
-        return {OTHER: 0.0} if trouble == "dead host" else {}
+        return {"none": {}, "dead host": {OTHER: 0.0}, "dead stranger": {NodeId("f" * 32): 0.0}}[trouble]
 
     loop = LeaderLoop(ME, consensus, dead_since=dead_since, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1))
     async with running(consensus), trio.open_nursery() as nursery:
@@ -174,7 +174,7 @@ async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_
         nursery.start_soon(loop.run)
         await trio.sleep(30)
         nursery.cancel_scope.cancel()
-    assert rounds[-1] - rounds[-2] == pytest.approx(AT_REST_EVERY if trouble == "none" else AT_LEAST_EVERY)
+    assert rounds[-1] - rounds[-2] == pytest.approx(AT_LEAST_EVERY if trouble == "dead host" else AT_REST_EVERY)
 
 
 async def test_long_computation_gives_others_their_turn() -> None:

@@ -297,14 +297,14 @@ def test_container_that_cannot_be_placed_for_an_error_costs_the_others_nothing()
 def test_planner_is_not_at_rest_while_a_host_has_a_deadline(fields: dict[str, object]) -> None:
     planner = Planner()
     state = play(planner, grown(1), Random(1))
-    assert planner.is_at_rest(state, NOW)
+    assert planner.is_at_rest(state, (), NOW)
     hosts = {each: msgspec.structs.replace(host, **fields) for each, host in state.hosts.items()}
-    assert not planner.is_at_rest(msgspec.structs.replace(state, hosts=hosts), NOW)
+    assert not planner.is_at_rest(msgspec.structs.replace(state, hosts=hosts), (), NOW)
 
 
 def test_planner_is_not_at_rest_while_its_commands_have_had_no_effect() -> None:
     planner, state = Planner(), shop()
     while planner.round(state, ClusterView(), NOW, Random(1)).commands:
         pass
-    assert not planner.is_at_rest(state, NOW)
-    assert planner.is_at_rest(play(planner, state, Random(1), now=NOW + 60_000), NOW)
+    assert not planner.is_at_rest(state, (), NOW)
+    assert planner.is_at_rest(play(planner, state, Random(1), now=NOW + 60_000), (), NOW)
