@@ -25,7 +25,7 @@ MAX_RELAYS: Final = 256
 NACK_SHARE: Final = 0.8
 """The part of the probe timeout after which a relay sends a nack (memberlist)."""
 MAX_SKIPS: Final = 7
-"""Most pings in a row that are left out; the next one shows whether datagrams still pass."""
+"""Most pings to watched members that are left out in a row; the next one shows whether datagrams still pass."""
 
 Outgoing: TypeAlias = tuple[NodeId, Message]
 Watched: TypeAlias = Callable[[], Mapping[NodeId, float]]
@@ -67,7 +67,7 @@ class Prober:
         self._probe: _Probe | None = None
         self._relays: dict[int, _Relay] = {}
         self.watched: Watched = dict
-        self._began_at, self._skips = now, 0
+        self._began_at, self._skips, self._is_skipped = now, 0, False
         # Members that one script started together must not probe at the same moments.
         self._next_at = now + rng.random() * timing.probe_interval
 
@@ -143,10 +143,11 @@ class Prober:
         self._began_at, self._probe = now, None
         if target is None:
             return []
-        if self._may_skip(target) and now < heard.get(target, -inf) + self._timing.silent_after:
-            self._skips += 1
+        self._is_skipped = now < heard.get(target, -inf) + self._timing.silent_after and self._may_skip(target)
+        if target in heard:
+            self._skips = self._skips + 1 if self._is_skipped else 0
+        if self._is_skipped:
             return []
-        self._skips = 0
         timeout = self._health.stretch(self._timing.probe_timeout)
         self._probe = _Probe(target, self.next_seq(), now + timeout, now + interval)
         return [(target, Ping(self._probe.seq, target))]
@@ -158,8 +159,10 @@ class Prober:
         return self._rng.choice(silent) if silent else None
 
     def _may_skip(self, node: NodeId) -> bool:
-        # A suspect learns of the suspicion from the ping, and only answered pings mend our own health.
-        return self._skips < MAX_SKIPS and self._is_alive(node) and not self._health.score
+        # A suspect learns of the suspicion from the ping, and only answered pings mend our own health.  Of two
+        # members each is the only one to notice a death, so it does not wait for silence first.
+        is_well = self._is_alive(node) and not self._health.score
+        return self._skips < MAX_SKIPS and is_well and self._table.healthy_others() > 1
 
     def _is_alive(self, node: NodeId) -> bool:
         row = self._table.rows.get(node)
@@ -185,7 +188,7 @@ class Prober:
         """Probe a member next; at once, if the last probe is answered or was left out."""
         if len(self._round) < 2 * len(self._table.rows):
             self._round.append(node)
-            if self._skips or (self._probe is not None and self._probe.answered):
+            if self._is_skipped or (self._probe is not None and self._probe.answered):
                 self._next_at = min(self._next_at, now)
 
     def _ask_others(self, probe: _Probe) -> list[Outgoing]:

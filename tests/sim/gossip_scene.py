@@ -2,7 +2,7 @@
 
 Always: what a host believes of another moves to higher claims only, and whoever refutes does so in a higher incarnation
 than it was accused in.  In the end: all who are up know of each other, and what each says of itself.  In half of the
-groups the first host leads: it hears all others without datagrams, as by heartbeats, and must notice failures no later.
+groups the first host leads: it hears all others without datagrams, as by heartbeats, and must notice failures in time.
 """
 
 from contextlib import suppress

@@ -1,5 +1,6 @@
 """Probes: the order of a round, indirect probes, nacks and local health, and relays."""
 
+from collections import Counter
 from math import inf
 from random import Random
 
@@ -88,23 +89,35 @@ def pings(prober: Prober, turns: int) -> list[NodeId | None]:
 
 
 def test_member_that_is_heard_anyway_gets_few_pings() -> None:
+    prober, _, _ = prober_with(B, C)
+    prober.watched = lambda: {B: inf, C: inf}
+    assert [bool(each) for each in pings(prober, 2 * (MAX_SKIPS + 1))] == 2 * [*[False] * MAX_SKIPS, True]
+
+
+def test_pings_to_others_do_not_replace_those_to_a_member_that_is_heard() -> None:
+    prober, _, _ = prober_with(B, C)
+    prober.watched = lambda: {B: inf}
+    assert Counter(pings(prober, 2 * (MAX_SKIPS + 1))) == {None: MAX_SKIPS, B: 1, C: MAX_SKIPS + 1}
+
+
+def test_the_only_other_member_gets_all_its_pings() -> None:
     prober, _, _ = prober_with(B)
     prober.watched = lambda: {B: inf}
-    assert pings(prober, 2 * (MAX_SKIPS + 1)) == 2 * [*[None] * MAX_SKIPS, B]
-
-
-def test_suspect_is_pinged_although_it_is_heard() -> None:
-    prober, table, _ = prober_with(B)
-    prober.watched = lambda: {B: inf}
-    table.put(member(B, State.SUSPECT))
     assert pings(prober, 2) == [B, B]
 
 
+def test_suspect_is_pinged_although_it_is_heard() -> None:
+    prober, table, _ = prober_with(B, C, D)
+    prober.watched = lambda: {B: inf, C: inf, D: inf}
+    table.put(member(B, State.SUSPECT))
+    assert Counter(pings(prober, 3)) == {B: 1, None: 2}
+
+
 def test_host_that_doubts_itself_pings_until_it_is_well() -> None:
-    prober, _, health = prober_with(B)
-    prober.watched = lambda: {B: inf}
+    prober, _, health = prober_with(B, C)
+    prober.watched = lambda: {B: inf, C: inf}
     health.worsen(2)
-    assert pings(prober, 3) == [B, B, None]
+    assert [bool(each) for each in pings(prober, 3)] == [True, True, False]
 
 
 def test_member_that_falls_silent_is_probed_out_of_turn_once() -> None:
@@ -119,8 +132,8 @@ def test_member_that_falls_silent_is_probed_out_of_turn_once() -> None:
 
 
 def test_member_put_first_is_probed_at_once_if_the_last_ping_was_left_out() -> None:
-    prober, _, _ = prober_with(B)
-    prober.watched = lambda: {B: inf}
+    prober, _, _ = prober_with(B, C)
+    prober.watched = lambda: {B: inf, C: inf}
     now = prober.wake_at()
     prober.handle_timer(now)
     prober.probe_next(B, now + 0.1)
