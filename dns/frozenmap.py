@@ -6,6 +6,7 @@ only reads buckets that differ.  So a small change of a large map is quick to ma
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import Any, Generic, TypeVar
 
 BUCKETS = 4096
@@ -35,8 +36,7 @@ class FrozenMap(Mapping[str, V]):
         return key in self._buckets[hash(key) % BUCKETS]
 
     def __iter__(self) -> Iterator[str]:
-        for bucket in self._buckets:
-            yield from bucket
+        return chain.from_iterable(filter(None, self._buckets))
 
     def __len__(self) -> int:
         return self._size
@@ -55,7 +55,7 @@ class FrozenMap(Mapping[str, V]):
 
     def buckets(self) -> list[dict[str, V]]:
         """Return all buckets that are not empty; they must not be written to."""
-        return [bucket for bucket in self._buckets if bucket]
+        return list(filter(None, self._buckets))
 
     def changes_since(self, older: "FrozenMap[V]") -> Iterator[tuple[dict[str, V], list[str]]]:
         """Yield what was set and which keys were removed, for each bucket that differs."""
