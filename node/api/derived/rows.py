@@ -23,6 +23,7 @@ AT_ONCE = 2000
 """Mounts, labels or rows that are processed between two pauses."""
 ON_HOST = frozenset({"running", "paused", "stopped", "stopping", "starting", "restarting"})
 """States of a container that exists on its host, and has mounts."""
+_URL_NAMESPACE = uuid.NAMESPACE_URL.bytes
 
 
 class Derived(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -110,8 +111,9 @@ def digest_id(*parts: object, size: int = 6) -> int:
 
 
 def uuid_of(key: str) -> str:
-    """Return the uuid of something without a row."""
-    return str(uuid.uuid5(uuid.NAMESPACE_URL, key))
+    """Return the uuid of something without a row: `uuid.uuid5` of a URL, which takes several times as long."""
+    text = hashlib.sha1(_URL_NAMESPACE + key.encode(), usedforsecurity=False).hexdigest()
+    return f"{text[:8]}-{text[8:12]}-5{text[13:16]}-{'89ab'[int(text[16], 16) % 4]}{text[17:20]}-{text[20:32]}"
 
 
 def volume_id(row: Container, source: str) -> int:

@@ -1,11 +1,13 @@
 """Rows that are derived from containers and hosts: ports, mounts, volumes, addresses, labels and images."""
 
+import uuid
 from typing import Any
 
+from hypothesis import given, strategies as st
 from msgspec.structs import replace
 
 from node.api.derived.index import Index
-from node.api.derived.rows import all_volumes, find_volume
+from node.api.derived.rows import all_volumes, find_volume, uuid_of
 from node.model import DOCKER_LABEL, KERNEL_LABEL
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack
@@ -148,3 +150,8 @@ async def test_type_of_which_there_is_none_lists_nothing_and_refuses_with_the_re
     assert (await client.get("/v1/loadbalancerservices/1s1")).status == 404
     schema = (await client.get("/v1/schemas/loadBalancerService")).body
     assert (schema["collectionMethods"], schema["links"]["collection"]) == (["GET"], f"{BASE}/v1/loadbalancerservices")
+
+
+@given(st.text())
+def test_uuid_is_that_of_version_5_as_in_earlier_releases(key: str) -> None:
+    assert uuid_of(key) == str(uuid.uuid5(uuid.NAMESPACE_URL, key))
