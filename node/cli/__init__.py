@@ -1,5 +1,6 @@
 """The command line: `node`, also called `corral`.  It only talks to the API; the daemon makes the decisions."""
 
+import gc
 import sys
 
 AGAIN_AFTER = 0.01
@@ -15,7 +16,10 @@ def main() -> None:
         # The same text and code as in node.cli.errors, which may not be imported yet.
         sys.stderr.write("interrupted: nothing was sent to the cluster\n")
         raise SystemExit(130) from None
-    run()
+    try:
+        run()
+    finally:
+        gc.freeze()  # Python would search all modules for garbage before it exits: a tenth of a short command.
 
 
 def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:
