@@ -34,9 +34,9 @@ def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATI
     """Look until something other than None or False is seen, and return it.
 
     Without a `step`, each pause is as long as the look before it, within bounds: a look that starts programs must leave
-    processor time to what it waits for.
+    processor time to what it waits for.  In a long wait it is at least a twentieth of the time so far.
     """
-    ends_at = time.monotonic() + timeout
+    first_at = time.monotonic()
     seen: object = None
     while True:
         began_at = time.monotonic()
@@ -45,9 +45,9 @@ def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATI
                 return found
         except (OSError, LabError) as error:
             seen = error
-        if time.monotonic() > ends_at:
+        if (now := time.monotonic()) > first_at + timeout:
             raise NotSoError(f"{what}: not so after {timeout:.0f} s" + (f" ({seen})" if seen else ""))
-        time.sleep(step or min(max(SHORTEST_PAUSE, time.monotonic() - began_at), LONGEST_PAUSE))
+        time.sleep(step or min(max(SHORTEST_PAUSE, now - began_at, (now - first_at) / 20), LONGEST_PAUSE))
 
 
 class Cluster:

@@ -43,14 +43,18 @@ class NotSoError(AssertionError):
 
 
 def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATIENCE, step: float = 0.05) -> T:
-    """Return what `look` returns once that is true; NotSoError with `what` when it does not become so."""
-    give_up_at = time.monotonic() + timeout
+    """Return what `look` returns once that is true; NotSoError with `what` when it does not become so.
+
+    It looks every `step` seconds at first, and less often in a long wait: looking costs the daemons processor time.
+    """
+    began_at = time.monotonic()
     while True:
         if found := look():
             return found
-        if time.monotonic() > give_up_at:
+        waited = time.monotonic() - began_at
+        if waited > timeout:
             raise NotSoError(f"not within {timeout:g} s: {what}")
-        time.sleep(step)
+        time.sleep(max(step, min(waited / 10, 5 * step)))
 
 
 def free_port(address: str) -> int:
