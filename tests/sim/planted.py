@@ -101,7 +101,7 @@ def hunt(only: str | None, seeds: range, jobs: int, scenes: Sequence[str]) -> in
     return int(bool(missed))
 
 
-def look_for(bug: Bug, seeds: range, scenes: Sequence[str]) -> Catch:
+def look_for(bug: Bug, seeds: Sequence[int], scenes: Sequence[str]) -> Catch:
     """Run seeds in one process with the bug in it until one fails; the quick scenes first."""
     from tests.sim.faults import Scenario
     from tests.sim.workers import Worker

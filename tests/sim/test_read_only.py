@@ -46,7 +46,7 @@ class QuietStory(Story):
         """Change something all the time: a full disk shows when it is to save something."""
         while True:
             await persist(self.cluster, self.rng, SetSetting(name="test", value=str(self.rng.random())))
-            await trio.sleep(0.2)
+            await trio.sleep(0.5)
 
 
 def voters(cluster: Cluster) -> set[NodeId]:

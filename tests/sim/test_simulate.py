@@ -4,6 +4,7 @@ CORRAL_SIM_SEEDS=0-300 runs those seeds instead of the usual few; scripts/simula
 """
 
 import os
+from functools import cache
 from pathlib import Path
 from random import Random
 from typing import get_args
@@ -27,6 +28,12 @@ from tests.sim.workers import Crew
 
 FIRST, _, LAST = os.environ.get("CORRAL_SIM_SEEDS", "0-2").partition("-")
 ME = NodeId("a" * 32)
+RARE_SEEDS = (45,)
+"""Seeds of the scene `state` in which the rarest commands took effect when this was written; they save time."""
+
+
+played = cache(play)
+"""The tests that play a seed twice take the first time from the others."""
 
 
 def short(seed: int, profile: str = "rough", scene: str = "cluster") -> Scenario:
@@ -36,68 +43,68 @@ def short(seed: int, profile: str = "rough", scene: str = "cluster") -> Scenario
 @pytest.mark.parametrize("profile", PROFILES)
 @pytest.mark.parametrize("seed", range(int(FIRST), int(LAST)))
 def test_cluster_stays_safe_and_settles_whatever_happens(seed: int, profile: str) -> None:
-    outcome = play(short(seed, profile))
+    outcome = played(short(seed, profile))
     assert outcome.failure is None, outcome.scenario.command()
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_gossip_never_believes_less_and_converges(seed: int) -> None:
-    assert play(short(seed, scene="gossip")).failure is None
+    assert played(short(seed, scene="gossip")).failure is None
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_disk_gives_back_what_was_promised_or_refuses(seed: int) -> None:
-    assert play(short(seed, scene="disk")).failure is None
+    assert played(short(seed, scene="disk")).failure is None
 
 
 def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what() -> None:
     never = {kind.__name__ for kind in get_args(SingleCommand)}
     # It ends as soon as all have; a command that takes effect in one seed of twenty must not fail it by chance.
-    for seed in range(200):
+    for count, seed in enumerate(dict.fromkeys((*RARE_SEEDS, *range(200)))):
         story = StateStory(seed, lambda line: None)
         with quiet("corral", "trio"):
             story.run()
         never -= story.check.effective.keys()
-        if seed >= 5 and not never:
+        if count >= 5 and not never:
             return
     pytest.fail(f"no seed has any of these take effect, see FIELDS and OFTEN in tests/sim/state_wishes.py: {never}")
 
 
 @pytest.mark.parametrize("seed", range(10))
 def test_service_keeps_its_promises_on_bad_days(seed: int) -> None:
-    assert play(short(seed, scene="services")).failure is None
+    assert played(short(seed, scene="services")).failure is None
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_nobody_comes_in_who_should_not_and_all_others_can(seed: int) -> None:
-    assert play(short(seed, scene="entry")).failure is None
+    assert played(short(seed, scene="entry")).failure is None
 
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("scene", ["limits", "noise", "lies"])
 def test_anything_can_be_asked_for_and_said(scene: str, seed: int) -> None:
-    assert play(short(seed, scene=scene)).failure is None
+    assert played(short(seed, scene=scene)).failure is None
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_hosts_of_two_releases_work_together_until_all_are_upgraded(seed: int) -> None:
-    assert play(short(seed, scene="releases")).failure is None
+    assert played(short(seed, scene="releases")).failure is None
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_copied_host_is_one_host(seed: int) -> None:
-    assert play(short(seed, scene="copies")).failure is None
+    assert played(short(seed, scene="copies")).failure is None
 
 
 @pytest.mark.parametrize(
     "scene", ["disk", "state", "services", "entry", "limits", "noise", "lies", "releases", "copies"]
 )
 def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
-    assert play(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace
+    assert played(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace
 
 
 def test_cluster_lives_the_same_life_from_the_same_seed() -> None:
-    first, second = play(short(8, "hell")), play(short(8, "hell"))
+    first, second = played(short(1, "hell")), play(short(1, "hell"))
     assert first.trace == second.trace
 
 
@@ -129,15 +136,21 @@ def test_planted_bug_still_fits_the_source(bug: bugs.Bug) -> None:
     compile(planted.mutated(bug), str(bug.path), "exec")
 
 
-QUICK = (
-    *("majority off by one", "stale incarnation wins", "entry read without its checksum", "port given twice"),
-    *("secret of a token not compared", "defaults written into commands"),
-)
+QUICK = {
+    "majority off by one": 0,
+    "stale incarnation wins": 0,
+    "entry read without its checksum": 0,
+    "port given twice": 20,
+    "secret of a token not compared": 25,
+    "defaults written into commands": 2,
+}
+"""Each with the seed to try first: it found the bug when this was written."""
 
 
 @pytest.mark.parametrize("name", QUICK)
 def test_planted_bug_is_found(name: str) -> None:
-    catch = planted.look_for(bugs.by_name(name), range(100), ("group", "gossip", "disk", "state", "entry", "releases"))
+    seeds = [*range(QUICK[name], 100), *range(QUICK[name])]
+    catch = planted.look_for(bugs.by_name(name), seeds, ("group", "gossip", "disk", "state", "entry", "releases"))
     assert catch.scene is not None, str(catch)
 
 

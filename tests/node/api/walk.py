@@ -66,6 +66,8 @@ class Walk:
         self._base = world.replica.state
         self._rows: list[Row] = []
         self._stages: dict[tuple[str, str], State] = {}
+        self._reached: dict[tuple[int, str], State] = {}
+        """By the id of a state that is kept here or is the base, and an action's URL: each search goes these ways."""
 
     async def cells(self) -> Cells:
         """Ask everything as everybody."""
@@ -134,7 +136,7 @@ class Walk:
                 if self._offers(row, operation):
                     return state
                 following += [await self._after(state, name, target) for name, target in row.get("actions", {}).items()]
-            level = following
+            level = list({id(state): state for state in following}.values())
         return self._base
 
     def _offers(self, row: Row, operation: Operation) -> bool:
@@ -145,10 +147,12 @@ class Walk:
 
     async def _after(self, state: State, name: str, url: str) -> State:
         """The cluster after that action."""
-        takes = next(action.input for action in self._definition.actions if action.name == name)
-        self._world.replica.restore(state)
-        await self._world.root.post(url, None if takes is None else self._world.maker().body(takes))
-        return self._world.replica.state
+        if (id(state), url) not in self._reached:
+            takes = next(action.input for action in self._definition.actions if action.name == name)
+            self._world.replica.restore(state)
+            await self._world.root.post(url, None if takes is None else self._world.maker().body(takes))
+            self._reached[id(state), url] = self._world.replica.state
+        return self._reached[id(state), url]
 
 
 def without_projects(definition: Definition, rows: list[Row]) -> list[Row]:
