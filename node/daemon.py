@@ -4,17 +4,15 @@
 STOP_TIMEOUT, unless the disk or the kernel hangs.  Containers, the overlay and the DNS server go on without it.
 """
 
-import gc
-
 if __name__ == "__main__":
     # Before the other imports, which take a while: a signal in that time must not cause a traceback.
     from node.startup_signals import catch_signals
 
     catch_signals()
-    gc.disable()  # Loading makes little garbage, and the collector would scan the modules again and again.
 
 import argparse
 import errno
+import gc
 import logging
 import os
 import random
@@ -72,8 +70,6 @@ log = logging.getLogger("corral.daemon")
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run a daemon; exits 0 after a clean stop, 1 when it cannot run."""
-    gc.freeze()
-    gc.enable()
     chosen = _parser().parse_args(arguments)
     _allow_many_files()
     set_up(chosen.log_format, level=chosen.log_level.upper())
