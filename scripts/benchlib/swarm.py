@@ -28,9 +28,14 @@ def swarm(lab: Lab, hosts: Sequence[str]) -> Iterator[None]:
 
 
 def deploy(lab: Lab, host: str, scale: int, image: str, command: str) -> float:
-    """Make the service; return the seconds until its containers run."""
+    """Make the service on a user-defined bridge of each host; return the seconds until its containers run.
+
+    The command would watch them for 5 s more; as with Corral, that does not count.
+    """
+    lab.exec(host, ["docker", "network", "create", "--driver", "bridge", "--scope", "swarm", SERVICE])
     began = time.monotonic()
     create = ["docker", "service", "create", "--quiet", "--name", SERVICE, "--replicas", str(scale)]
+    create += ["--network", SERVICE, "--update-monitor", "1ms"]
     lab.exec(host, [*create, "--no-resolve-image", image, command], timeout=300)
     return time.monotonic() - began
 
