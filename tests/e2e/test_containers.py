@@ -171,6 +171,13 @@ def test_service_whose_image_has_no_such_program_is_given_up_with_the_reason(clu
     remove(cluster, "typo")
 
 
+def test_mount_that_docker_refuses_is_told_in_the_message_of_the_service(cluster: Cluster) -> None:
+    argv = ["service", "create", "mounts/web", "busybox", "--create-stack", "--volume", "/etc/passwd:/etc"]
+    identity = json.loads(cluster.node("h1", *argv, "--no-wait", "--json"))["id"]
+    reason(cluster, identity, "/etc", "not a directory")
+    remove(cluster, "mounts")
+
+
 def test_image_that_is_tagged_by_hand_is_used_at_once(cluster: Cluster) -> None:
     image = "corral-test/by-hand:1"
     argv = ["service", "create", "later/web", image, "--create-stack", "--no-wait", "--json"]

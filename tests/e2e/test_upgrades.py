@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from scripts.demolib.cluster import Cluster
-from tests.e2e.day import Day, deploy
+from scripts.demolib.cluster import Cluster, Json, eventually
+from tests.e2e.day import MEMBERS, Day, deploy
 
 pytestmark = pytest.mark.e2e
 
@@ -63,6 +63,28 @@ def test_upgraded_service_goes_back_to_the_same_containers_or_keeps_the_new_ones
         for row in shop.lab.exec(host, ["docker", "ps", "-aq"]).stdout.splitlines()
     }
     assert not ids & {each.split()[0] for each in before.values()}, "the old containers are removed"
+
+
+def test_upgrade_and_rollback_end_the_same_when_the_leader_and_a_host_die_half_way(shop: Cluster) -> None:
+    def service() -> Json:
+        return next(row for row in shop.rows("h1", "services") if row["name"] == "web")
+
+    def images() -> list[str]:
+        return sorted(each.split()[1] for each in running(shop).values())
+
+    before = running(shop)
+    leader = shop.leader(*MEMBERS)
+    shop.node("h1", "service", "upgrade", SERVICE, "nginx:1.9-alpine", "--interval", "2", "--no-wait")
+    eventually(lambda: "nginx:1.9-alpine" in images(), "the first batch runs")
+    shop.kill(leader)
+    shop.start(leader)
+    eventually(lambda: service()["state"] == "upgraded", "the upgrade ends")
+    assert images() == ["nginx:1.9-alpine"] * 2
+    shop.node("h1", "service", "rollback", SERVICE, "--no-wait")
+    shop.lab.kill("h2")
+    shop.lab.start("h2")
+    shop.start("h2")
+    eventually(lambda: service()["state"] == "active" and running(shop) == before, "the same containers run again")
 
 
 def test_service_is_replaced_by_another_one(shop: Cluster) -> None:

@@ -412,6 +412,28 @@ async def test_agent_goes_on_when_a_step_raises_what_no_engine_should(
         await until(lambda: host.are_running(1))
 
 
+@pytest.mark.parametrize("step", ["create", "start"])
+@pytest.mark.parametrize(
+    "error",
+    [
+        EngineError("invalid", "invalid mount config for type bind"),
+        EngineError("name-taken", "the name is already in use"),
+        EngineError("unavailable", "Docker did not answer within 60 s"),
+    ],
+    ids=lambda error: error.code,
+)
+async def test_lasting_error_of_docker_becomes_the_message_of_its_container(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, step: str, error: EngineError
+) -> None:
+    async def fail(*_: object) -> str:
+        raise error
+
+    async with one_host() as host:
+        monkeypatch.setattr(SharedEngine, step, fail)
+        await host.create_service()
+        await until(lambda: any(str(error) in (row.seen.message or "") for row in host.rows()))
+
+
 async def test_long_stops_get_their_time_and_delay_no_other_container(autojump_clock: MockClock) -> None:
     async with one_host() as host:
         host.engine.ignores_signals = True
