@@ -41,7 +41,9 @@ def test_page_of_another_site_changes_nothing_and_shows_nothing(page: Page, clus
     with other_site(f"{NETWORK}.5", "<iframe></iframe>") as port:
         page.goto(f"http://h5:{port}/")
     send = "url => fetch(url, { method: 'POST', mode: 'no-cors', body: '{\"name\":\"stolen\"}' }).then(() => 'sent')"
-    assert page.evaluate(send, f"{target}{PROJECT[1:]}/environments") == "sent"
+    with page.expect_response(f"{target}{PROJECT[1:]}/environments") as answer:
+        assert page.evaluate(send, f"{target}{PROJECT[1:]}/environments") == "sent"
+    assert answer.value.status == 403
     names = [row["name"] for row in node.ask("GET", f"{PROJECT}/environments").body["data"]]
     assert "stolen" not in names
     # The browser says so when it refuses to show a page in a frame.

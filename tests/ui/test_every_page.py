@@ -34,6 +34,22 @@ SETTLE = """async () => {
     return true;
 }"""
 """Waits for three pictures without a request: effects, which ask for more, run after a picture."""
+ENGLISH = """() => {
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), found = [];
+    while (texts.nextNode()) {
+        if (!texts.currentNode.parentElement.closest("code, pre, textarea, script, style, noscript")) {
+            found.push(texts.currentNode.data);
+        }
+    }
+    for (const name of ["aria-label", "title", "alt"]) {
+        found.push(...[...document.querySelectorAll(`[${name}]`)].map((each) => each.getAttribute(name)));
+    }
+    return found.filter((text) => /^[A-Z][a-z]+$|[A-Za-z]+ [a-z]+/.test(text) && !/[\\u4e00-\\u9fff]/.test(text));
+}"""
+"""Finds texts that look like English words or sentences."""
+NAMES = {"Corral", "Compose", "Default", "Docker", "Docker memory, in memory", "in memory"}
+IN_THE_DAEMONS_WORDS = ("/audit-logs", "/timeline")
+"""Pages whose rows are sentences of the daemon, which speaks English only."""
 LONG = "a-name-that-is-as-long-as-people-really-make-them-in-the-end"
 
 
@@ -105,6 +121,7 @@ def test_page_can_be_used_by_everybody(
         width = tab.page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
         assert width <= 0, "the page can be scrolled sideways"
     assert CHINESE.search(narrow.page.locator("main").inner_text())
+    assert route.endswith(IN_THE_DAEMONS_WORDS) or set(narrow.page.evaluate(ENGLISH)) <= NAMES
     assert not CHINESE.search(wide.page.locator("main").inner_text())
     title = wide.page.locator("main h1").text_content() or ""
     direct.goto(address_of(node, path))

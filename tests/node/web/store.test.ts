@@ -108,6 +108,27 @@ test("after a break, what was removed meanwhile is gone and what is new is there
   store.close();
 });
 
+test("after an hour away it still tries every few seconds, and lists everything again", async (context) => {
+  const store = new Store("1a5", () => {});
+  lists.set("services", [{ id: "1s1" }]);
+  store.rows("services");
+  Socket.last.say(ping);
+  await turn();
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  for (let seconds = 0; seconds < 3600; seconds += 10) {
+    const failed = Socket.last;
+    failed.onclose?.();
+    context.mock.timers.tick(10_000);
+    assert.notEqual(Socket.last, failed);
+  }
+  context.mock.timers.reset();
+  lists.set("services", [{ id: "1s2" }]);
+  Socket.last.say(ping);
+  await turn();
+  assert.deepEqual(store.rows("services").map((row) => row.id), ["1s2"]);
+  store.close();
+});
+
 test("a change gives only those groups a new array that have the row", async () => {
   const store = new Store("1a5", () => {});
   lists.set("services", [

@@ -1,5 +1,6 @@
 """Runs the unit tests of the web pages, which are written in TypeScript beside this file."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -16,3 +17,9 @@ def test_unit_tests_of_the_pages_pass(file: Path) -> None:
         [NODE, "--test", "--test-force-exit", file], capture_output=True, text=True, timeout=300, check=False
     )
     assert ran.returncode == 0, ran.stdout + ran.stderr
+
+
+def test_colours_are_named_in_one_sheet_only() -> None:
+    sheets = [path for path in (FOLDER.parents[2] / "node" / "web" / "src").rglob("*.css") if path.name != "tokens.css"]
+    assert sheets
+    assert [path.name for path in sheets if re.search(r":[^;{]*(#[0-9a-f]{3,8}\b|rgb\(|hsl\()", path.read_text())] == []

@@ -1,9 +1,11 @@
 /** xterm.js under this page's policy, with its colours.  Only pages that import this load it. */
 import { FitAddon } from "@xterm/addon-fit";
 import { type ITheme, Terminal } from "@xterm/xterm";
+import { speak } from "../words/index.ts";
 
 const LINES_KEPT = 10_000;
 const SHOWN_OF_LINK = 300;
+const words = speak({ input: "Terminal input" }, { input: "终端输入" });
 
 export interface OpenTerminal {
   readonly terminal: Terminal;
@@ -14,6 +16,7 @@ export interface OpenTerminal {
 
 /** Open a terminal in an element; it always fills it.  `ask` is asked before a link opens. */
 export function openTerminal(place: HTMLElement, ask: (link: string) => string): OpenTerminal {
+  Terminal.strings.promptLabel = words.input;
   const terminal = new Terminal({
     allowProposedApi: false,
     cursorBlink: !matchMedia("(prefers-reduced-motion: reduce)").matches,
