@@ -282,6 +282,8 @@ class Claims:
         except Unavailable:
             return ClaimReply("unsure")
         except RefusedError as error:
+            if error.code != "Conflict":  # Such as a host that has left meanwhile, or a full log: no sign of a copy.
+                return ClaimReply("unsure")
             log.error("%s at %s is a copy of that host's data folder, and was refused", host.name, claim.address)
             return ClaimReply("refused", explain_copy(host.name, str(error)))
         return ClaimReply("granted")

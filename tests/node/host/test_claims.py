@@ -8,9 +8,11 @@ import pytest
 
 from node.host import claims
 from node.host.claims import Claims, Place, Starts, find_place, read_starts
+from node.model import RefusedError
 from node.plan.host.claims import judge_replies, remember
-from protocol.claim import MAX_KNOWN, ClaimReply
+from protocol.claim import MAX_KNOWN, Claim, ClaimReply
 from tests.fakes.consensus import ME
+from tests.fakes.states import grown, only_host
 
 GRANTED, REFUSED, UNSURE, DOUBTFUL = (ClaimReply(word) for word in ("granted", "refused", "unsure", "doubtful"))
 
@@ -80,3 +82,20 @@ def test_damaged_file_says_nothing(tmp_path: Path) -> None:
     assert read_starts(path) == Starts()
     path.write_bytes(b"nonsense")
     assert read_starts(path) == Starts()
+
+
+@pytest.mark.parametrize(
+    ("code", "verdict"), [("Conflict", "refused"), ("Not Found", "unsure"), ("Service Unavailable", "unsure")]
+)
+async def test_only_a_conflict_makes_a_claim_that_of_a_copy(tmp_path: Path, code: Any, verdict: str) -> None:
+    """A host that left right after it had joined was once called a copy, and its daemon ended half way."""
+
+    async def submit(command: object) -> None:
+        raise RefusedError(code, "no")
+
+    state = grown(2)
+    leader = make_claims(
+        tmp_path, SimpleNamespace(has_state=True, state=state, is_leader=True, members={}, submit=submit)
+    )
+    claim = Claim(only_host(state, 2).node, "s2", "folder", ("s2",))
+    assert (await leader._decide(claim)).verdict == verdict
