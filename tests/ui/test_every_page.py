@@ -3,6 +3,7 @@
 import gzip
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -47,9 +48,7 @@ ENGLISH = """() => {
     return found.filter((text) => /^[A-Z][a-z]+$|[A-Za-z]+ [a-z]+/.test(text) && !/[\\u4e00-\\u9fff]/.test(text));
 }"""
 """Finds texts that look like English words or sentences."""
-NAMES = {"Corral", "Compose", "Default", "Docker", "Docker memory, in memory", "in memory"}
-IN_THE_DAEMONS_WORDS = ("/audit-logs", "/timeline")
-"""Pages whose rows are sentences of the daemon, which speaks English only."""
+NAMES = {"Corral", "Compose", "Default", "Docker"}
 LONG = "a-name-that-is-as-long-as-people-really-make-them-in-the-end"
 
 
@@ -97,6 +96,12 @@ def tabs(browser: Browser, node: LightNode, faults: list[str]) -> Iterator[tuple
         yield Tab(wide.new_page(), node), Tab(narrow.new_page(), node), wide.new_page()
 
 
+@cache
+def scripts() -> str:
+    """Return all scripts of the pages as one text."""
+    return "".join(gzip.decompress(path.read_bytes()).decode() for path in (WEB / "dist").glob("*.js.gz"))
+
+
 def path_of(route: str, node: LightNode) -> str:
     """Return a route with the ids of what the cluster has."""
 
@@ -121,7 +126,8 @@ def test_page_can_be_used_by_everybody(
         width = tab.page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
         assert width <= 0, "the page can be scrolled sideways"
     assert CHINESE.search(narrow.page.locator("main").inner_text())
-    assert route.endswith(IN_THE_DAEMONS_WORDS) or set(narrow.page.evaluate(ENGLISH)) <= NAMES
+    # What is not in the scripts comes from people, or from the daemon, which speaks English only.
+    assert [text for text in set(narrow.page.evaluate(ENGLISH)) - NAMES if f'"{text}"' in scripts()] == []
     assert not CHINESE.search(wide.page.locator("main").inner_text())
     title = wide.page.locator("main h1").text_content() or ""
     direct.goto(address_of(node, path))
