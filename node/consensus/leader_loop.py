@@ -84,10 +84,6 @@ class LeaderLoop:
         """Hosts that report to be read-only, and since when this leader knows."""
         self._gone_since: dict[NodeId, float] = {}
         self._hand_over_at = -inf
-        self._down_at = inf
-        """When the next grace time of a dead host ends."""
-        self._is_at_rest = False
-        """Whether the last round found nothing to do, and nothing that time alone will change."""
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
@@ -97,42 +93,47 @@ class LeaderLoop:
         self._planner = Planner()  # The old one may have stopped halfway and lost track.
         task_status.started()
         while True:
-            if self._consensus.leads_currently:
-                if await self._plan_once():
-                    await trio.lowlevel.checkpoint()
-                    continue
+            pause = await (self._plan_once() if self._consensus.leads_currently else self._follow_once())
+            if pause == 0:
+                await trio.lowlevel.checkpoint()
             else:
-                self._absent_since.clear()
-                self._read_only_since.clear()
-                self._hand_over_at, self._down_at = -inf, inf
-                self._planner = Planner()
-                await self._seal_for_the_leader()
-            at_most = min(AT_LEAST_EVERY, max(APART, self._down_at - trio.current_time()))
-            await self.wakeup.wait(at_most=AT_REST_EVERY if self._is_at_rest else at_most, settle=SETTLE, apart=APART)
+                await self.wakeup.wait(at_most=pause, settle=SETTLE, apart=APART)
 
-    async def _plan_once(self) -> bool:
-        """Run one round; return whether the next has to follow at once."""
+    async def _follow_once(self) -> float:
+        """Forget what this node knew as a leader; return the seconds until it looks again."""
+        self._absent_since.clear()
+        self._read_only_since.clear()
+        self._hand_over_at = -inf
+        self._planner = Planner()
+        is_following = self._consensus.is_current and not self._consensus.is_leader
+        has_sealed = await self._seal_for_the_leader()
+        return AT_REST_EVERY if is_following and not has_sealed else AT_LEAST_EVERY
+
+    async def _plan_once(self) -> float:
+        """Run one round; return the seconds until the next, if nothing happens meanwhile."""
         state, now = self._consensus.state, trio.current_time()
         dead_since = self._dead_since()
         self._note_absent(state, now)
         self._note_read_only(now)
-        self._is_at_rest = self._is_group_at_rest(now)  # Until one of the steps below finds something to do.
-        try:
-            await self._plan_group(state, dead_since, now)
-        except Exception as error:
-            self._is_at_rest = False
-            self._errors.note((Failure("who belongs to the Raft group", error),))
-        await self._raise_feature_level(state)
+        is_group_at_rest = await self._keep_group(state, dead_since, now)
+        is_raising = await self._raise_feature_level(state)
         ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
         ages |= {node: now - since for node, since in dead_since.items()}
         lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
-        self._down_at = now + next_down_in(ages, lost)
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         commands = fitting(self._consensus.quotas.usage, state, (*self._plan_seals(state), *planned.commands))
-        is_done = not (planned.commands or planned.failures or commands)
-        self._is_at_rest &= is_done and self._planner.is_at_rest(state, ages, self._now_ms())
-        if not commands:
-            return planned.more
+        if commands:
+            await self._submit_round(commands)
+            self.wakeup.set()
+        elif planned.more:
+            return 0
+        is_busy = is_raising or planned.commands or planned.failures or commands
+        if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
+            return AT_REST_EVERY
+        return min(AT_LEAST_EVERY, max(APART, now + next_down_in(ages, lost) - trio.current_time()))
+
+    async def _submit_round(self, commands: tuple[SingleCommand, ...]) -> None:
+        """Submit the commands of a round; wait a little if none took effect."""
         try:
             if not await self._hand_in(commands):
                 log.warning("none of %d planned changes was possible: %s", len(commands), str(commands[0])[:500])
@@ -140,8 +141,16 @@ class LeaderLoop:
         except Unavailable as error:
             log.warning("the planned changes were not accepted: %s", error)
             await trio.sleep(RETRY_AFTER)
-        self.wakeup.set()
-        return False
+
+    async def _keep_group(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
+        """Change the Raft group or its leader if needed; return whether the group is at rest."""
+        was_at_rest = self._is_group_at_rest(now)
+        try:
+            has_changed = await self._plan_group(state, dead_since, now)
+        except Exception as error:
+            self._errors.note((Failure("who belongs to the Raft group", error),))
+            return False
+        return was_at_rest and not has_changed and not self._gone_since
 
     def _is_group_at_rest(self, now: float) -> bool:
         """Whether all members keep up, and no change of the group or of its leader waits for a time."""
@@ -150,18 +159,19 @@ class LeaderLoop:
         is_settled = raft.is_config_committed and not waits and self._consensus.trouble is None
         return is_settled and all(peer.is_caught_up for peer in raft.peers(now).values())
 
-    async def _raise_feature_level(self, state: State) -> None:
-        """Raise the cluster's feature level to what all hosts know.
+    async def _raise_feature_level(self, state: State) -> bool:
+        """Raise the cluster's feature level to what all hosts know; return whether it was lower.
 
         The command gets its own entry, because an earlier release skips the whole entry.
         """
-        for command in plan_feature_level(state, self._consensus.members):
-            self._is_at_rest = False
+        commands = plan_feature_level(state, self._consensus.members)
+        for command in commands:
             try:
                 await self._consensus.submit(command)
                 log.info("all hosts know feature level %d: the cluster now uses it", command.level)
             except (RefusedError, Unavailable) as error:
                 log.info("the cluster's feature level is not raised yet: %s", error)
+        return bool(commands)
 
     async def _plan_state(self, state: State, view: ClusterView) -> Round:
         """Run the planner; after an unexpected error log it and use a new planner."""
@@ -189,19 +199,17 @@ class LeaderLoop:
         """Return members whose host was just removed: they stay in the group until they know that themselves."""
         gone = [node for node in config.members if node not in hosts and node != self._me]
         self._gone_since = {node: self._gone_since.get(node, now) for node in gone}
-        self._is_at_rest &= not gone
         return {node for node, since in self._gone_since.items() if now - since < FAREWELL}
 
-    async def _seal_for_the_leader(self) -> None:
-        """Give voters their copies of the CA key if this node has it: the leader may have none."""
-        is_following = self._consensus.is_current and not self._consensus.is_leader
+    async def _seal_for_the_leader(self) -> bool:
+        """Give voters their copies of the CA key, since the leader may have none; return whether one was missing."""
         seals = self._plan_seals(self._consensus.state) if self._consensus.is_current else ()
-        self._is_at_rest = is_following and not seals
         for seal in seals:
             try:
                 await self._consensus.submit(seal, timeout=SEAL_TIMEOUT)
             except (RefusedError, Unavailable) as error:
                 log.debug("could not give a voter its copy of the CA key yet: %s", error)
+        return bool(seals)
 
     def _note_absent(self, state: State, now: float) -> None:
         """Note hosts that were admitted and never started: they count as dead, so nothing is placed on them."""
@@ -214,10 +222,11 @@ class LeaderLoop:
         found = read_only_nodes(self._consensus.members) - {self._me}
         self._read_only_since = {node: self._read_only_since.get(node, now) for node in sorted(found)}
 
-    async def _plan_group(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> None:
+    async def _plan_group(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
+        """Propose the next change of the group, or transfer leadership; return whether there was one."""
         raft = self._consensus.raft
         if not raft.is_config_committed:
-            return
+            return False
         hosts = {host.node: host for host in state.hosts.values() if host.state != "removed"}
         peers = raft.peers(now)
         caught_up = {node for node, status in peers.items() if status.is_caught_up}
@@ -232,9 +241,9 @@ class LeaderLoop:
         if (self._me in drained or is_in_trouble) and transferees and now >= self._hand_over_at:
             # 3.10: a drained leader lets another voter lead, which then takes its vote.  A leader without room for
             # snapshots does so too, before its log is full and it has to refuse changes.
-            self._hand_over_at, self._is_at_rest = now + HAND_OVER_AGAIN, False
+            self._hand_over_at = now + HAND_OVER_AGAIN
             await self._consensus.step_down(max(transferees, key=lambda v: peers[v].match))
-            return
+            return True
         wanted = hosts.keys() | self._lately_removed(raft.config, hosts.keys(), now)
         holders = state.sealed_ca_keys.keys()
         missed = missed_since(peers, self._absent_since | dict(dead_since), now)
@@ -256,11 +265,11 @@ class LeaderLoop:
             )
             voters = plan_voters(raft.config, view, now)
             if voters is None:
-                return
+                return False
             log.info("changing who votes: %s", voters.why)
             config = voters.config
-        self._is_at_rest = False
         self._consensus.propose_config(config)
+        return True
 
 
 def missed_since(
