@@ -75,8 +75,9 @@ from protocol.swim.timing import SwimTiming
 TIMING = Timing(election_timeout=0.7, election_spread=0.4, heartbeat_interval=0.25)
 """A killed leader is noticed at once by its broken connections.  Heartbeats are only for leaders that hang or are cut
 off: with these values writes mostly continue within a second, and a delay of half a second causes no election."""
-GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3)
-"""A third fewer probes than by default, to spare idle hosts.  A confirmed suspicion then lasts 2.25 s."""
+GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3, silent_after=TIMING.heartbeat_interval + 0.1)
+"""A third fewer probes than by default, to spare idle hosts.  A confirmed suspicion then lasts 2.25 s.  A host that
+Raft hears counts as silent when a heartbeat is 0.1 s late."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -558,3 +558,28 @@ async def test_checksum_of_a_snapshot_to_be_sent_is_taken_beside_the_loop(autoju
         consensus._snapshots.offload = offload
         await consensus._snapshots.load()
         assert offloaded == [crc32]
+
+
+async def test_replies_to_heartbeats_leave_an_idle_leader_asleep(autojump_clock: MockClock) -> None:
+    voter, steps = Voter(), list[float]()
+    voter.consensus = consensus = make_consensus(two_voters(), voter)
+    step, say = consensus._step, voter.say
+    async with running(consensus), trio.open_nursery() as nursery:
+
+        async def say_later(message: Any) -> None:
+            await trio.sleep(0.001)
+            say(message)
+
+        def counted(raft: Any) -> Any:
+            steps.append(trio.current_time())
+            return step(raft)
+
+        voter.say = lambda message: nursery.start_soon(say_later, message)  # type: ignore[method-assign]
+        await consensus.submit(stack("last"))
+        await trio.sleep(1)
+        consensus._step, began = counted, trio.current_time()  # type: ignore[method-assign]
+        await trio.sleep(10)
+        heartbeats = [at for at in voter.heard if at > began]
+        assert consensus.is_leader
+        assert len(heartbeats) > 10
+        assert not [at for at in steps for sent in heartbeats if at == sent + 0.001]
