@@ -282,7 +282,7 @@ class Claims:
         except Unavailable:
             return ClaimReply("unsure")
         except RefusedError as error:
-            if error.code != "Conflict":  # Such as a host that has left meanwhile, or a full log: no sign of a copy.
+            if error.code != "Conflict":  # A host that has left meanwhile, or a used-up quota: no sign of a copy.
                 return ClaimReply("unsure")
             log.error("%s at %s is a copy of that host's data folder, and was refused", host.name, claim.address)
             return ClaimReply("refused", explain_copy(host.name, str(error)))

@@ -661,6 +661,13 @@ BUGS: tuple[Bug, ...] = (
         "return (start,)",
         COPIES,
     ),
+    Bug(
+        "any refusal of a claim is the sign of a copy",
+        "node.host.claims",
+        'if error.code != "Conflict":',
+        "if False:",
+        COPIES,
+    ),
     # Upgrades of services.
     Bug(
         "rollback leaves new containers that were stopped",

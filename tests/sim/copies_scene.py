@@ -37,6 +37,8 @@ SETTLE_WITHIN = 20.0
 WATCH_EVERY = 0.25
 TOGETHER = 4.0
 """Seconds for which two copies may run once their halves of the network have met."""
+NO_ROOM = 0.1
+"""The share of claims that a quota refuses, which says nothing about copies."""
 
 
 def founded() -> State:
@@ -92,6 +94,8 @@ class Machine:
         await trio.sleep(self.world.rng.uniform(0.001, 0.1))
         if not self.is_leader:
             raise Unavailable("no leader")
+        if self.world.rng.random() < NO_ROOM:
+            raise RefusedError("MaxLimitExceeded", "the cluster has used up its reserve")
         return self.world.commit(self.side, command)
 
     async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
