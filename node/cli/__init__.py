@@ -1,6 +1,5 @@
 """The command line: `node`, also called `corral`.  It only talks to the API; the daemon makes the decisions."""
 
-import gc
 import sys
 
 AGAIN_AFTER = 0.01
@@ -11,6 +10,8 @@ def main() -> None:
     """Run the command and exit with its code."""
     sys.unraisablehook = _repeat_lost_interrupt
     try:
+        import gc
+
         from node.cli.root import run
     except KeyboardInterrupt:
         # The same text and code as in node.cli.errors, which may not be imported yet.
