@@ -23,6 +23,7 @@ SECOND_LAB = (
     "test_first_day.py",
     "test_leave.py",
     "test_mtu.py",
+    "test_pages.py",
     "test_people.py",
     "test_pulls.py",
     "test_refusals.py",

@@ -6,7 +6,7 @@ import pytest
 
 from scripts.demolib.cluster import Cluster, check_program
 from scripts.lablib import Lab
-from tests.e2e.day import Day, live_through
+from tests.e2e.day import ADMIN, ROLES, Day, live_through
 from tests.labs import lab_name, own_lab
 
 LAB = "e2e"
@@ -27,6 +27,20 @@ def day(lab: Lab) -> Day:
 
 @pytest.fixture
 def cluster(day: Day) -> Cluster:
+    return day.cluster
+
+
+@pytest.fixture(scope="package")
+def team(day: Day) -> Cluster:
+    """The cluster with a first administrator who can log in, and with a member of dev for each other role."""
+
+    def with_password(login: str, *argv: str) -> None:
+        day.lab.exec("h1", ["node", *argv, login, "--password-stdin"], input=f"pw of {login}\n")
+
+    with_password(ADMIN, "access-control", "enable", "local", "--username")
+    for login, role in ROLES.items():
+        with_password(login, "account", "create")
+        day.cluster.node("h1", "env", "add-member", "dev", login, "--role", role)
     return day.cluster
 
 

@@ -14,6 +14,8 @@ MUSL, GLIBC = "tools_musl_1", "tools_glibc_1"
 TEST_BOX = "box-stack_box_1"
 MEMBERS = ("h1", "h2", "h3")
 SPARE = "h4"
+ADMIN = "tonybai"
+ROLES = {"alice": "member", "bob": "restricted", "carol": "readonly"}
 
 
 @dataclass(frozen=True, slots=True)

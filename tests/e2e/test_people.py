@@ -6,29 +6,15 @@ import re
 import pytest
 
 from scripts.demolib.cluster import Cluster
-from tests.e2e.day import MEMBERS, Day
+from tests.e2e.day import ADMIN, MEMBERS, ROLES, Day
 
 pytestmark = pytest.mark.e2e
-
-ADMIN = "tonybai"
-ROLES = {"alice": "member", "bob": "restricted", "carol": "readonly"}
 
 
 def typed(cluster: Cluster, host: str, line: str, *, check: bool = True) -> str:
     """What a line of a host's shell prints, errors first."""
     done = cluster.lab.exec(host, ["sh", "-c", line], check=check)
     return done.stderr + done.stdout
-
-
-@pytest.fixture(scope="module")
-def team(day: Day) -> Cluster:
-    """The cluster with a first administrator who can log in, and with a member of dev for each other role."""
-    enable = f"node access-control enable local --username {ADMIN} --password-stdin"
-    typed(day.cluster, "h1", f"echo 'pw of {ADMIN}' | {enable}")
-    for login, role in ROLES.items():
-        typed(day.cluster, "h1", f"echo 'pw of {login}' | node account create {login} --password-stdin")
-        day.cluster.node("h1", "env", "add-member", "dev", login, "--role", role)
-    return day.cluster
 
 
 @pytest.fixture(scope="module")

@@ -50,16 +50,28 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.light)
 
 
-@pytest.fixture(scope="package")
-def browser() -> Iterator[Browser]:
-    """The browser of the distribution."""
+def find_chromium() -> str:
+    """Return the path of the distribution's browser."""
     program = next(filter(None, map(shutil.which, PROGRAMS)), None)
     assert program is not None, "no Chromium on PATH: scripts/test installs it"
+    return program
+
+
+@contextmanager
+def running_browser(program: str) -> Iterator[Browser]:
+    """Start Chromium, or a script that does."""
     flags = [*FLAGS, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=flags)
         yield browser
         browser.close()
+
+
+@pytest.fixture(scope="package")
+def browser() -> Iterator[Browser]:
+    """One browser for all files."""
+    with running_browser(find_chromium()) as browser:
+        yield browser
 
 
 @contextmanager
