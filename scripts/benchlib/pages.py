@@ -44,6 +44,10 @@ class ManyRows:
             page.route(f"**{PROJECT}/{name}?limit=-1*", _answer(body))
         page.route_web_socket("**/subscribe?*", self._open)
 
+    def first(self, name: str) -> dict[str, Any]:
+        """Return the first row of a list."""
+        return self._rows[name][0]
+
     def _open(self, socket: WebSocketRoute) -> None:
         self._sockets.append(socket)
         self.ping()
@@ -59,6 +63,13 @@ class ManyRows:
         row = {**self._rows["containers"][number], **fields}
         frame = {"name": "resource.change", "resourceType": "container", "resourceId": row["id"], "index": self._index}
         self._sockets[-1].send(json.dumps({**frame, "data": {"resource": row}}))
+
+
+def memory_of(page: Page) -> float:
+    """Return the megabytes of a page's objects, without garbage."""
+    session = page.context.new_cdp_session(page)
+    session.send("HeapProfiler.collectGarbage")
+    return float(session.send("Runtime.getHeapUsage")["usedSize"]) / 1e6
 
 
 def _answer(body: str) -> Any:

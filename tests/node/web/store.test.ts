@@ -60,23 +60,6 @@ const change = (id: string, index: number, more: object = {}) => ({
   data: { resource: { id, accountId: "1a5", state: "active", text: "x".repeat(100), ...more } },
 });
 
-test("a million changes of a thousand services leave a thousand services", async () => {
-  const store = new Store("1a5", () => {});
-  store.rows("services");
-  Socket.last.say(ping);
-  await turn();
-  let before = 0;
-  for (let number = 0; number < 1_000_000; number++) {
-    Socket.last.say(change(`1s${number % 1000}`, 10 + number));
-    if (number % 5000 === 0) draw();
-    if (number === 100_000) before = await memory();
-  }
-  draw();
-  assert.equal(store.rows("services").length, 1000);
-  assert.ok((await memory()) - before < 4 * 1024 * 1024);
-  store.close();
-});
-
 test("a change of another environment is not shown", async () => {
   const store = new Store("1a5", () => {});
   store.rows("services");

@@ -186,7 +186,11 @@ export class Store {
     if (group === undefined) {
       group = computed(() => {
         const version = list.version.value;
-        if (groups.version !== version) groups.rows = regroup(this.rows(name), field, groups.rows);
+        if (groups.version !== version) {
+          groups.rows = regroup(this.rows(name), field, groups.rows);
+          // Else each service that was ever shown would stay.  What still shows an empty group keeps its signal.
+          for (const known of groups.each.keys()) if (!groups.rows.has(known)) groups.each.delete(known);
+        }
         groups.version = version;
         return groups.rows.get(value) ?? NONE;
       });
