@@ -353,7 +353,9 @@ class DockerEngine:
             client = self._client
             if client is None:
                 version = choose_api(_told_version(self._url))
-                client = self._client = docker.APIClient(base_url=self._url, version=version, timeout=CALL_TIMEOUT)
+                client = docker.APIClient(base_url=self._url, version=version, timeout=CALL_TIMEOUT)
+                client.trust_env = False  # Else each call looks for proxies and for a .netrc.
+                self._client = client
             return call(client)
         except EngineError:
             raise
