@@ -22,6 +22,13 @@ _PART = re.compile(r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*\Z")
 _TAG = re.compile(r"[a-zA-Z0-9_][a-zA-Z0-9_.-]{0,127}\Z")
 _DIGITS = {"sha256": 64, "sha384": 96, "sha512": 128}
 _HEX = re.compile(r"[a-f0-9]+\Z")
+_OF_DOCKER = re.compile(r"docker:(?:[0-9]+|cli|dind|git|latest|rc|stable)(?:[.-][^:/@]*)?(?:@.*)?\Z")
+"""The official image `docker` with one of its tags."""
+
+
+def typed_image(text: str) -> str:
+    """Return the image that a user means: `docker:nginx` has the prefix of the API, `docker:dind` is an image."""
+    return text if _OF_DOCKER.match(text) else text.removeprefix("docker:")
 
 
 def find_fault(image: str) -> str | None:

@@ -116,3 +116,13 @@ def test_restart_policy_is_read_as_docker_writes_it() -> None:
     for text in ("", "sometimes", "always:3", "on-failure:x"):
         with pytest.raises(click.UsageError, match="--restart takes no, always"):
             read_restart(text)
+
+
+@pytest.mark.parametrize("image", ["docker:dind", "docker:27.3-cli", "docker:latest", f"docker:27@sha256:{'a' * 64}"])
+def test_image_that_is_called_docker_keeps_its_name(image: str) -> None:
+    assert launch_config(image, (), (), (), (), None) == {"imageUuid": f"docker:{image}"}
+
+
+@pytest.mark.parametrize("image", ["docker:gitlab", "docker:git-sync:4", "docker:docker:dind", "docker:10.0.0.1/web"])
+def test_prefix_of_the_api_may_be_typed(image: str) -> None:
+    assert launch_config(image, (), (), (), (), None) == {"imageUuid": image}
