@@ -108,6 +108,31 @@ def test_error_is_shown_at_its_field_in_a_group_that_opens(page: Page, cluster: 
     expect(page.get_by_label("Memory at most")).to_have_accessible_description(re.compile("whole number"))
 
 
+def test_refused_service_leaves_no_stack_and_each_mistake_is_shown_where_it_is(
+    page: Page, cluster: LightCluster
+) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
+    create, stack = page.get_by_role("button", name="Create"), page.get_by_label("Stack", exact=True)
+    page.get_by_label("Image").fill("nginx 1.8")
+    for label, wrong, right, said in (
+        ("Scale", "", "1", "whole number"),
+        ("Port of the hosts 1", "8080", "", "one port of the container"),
+    ):
+        page.get_by_label(label).fill(wrong)
+        expect(page.get_by_text(said)).to_be_visible()
+        expect(create).to_be_disabled()
+        page.get_by_label(label).fill(right)
+    stack.fill("商店")
+    create.click()
+    expect(stack).to_be_focused()
+    stack.fill("typo")
+    create.click()
+    expect(page.get_by_label("Image")).to_have_accessible_description(re.compile("one word"))
+    eventually(lambda: not cluster.nodes[0].ask("GET", f"{STACKS}?removed_null=true").body["data"], "no stack stays")
+    page.get_by_role("button", name="Start over").click()
+    expect(page.get_by_role("alert")).to_have_count(0)
+
+
 def test_changes_are_off_and_text_is_kept_while_the_cluster_has_no_leader(page: Page, cluster: LightCluster) -> None:
     first, second = cluster.nodes
     first.ask("POST", STACKS, {"name": "web"})

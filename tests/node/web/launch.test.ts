@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { differences } from "../../../node/web/src/api/differences.ts";
-import { hostPorts, sharedPorts } from "../../../node/web/src/launch/checks.ts";
+import { countOf } from "../../../node/web/src/api/numbers.ts";
+import { hostPorts, sharedPorts, unfinishedPort } from "../../../node/web/src/launch/checks.ts";
 import { createCommand } from "../../../node/web/src/launch/command.ts";
 import { APART, type Config, configOf, formOf, type LaunchForm } from "../../../node/web/src/launch/form.ts";
 import { joinPort, nameOfImage, splitImage, splitPort } from "../../../node/web/src/launch/names.ts";
@@ -205,4 +206,22 @@ test("ports of the hosts are compared with those of other services", () => {
   const others = [{ name: "nginx", config: { ports: ["10086:8080/tcp", "53:53"] } }];
   assert.deepEqual(hostPorts(wish), ["10086", "53/udp"]);
   assert.deepEqual(sharedPorts(wish, others), [["10086", "nginx"]]);
+});
+
+test("only digits are a count", () => {
+  for (const text of ["", " ", "1e3", "0x10", "-1", "1.5", "abc", "1 2", "Infinity"]) assert.equal(countOf(text), null);
+  assert.deepEqual(["0", " 12 ", "２"].map(countOf), [0, 12, 2]);
+});
+
+test("a port without its second half, or a list in one line, is not finished", () => {
+  for (const port of ["8080:", "8080:/udp", "80, 443", "80，443", "80 443:80"]) assert.ok(unfinishedPort(["1:2", port]));
+  assert.equal(unfinishedPort(["80", " 8080:80 ", "", "127.0.0.1:53:53/udp"]), undefined);
+});
+
+test("an image may be pasted with the command that pulls it", () => {
+  for (const image of ["docker pull nginx:1.8", "$ sudo docker pull nginx:1.8 ", "docker:nginx:1.8"]) {
+    assert.deepEqual(configOf({}, { image }), { imageUuid: "docker:nginx:1.8" });
+    assert.equal(nameOfImage(image), "nginx");
+  }
+  assert.deepEqual(configOf({}, { image: "docker:27-dind" }), { imageUuid: "docker:docker:27-dind" });
 });

@@ -22,3 +22,8 @@ export function sharedPorts(config: Config, others: readonly Other[]): readonly 
     return other ? [[port, other.name] as const] : [];
   });
 }
+
+/** Return the first port that lacks its second half, or is a list; the API knows all other faults. */
+export function unfinishedPort(ports: readonly string[]): string | undefined {
+  return ports.map((port) => port.trim()).find((port) => port && (!splitPort(port).container || /[\s,，]/.test(port)));
+}

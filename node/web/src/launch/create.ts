@@ -1,5 +1,5 @@
 /** The requests that make a service or an alias, with its links. */
-import { post, remove } from "../api/client.ts";
+import { ApiError, post, remove, request } from "../api/client.ts";
 import type { Environment, Service } from "../api/types.ts";
 import { listUrl, store } from "../context.ts";
 
@@ -10,26 +10,47 @@ export interface Target {
 }
 
 export const stackNamed = (name: string): Environment | undefined =>
-  store.value?.rows("environments").find((stack) => stack.name?.toLowerCase() === name.trim().toLowerCase());
+  store.value
+    ?.rows("environments")
+    .find((stack) => stack.state !== "removing" && stack.name?.toLowerCase() === name.trim().toLowerCase());
 
-/** Make a service in a stack, which is made first if there is none of that name. */
+/** Make a service in a stack, which is made first if there is none of that name.  If it is refused, that stack goes again. */
 export async function createService(
   list: "services" | "dnsservices",
   stack: string,
   body: Readonly<Record<string, unknown>>,
   links: readonly Target[],
 ): Promise<Service> {
-  const name = stack.trim();
-  const environmentId = stackNamed(name)?.id ?? (await post<Environment>(listUrl("environments"), { name })).id;
-  const service = await post<Service>(listUrl(list), { ...body, environmentId, startOnCreate: true });
-  const serviceLinks = links.filter((link) => link.serviceId);
-  if (serviceLinks.length === 0) return service;
+  const known = stackNamed(stack);
+  const { id: environmentId } = known ?? (await createStack(stack.trim()));
+  let service: Service | undefined;
   try {
-    await post(service.actions["setservicelinks"] ?? "", { serviceLinks });
+    service = await post<Service>(listUrl(list), { ...body, environmentId, startOnCreate: true });
+    const serviceLinks = links.filter((link) => link.serviceId);
+    if (serviceLinks.length > 0) await post(service.actions["setservicelinks"] ?? "", { serviceLinks });
+    return service;
   } catch (error) {
     // A service without its links is not what was asked for.
-    await remove(service.links["self"] ?? "").catch(() => {});
+    if (service) await remove(service.links["self"] ?? "").catch(() => {});
+    else if (!known) await removeIfEmpty(environmentId, error).catch(() => {});
     throw error;
   }
-  return service;
+}
+
+/** In the form the stack's name is the field `environmentId`; `name` is that of the service. */
+async function createStack(name: string): Promise<Environment> {
+  try {
+    return await post<Environment>(listUrl("environments"), { name });
+  } catch (error) {
+    if (!(error instanceof ApiError && error.field === "name")) throw error;
+    throw new ApiError(error.status, error.code, error.message, "environmentId");
+  }
+}
+
+/** Remove a stack that was just made, unless a service may be in it. */
+async function removeIfEmpty(id: string, why: unknown): Promise<void> {
+  if (!(why instanceof ApiError) || why.mayHaveHappened) return;
+  const path = `${listUrl("environments")}/${id}`;
+  const { body } = await request<{ data: unknown[] }>("GET", `${path}/services?limit=1&fields=name`);
+  if (body.data.length === 0) await remove(path);
 }

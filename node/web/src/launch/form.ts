@@ -4,6 +4,7 @@
  * Only fields that a person has changed are written.  All others stay as they are, also those that the form does not show:
  * a service that is upgraded or cloned loses nothing.
  */
+import { pastedImage } from "./names.ts";
 import { joinWords, splitWords } from "./shell.ts";
 
 export type Config = Readonly<Record<string, unknown>>;
@@ -200,7 +201,7 @@ const CODECS = {
   image: field<string>(
     "imageUuid",
     (raw) => String(raw ?? "").replace(/^docker:/, ""),
-    (value) => (value.trim() ? `docker:${value.trim().replace(/^docker:/, "")}` : undefined),
+    (value) => (value.trim() ? `docker:${pastedImage(value)}` : undefined),
   ),
   ports: list("ports"),
   command: words("command"),

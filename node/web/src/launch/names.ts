@@ -1,8 +1,17 @@
 /** Names that are proposed, and what images are called.  Pure. */
 
+/** The official image `docker` with one of its tags; as in node/images.py. */
+const OF_DOCKER = /^docker:(\d+|cli|dind|git|latest|rc|stable)([.-][^:/@]*)?(@.*)?$/;
+
+/** Return the image in what was pasted: registries show `docker pull nginx:1.8`, and the API `docker:nginx:1.8`. */
+export function pastedImage(text: string): string {
+  const image = text.trim().replace(/^(\$ +)?(sudo +)?docker +pull +/, "");
+  return OF_DOCKER.test(image) ? image : image.replace(/^docker:/, "");
+}
+
 /** `quay.io/team/my_app:2` → `my-app`: the API takes letters, digits and hyphens, 63 at most. */
 export function nameOfImage(image: string): string {
-  const last = image.replace(/@.*/, "").split("/").at(-1) ?? "";
+  const last = pastedImage(image).replace(/@.*/, "").split("/").at(-1) ?? "";
   const name = last.replace(/:.*/, "").replace(/[^A-Za-z0-9]+/g, "-");
   return name.slice(0, 60).replace(/^-+|-+$/g, "");
 }

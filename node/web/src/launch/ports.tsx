@@ -17,7 +17,7 @@ export function Ports({ value, onChange, error }: Props) {
     onChange([...value.slice(0, at), ...ports, ...value.slice(at + 1)]);
   const paste = (at: number) => (event: ClipboardEvent) => {
     const ports = (event.clipboardData?.getData("text") ?? "").split(/[\s,]+/).filter(Boolean);
-    if (!ports.some((port) => port.includes(":"))) return;
+    if (ports.length < 2 && !ports[0]?.includes(":")) return;
     event.preventDefault();
     put(at, ports);
   };
@@ -34,7 +34,7 @@ export function Ports({ value, onChange, error }: Props) {
                 inputMode="numeric"
                 autocomplete="off"
                 value={port[name]}
-                onPaste={name === "host" ? paste(at) : undefined}
+                onPaste={name === "host" || !port.host ? paste(at) : undefined}
                 onKeyDown={(event) => /^\d+$/.test(port.host) && moveOn(event, ":")}
                 onInput={(event) => put(at, [joinPort({ ...port, [name]: event.currentTarget.value })])}
               />

@@ -4,7 +4,7 @@ import { Copyable } from "../parts/form.tsx";
 import { Fold } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
-import { hostPorts, sharedPorts } from "./checks.ts";
+import { hostPorts, sharedPorts, unfinishedPort } from "./checks.ts";
 import { createCommand, type ServiceWish } from "./command.ts";
 import { stackNamed } from "./create.ts";
 import type { Config } from "./form.ts";
@@ -84,14 +84,15 @@ export function PortNotes({
   hosts: number;
   id?: string;
 }) {
+  const all = formOf(config).ports;
+  if (all.length === 0 || unfinishedPort(all)) return null;
   const ports = hostPorts(config);
-  if (ports.length === 0) return null;
   const others = (store.value?.rows("services") ?? [])
     .filter((service) => service.id !== id && service.launchConfig)
     .map((service) => ({ name: service.name ?? service.id, config: service.launchConfig as unknown as Config }));
   return (
     <>
-      <p>{words.opens(ports.join(", "))}</p>
+      {ports.length > 0 && <p>{words.opens(ports.join(", "))}</p>}
       {scale > hosts && <p class="note">{words.tooFew(scale, hosts)}</p>}
       {sharedPorts(config, others).map(([port, name]) => (
         <p key={port} class="note">

@@ -4,6 +4,8 @@ import { speak } from "../words/index.ts";
 export const words = speak(
   {
     image: "Image",
+    needsImage: "An image is needed",
+    needsPort: "Each line of ports needs one port of the container",
     portPublic: "Port of the hosts",
     portPrivate: "Port of the container",
     portHint: "Port of the hosts → port in the container. Without the first, the cluster chooses one.",
@@ -89,6 +91,8 @@ export const words = speak(
   },
   {
     image: "镜像",
+    needsImage: "需要填写镜像",
+    needsPort: "每行端口需要填写一个容器端口",
     portPublic: "主机端口",
     portPrivate: "容器端口",
     portHint: "主机端口 → 容器端口。不填主机端口时，由集群选择。",

@@ -3,6 +3,7 @@ import { post } from "../api/client.ts";
 import type { Container } from "../api/types.ts";
 import { inEnvironment, listUrl } from "../context.ts";
 import { configOf, formOf } from "../launch/form.ts";
+import { whatIsMissing } from "../launch/missing.ts";
 import { nameOfImage } from "../launch/names.ts";
 import { type Part, Unit } from "../launch/unit.tsx";
 import { useAction } from "../parts/action.tsx";
@@ -16,12 +17,10 @@ import { speak } from "../words/index.ts";
 const words = speak(
   {
     alone: "It belongs to no service: if its host fails, no other host runs it.",
-    needsImage: "An image is needed",
     title: "Add container",
   },
   {
     alone: "它不属于任何服务：主机故障时，不会在其他主机上重新运行。",
-    needsImage: "需要填写镜像",
     title: "添加容器",
   },
 );
@@ -61,7 +60,7 @@ function Form() {
       parent={{ href: inEnvironment("infra/containers"), label: common.containers }}
       verb={common.create}
       action={action}
-      why={image.trim() ? null : words.needsImage}
+      why={whatIsMissing([part])}
       draft={draft}
       aside={<p class="soft">{words.alone}</p>}
     >

@@ -1,10 +1,12 @@
 /** Makes a service, also as a copy of another one.  Says what will be made before it is. */
 import { ApiError } from "../api/client.ts";
+import { countOf } from "../api/numbers.ts";
 import { copyName } from "../api/services.ts";
 import type { Service, ServiceConsumeMap } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
 import { createService, stackNamed, type Target } from "../launch/create.ts";
 import { type Config, configOf, formOf } from "../launch/form.ts";
+import { whatIsMissing } from "../launch/missing.ts";
 import { nameOfImage } from "../launch/names.ts";
 import { DEFAULT_STACK, StackField } from "../launch/stack-field.tsx";
 import { Summary } from "../launch/summary.tsx";
@@ -32,7 +34,7 @@ const words = speak(
     links: "Links",
     linksTitle: "Description, links and addresses",
     linksHint: "Services of the environment find each other by name without links: these are further names.",
-    needsImage: "An image is needed",
+    needsScale: "The scale is a whole number",
     needsName: "A name is needed",
   },
   {
@@ -45,7 +47,7 @@ const words = speak(
     links: "链接",
     linksTitle: "描述、链接与地址",
     linksHint: "同一环境中的服务无需链接即可通过名称互相访问：此处可以添加其他名称。",
-    needsImage: "需要填写镜像",
+    needsScale: "容器数量须为整数",
     needsName: "需要填写名称",
   },
 );
@@ -118,7 +120,7 @@ function bodyOf(value: Draft, parts: readonly Part[], original: Service | null) 
   return {
     name: parts[0]?.name.trim() ?? "",
     description: value.description,
-    scale: Number(value.scale) || 0,
+    scale: countOf(value.scale) ?? 0,
     retainIp: value.retainIp,
     ...(original?.metadata && { metadata: original.metadata }),
     ...(original?.dependsOn && { dependsOn: original.dependsOn }),
@@ -127,10 +129,9 @@ function bodyOf(value: Draft, parts: readonly Part[], original: Service | null) 
   };
 }
 
-function whatIsMissing(parts: readonly Part[]): string | null {
-  const forms = parts.map((part) => formOf(part.config, part.changes));
-  if (forms.some((form) => !form.image.trim())) return words.needsImage;
-  return parts.some((part) => !part.name.trim()) ? words.needsName : null;
+function whatServiceLacks(parts: readonly Part[], scale: string): string | null {
+  if (parts.some((part) => !part.name.trim())) return words.needsName;
+  return countOf(scale) === null ? words.needsScale : null;
 }
 
 function Form({ first, original }: { first: Draft; original: Service | null }) {
@@ -157,7 +158,7 @@ function Form({ first, original }: { first: Draft; original: Service | null }) {
       parent={{ href: inEnvironment("apps/stacks"), label: common.stacks }}
       verb={common.create}
       action={action}
-      why={whatIsMissing(parts)}
+      why={whatIsMissing(parts) ?? whatServiceLacks(parts, value.scale)}
       draft={draft}
       aside={
         <Summary

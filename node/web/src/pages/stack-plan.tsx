@@ -100,7 +100,7 @@ export function usePlan(url: string | undefined, body: object, version = ""): Pl
 
 /** An action whose error goes when `body` changes: from then on the plan says what is wrong. */
 export function useSending(body: object, act: () => Promise<void>): ReturnType<typeof useAction> {
-  const [isAsked, error, run] = useAction(act);
+  const [isAsked, error, run, forget] = useAction(act);
   const sent = useRef("");
   const text = JSON.stringify(body);
   if (sent.current !== text) sent.current = "";
@@ -108,7 +108,7 @@ export function useSending(body: object, act: () => Promise<void>): ReturnType<t
     sent.current = text;
     return run();
   };
-  return [isAsked, sent.current ? error : null, send];
+  return [isAsked, sent.current ? error : null, send, forget];
 }
 
 /** `said`: an error that the form shows already. */

@@ -4,6 +4,7 @@ import { imageOf } from "../api/services.ts";
 import type { Service } from "../api/types.ts";
 import { store } from "../context.ts";
 import { type Changes, type Config, configOf, isSame } from "../launch/form.ts";
+import { whatIsMissing } from "../launch/missing.ts";
 import { splitImage } from "../launch/names.ts";
 import { Unit } from "../launch/unit.tsx";
 import { useAction } from "../parts/action.tsx";
@@ -138,7 +139,7 @@ function Form({ service }: { service: Service }) {
       parent={{ href: servicePath(service), label: service.name ?? service.id }}
       verb={words.title}
       action={action}
-      why={isSameAsNow ? words.nothing : null}
+      why={isSameAsNow ? words.nothing : whatIsMissing(parts)}
       draft={draft}
       aside={
         <>

@@ -30,10 +30,10 @@ export function Problem({ error }: { error: Error | null }) {
   );
 }
 
-/** Run something once at a time; returns whether it runs, what went wrong the last time, and the function to start it. */
+/** Run something once at a time; returns whether it runs, what went wrong the last time, and how to start it and to forget that. */
 export function useAction<Given extends unknown[]>(
   act: (...given: Given) => unknown,
-): readonly [boolean, Error | null, (...given: Given) => Promise<boolean>] {
+): readonly [boolean, Error | null, (...given: Given) => Promise<boolean>, () => void] {
   const [isAsked, setAsked] = useState(false);
   const [error, setError] = useState<Error | null>(null);
   const run = async (...given: Given) => {
@@ -50,7 +50,7 @@ export function useAction<Given extends unknown[]>(
       setAsked(false);
     }
   };
-  return [isAsked, error, run];
+  return [isAsked, error, run, () => setError(null)];
 }
 
 interface Props {

@@ -47,7 +47,7 @@ interface Props {
 }
 
 export function LongForm({ title, parent, verb, action, why, draft, aside, children }: Props) {
-  const [isAsked, error, run] = action;
+  const [isAsked, error, run, forgetError] = action;
   const form = useRef<HTMLFormElement>(null);
   useEffect(() => {
     // The field that is wrong, also if its group has just opened.
@@ -58,6 +58,10 @@ export function LongForm({ title, parent, verb, action, why, draft, aside, child
     event.preventDefault();
     if (!isAsked && reason === null) void run();
   };
+  const startOver = () => {
+    draft.drop();
+    forgetError();
+  };
   return (
     <form ref={form} class="long-form" noValidate onSubmit={submit}>
       <header class="page-head">
@@ -66,7 +70,7 @@ export function LongForm({ title, parent, verb, action, why, draft, aside, child
         </nav>
         <h1>{title}</h1>
         {draft.isChanged && (
-          <button type="button" class="link push" onClick={draft.drop}>
+          <button type="button" class="link push" onClick={startOver}>
             {words.startOver}
           </button>
         )}

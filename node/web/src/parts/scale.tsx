@@ -1,6 +1,7 @@
 /** How many containers a service shall have: one more, one less, or a number. */
 import { useState } from "preact/hooks";
 import { put } from "../api/client.ts";
+import { countOf } from "../api/numbers.ts";
 import type { Service } from "../api/types.ts";
 import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -12,23 +13,28 @@ const words = speak(
     more: "One more container",
     less: "One container less",
     last: "This is the last one: type 0, or stop the service",
+    digits: (typed: string) => `“${typed}” is no number of containers: nothing was changed.`,
   },
   {
     more: "增加一个容器",
     less: "减少一个容器",
     last: "这是最后一个容器：请输入 0，或停止服务",
+    digits: (typed: string) => `“${typed}” 不是有效的容器数量：未作更改。`,
   },
 );
 
 export function Scale({ service }: { service: Service }) {
   const [typed, setTyped] = useState<string | null>(null);
-  const [isAsked, error, run] = useAction((scale: number) => put(service.links["self"] ?? "", { scale }));
+  const [isAsked, error, run] = useAction(async (text: string) => {
+    const scale = countOf(text);
+    if (scale === null) throw new Error(words.digits(text));
+    if (scale !== service.scale) await put(service.links["self"] ?? "", { scale });
+  });
   // Not while it is asked: a disabled element loses the focus of the keyboard.
   const isOff = isReadOnly.value || !service.actions["update"];
-  const change = async (scale: number) => {
+  const change = async (scale: number | string) => {
     setTyped(null);
-    if (isAsked || !Number.isInteger(scale) || scale < 0 || scale === service.scale) return;
-    await run(scale);
+    if (scale !== "") await run(String(scale));
   };
   const why = (text: string) => (isReadOnly.value ? actionWords.noChanges : text);
   const isLast = service.scale <= 1;
@@ -52,7 +58,7 @@ export function Scale({ service }: { service: Service }) {
           disabled={isOff}
           readOnly={isAsked}
           onInput={(event) => setTyped(event.currentTarget.value)}
-          onChange={(event) => void change(Number(event.currentTarget.value || Number.NaN))}
+          onChange={(event) => void change(event.currentTarget.value)}
         />
         <button
           type="button"
