@@ -88,6 +88,10 @@ def test_scale_is_typed_and_follows_what_others_change_within_a_second(page: Pag
     drop_timers(page, 500)
     page.goto(shop.page_of(service))
     scale = page.get_by_role("textbox", name="Scale")
+    for text in (" ", "1e3"):  # Once these were 0 and 1,000 containers.
+        scale.fill(text)
+        scale.press("Enter")
+        expect(page.get_by_role("alert")).to_contain_text(f"“{text}” is no number")
     scale.fill("3")
     scale.press("Enter")
     expect(rows_of(page).filter(has_text="running")).to_have_count(3)
@@ -161,6 +165,8 @@ def test_last_lines_of_a_container_that_ends_again_and_again_are_shown(page: Pag
     page.goto(shop.page_of(service))
     expect(page.get_by_role("region", name="What is wrong")).to_contain_text("no such file")
     expect(page.get_by_text("web_1: exited with code 3")).to_be_visible()
+    expect(rows_of(page)).to_contain_text("starts again")
+    expect(page.get_by_role("link", name="Why not")).to_have_count(0)
 
 
 def test_long_names_keep_the_end_that_tells_containers_apart(page: Page, shop: Shop) -> None:
@@ -247,11 +253,15 @@ def test_service_is_deleted_with_its_containers(page: Page, shop: Shop) -> None:
     service = shop.add_service("web", scale=2)
     page.goto(shop.page_of(service))
     expect(rows_of(page)).to_have_count(2)
+    log = page.context.new_page()
+    log.goto(address_of(shop.nodes[0], f"/env/1a5/infra/container-log?serviceId={service}"))
+    expect(log.get_by_role("heading")).to_have_text("web")
     page.get_by_role("button", name="More: web").click()
     page.get_by_role("menuitem", name="Delete").click()
     expect(page.get_by_role("dialog")).to_contain_text("2 containers")
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_text("No services yet")).to_be_visible()
+    expect(log.locator(".page-head")).to_have_text("webremoved")
 
 
 def test_service_is_found_scaled_and_finished_by_keyboard(page: Page, shop: Shop) -> None:

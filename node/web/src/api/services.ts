@@ -39,6 +39,10 @@ export function keptOf(service: Pick<Service, "upgrade">, containers: readonly M
   return new Set(kept.map((each) => each.id));
 }
 
+/** Return how much of its scale some containers of a service are: a container and its sidekicks count as one. */
+export const countUnits = (service: Pick<Service, "secondaryLaunchConfigs">, containers: readonly unknown[]): number =>
+  Math.ceil(containers.length / (1 + (service.secondaryLaunchConfigs?.length ?? 0)));
+
 /** Return the first free name for a copy: `nginx` → `nginx-2`. */
 export function copyName(name: string, taken: readonly (string | null)[]): string {
   const stem = name.replace(/-\d+$/, "");

@@ -8,7 +8,7 @@ import { useRest } from "../parts/rest.ts";
 import { State } from "../parts/state.tsx";
 import { type OpenTerminal, openTerminal } from "../parts/terminal.ts";
 import { isDark } from "../parts/theme.ts";
-import { useTitle } from "../parts/title.ts";
+import { useLastName, useTitle } from "../parts/title.ts";
 import { queryId } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
@@ -44,7 +44,7 @@ const CANNOT_RUN: ReadonlySet<number | null> = new Set([126, 127]);
 export default function Console() {
   const id = queryId("instanceId");
   const row = store.value?.row("containers", id);
-  const name = row?.name ?? id;
+  const name = useLastName(id, row?.name);
   useTitle(`${name} – ${words.title}`);
   const [turn, setTurn] = useState(0);
   const frame = useRef<HTMLDivElement>(null);
@@ -57,7 +57,7 @@ export default function Console() {
         <h1>
           <a href={inEnvironment(`infra/containers/${id}`)}>{name}</a>
         </h1>
-        {row && <State row={row} />}
+        {(row || name !== id) && <State row={row ?? { state: "removed" }} />}
         {row && <Power container={row} />}
         <div class="push">
           <a class="button" href={inEnvironment(`infra/container-log?instanceId=${id}`)}>

@@ -265,11 +265,8 @@ function System({ host }: { host: Host }) {
         {system}
       </small>
       <span class="labels" title={labels.join("\n")}>
-        {labels.map((label) => (
-          <code key={label} class="label">
-            {label}
-          </code>
-        ))}
+        {labels[0] && <code class="label clip">{labels[0]}</code>}
+        {labels.length > 1 && <small class="soft nowrap">+{labels.length - 1}</small>}
       </span>
     </div>
   );

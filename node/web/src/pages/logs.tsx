@@ -3,7 +3,7 @@ import { inEnvironment, store } from "../context.ts";
 
 import { Logs } from "../parts/logs.tsx";
 import { State } from "../parts/state.tsx";
-import { useTitle } from "../parts/title.ts";
+import { useLastName, useTitle } from "../parts/title.ts";
 import { queryId } from "../router.ts";
 import { common } from "../words/common.ts";
 
@@ -17,7 +17,7 @@ export default function LogPage() {
   const [name, list] = KINDS.find(([name]) => queryId(name)) ?? KINDS[0];
   const id = queryId(name);
   const row = store.value?.row(list, id);
-  const title = row?.name ?? id;
+  const title = useLastName(id, row?.name);
   useTitle(`${title} – ${common.logs}`);
   const stackId = list === "services" ? store.value?.row("services", id)?.environmentId : null;
   const page = {
@@ -39,7 +39,7 @@ export default function LogPage() {
         <h1>
           <a href={inEnvironment(page)}>{title}</a>
         </h1>
-        {row && <State row={row} />}
+        {(row || title !== id) && <State row={row ?? { state: "removed" }} />}
       </div>
       <Logs list={list} id={id} />
     </>

@@ -24,7 +24,7 @@ const words = speak(
     stopSays: (containers: number) => `${common.countContainers(containers)} will stop. You can start them again.`,
     deleteTitle: (name: string) => `Delete the service ${name}?`,
     deleteSays: "This goes with it:",
-    itsContainers: (containers: number) => `${common.countContainers(containers)}, with what they have written`,
+    itsContainers: (containers: number) => `${common.countContainers(containers)}, with all files written there`,
     itsPorts: (ports: string) => `the addresses ${ports}`,
     itsHistory: "its earlier versions",
     stays: "Named volumes stay on the hosts.",

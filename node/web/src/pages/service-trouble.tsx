@@ -1,5 +1,6 @@
 /** Why a service is in trouble: what the cluster says, and the last lines of a container that is ill. */
 import { useEffect, useState } from "preact/hooks";
+import { countUnits, isGlobal } from "../api/services.ts";
 import type { Lists } from "../api/store.ts";
 import type { Service } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
@@ -28,10 +29,17 @@ const LINES = 10;
 const BY_REQUEST: ReadonlySet<string> = new Set(["rolling-back", "restarting"]);
 const PATIENCE = 2000;
 
-/** What a service waits for, if it does: it may never come. */
+/** Why a service waits for a host, if it does: that may never come. */
 export function Waiting({ service }: { service: Service }) {
   const isWaiting = toneOf(service) === "busy" && !service.upgrade && service.transitioningMessage;
-  if (!isWaiting || !service.links["placement"]) return null;
+  const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
+  const isPlaced =
+    !isGlobal(service) &&
+    countUnits(
+      service,
+      containers.filter((each) => each.hostId),
+    ) >= service.scale;
+  if (!isWaiting || isPlaced || !service.links["placement"]) return null;
   return <a href="?tab=placement">{words.why}</a>;
 }
 

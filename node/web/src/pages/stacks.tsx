@@ -294,8 +294,8 @@ function ServiceLine({ service }: { service: Service }) {
           </span>
         )}
       </span>
-      <code class="soft clip" title={imageOf(service.launchConfig)}>
-        {imageOf(service.launchConfig)}
+      <code class="soft clip is-end service-image" title={imageOf(service.launchConfig)}>
+        <bdi dir="ltr">{imageOf(service.launchConfig)}</bdi>
       </code>
       <span class="line">
         {[...ports].map(([port, url]) => (

@@ -87,7 +87,7 @@ function optionsOf(width: number, { lines, format, total, steps }: ChartProps): 
   return {
     width,
     height: HEIGHT,
-    padding: [8, 4, 0, 0],
+    padding: [8, 26, 0, 0], // Half of the last time stands beyond the line's end.
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     scales: {

@@ -11,7 +11,7 @@ import { listUrl, store } from "../context.ts";
 import { inBrowser } from "../memory.ts";
 import { queryOf, setQuery } from "../router.ts";
 import { common } from "../words/common.ts";
-import { formatNumber, formatTime, speak } from "../words/index.ts";
+import { count, formatNumber, formatTime, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { piecesOf } from "./ansi.ts";
 import { columnsOf, rowsAt, tableOfRows } from "./lognumbers.ts";
@@ -29,9 +29,9 @@ const words = speak(
     find: "Find in the log",
     follows: "New lines appear by themselves",
     limited: "not all of them",
-    lines: (n: number) => `${formatNumber(n)} lines`,
+    lines: (n: number) => count(n, "line"),
     longer: (n: number) => `… ${formatNumber(n)} more characters`,
-    matches: (n: number, all: number) => `${formatNumber(n)} of ${formatNumber(all)} lines`,
+    matches: (n: number, all: number) => `${formatNumber(n)} of ${count(all, "line")}`,
     newest: "Newest lines",
     nothing: "Nothing was written yet",
     over: "It is gone: no more lines will come",

@@ -9,6 +9,7 @@ export interface Stateful {
   readonly transitioning?: string;
   readonly transitioningMessage?: string | null;
   readonly healthState?: string | null;
+  readonly exitReason?: string | null;
 }
 
 const GOOD: ReadonlySet<string> = new Set([
@@ -72,6 +73,7 @@ const words = speak(
     "rolling-back": "rolling back",
     running: "running",
     starting: "starting",
+    "starting-again": "starts again",
     stopped: "stopped",
     stopping: "stopping",
     unhealthy: "unhealthy",
@@ -114,6 +116,7 @@ const words = speak(
     "rolling-back": "回滚中",
     running: "运行中",
     starting: "启动中",
+    "starting-again": "再次启动中",
     stopped: "已停止",
     stopping: "停止中",
     unhealthy: "不健康",
@@ -131,6 +134,7 @@ export const stateWord = (state: string): string => (words as Record<string, str
 
 /** What is worst about a row is the word: `unhealthy` before `running`. */
 function wordOf(row: Stateful): string {
+  if (row.state === "starting" && row.exitReason) return stateWord("starting-again");
   const isIll = GOOD.has(row.state) && (BAD.has(row.healthState ?? "") || row.healthState === "initializing");
   return stateWord(isIll ? (row.healthState ?? row.state) : row.state);
 }

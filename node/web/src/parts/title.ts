@@ -1,5 +1,5 @@
 /** What the browser's tab is called while a page is open. */
-import { useEffect } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 
 /** Begin with what tells tabs apart: there is little room. */
 export function useTitle(title: string): void {
@@ -9,4 +9,11 @@ export function useTitle(title: string): void {
       document.title = "Corral";
     };
   }, [title]);
+}
+
+/** Return the name of a row, also after it is gone; its id if the name was never known. */
+export function useLastName(id: string, name: string | null | undefined): string {
+  const last = useRef({ id, name: id });
+  if (name || last.current.id !== id) last.current = { id, name: name ?? id };
+  return last.current.name;
 }
