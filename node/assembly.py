@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+import msgspec
 import trio
 
 from dns.control import LISTEN, ServerOptions
@@ -80,8 +81,7 @@ GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3, silent_a
 Raft hears counts as silent when a heartbeat is 0.1 s late."""
 
 
-@dataclass(frozen=True, slots=True)
-class Options:
+class Options(msgspec.Struct, frozen=True):
     """Options of this run of the daemon."""
 
     folders: Folders

@@ -5,11 +5,11 @@ a warning.  protocol.pki has the cluster's own certificates.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
 from itertools import pairwise
 
+import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
@@ -52,8 +52,7 @@ class BadCertificate(ValueError):
         self.field = field
 
 
-@dataclass(frozen=True, slots=True)
-class Described:
+class Described(msgspec.Struct, frozen=True):
     """The contents of a certificate."""
 
     common_name: str | None

@@ -7,15 +7,13 @@ proposes them only once the cluster has that level.  See "Two releases in one cl
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from functools import cache
 from typing import Any, get_args, get_type_hints
 
 import msgspec
 
 
-@dataclass(frozen=True, slots=True)
-class Since:
+class Since(msgspec.Struct, frozen=True):
     """Marks a field that releases below `level` do not know; they accept only its default value."""
 
     level: int
@@ -27,8 +25,7 @@ class Since:
         return value in self.values if self.values else value != default
 
 
-@dataclass(frozen=True, slots=True)
-class _Field:
+class _Field(msgspec.Struct, frozen=True):
     """A field that may contain something new."""
 
     name: str

@@ -5,8 +5,9 @@ token learns nothing about the cluster; the joiner runs `check_served_ca` before
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
+
+import msgspec
 
 from protocol.join import Facts, Finding, JoinInfo, JoinRefused, KernelFeatures, RefusalCode, TokenProof
 from protocol.tokens import JoinToken, is_expired, secret_matches, token_secret_hash
@@ -19,8 +20,7 @@ NEW_TOKEN = "make a new one on a member: `node token create`"
 _NOBODYS_HASH = token_secret_hash("")
 
 
-@dataclass(frozen=True, slots=True)
-class KnownHost:
+class KnownHost(msgspec.Struct, frozen=True):
     """A member as the replicated state and gossip know it."""
 
     name: str
@@ -28,8 +28,7 @@ class KnownHost:
     is_live: bool
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterFacts:
+class ClusterFacts(msgspec.Struct, frozen=True):
     """What a joining host must fit to."""
 
     version: str
@@ -41,8 +40,7 @@ class ClusterFacts:
     hosts: tuple[KnownHost, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class TokenState:
+class TokenState(msgspec.Struct, frozen=True):
     """What replicated state holds of a join token."""
 
     token_id: str

@@ -7,10 +7,10 @@ Profile after RFC 5280; names under NODE_DOMAIN after RFC 6125 (a node is verifi
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 
+import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
@@ -138,8 +138,7 @@ def issue_api(
     return _sign(csr_public_key(csr_der), content, ca=ca, ca_key=ca_key, begin=now, end=now + NODE_VALID_FOR)
 
 
-@dataclass(frozen=True, slots=True)
-class _Content:
+class _Content(msgspec.Struct, frozen=True):
     """What a certificate says of its holder."""
 
     node_id: NodeId

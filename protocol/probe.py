@@ -12,6 +12,8 @@ import hmac
 import struct
 from dataclasses import dataclass
 
+import msgspec
+
 MAGIC = b"\xc0CPr"
 _HEADER = struct.Struct(">4sBB8sHH")
 _TAG_BYTES = 16
@@ -37,8 +39,7 @@ def is_probe(packet: bytes) -> bool:
     return packet.startswith(MAGIC)
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
+class Answer(msgspec.Struct, frozen=True):
     """What came back: which question arrived at the other side, and at what size."""
 
     sequence: int

@@ -8,7 +8,8 @@ with device cookies).  Pure.
 import hmac
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 COOKIE = "DEVICE"
 MAX_AGE = 90 * 24 * 3600
@@ -20,8 +21,7 @@ _PURPOSE = b"device cookie:"
 _SHAPE = re.compile(r"([0-9]{1,12})-([0-9a-f]{16})-([0-9a-f]{32})\Z")
 
 
-@dataclass(frozen=True, slots=True)
-class Device:
+class Device(msgspec.Struct, frozen=True):
     """The contents of the cookie."""
 
     account_id: int

@@ -6,10 +6,10 @@ is reserved for clients that have logged in before, so that unknown clients cann
 
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Literal, TypeVar
 
+import msgspec
 import trio
 
 if TYPE_CHECKING:
@@ -37,8 +37,7 @@ class TooManyWaiting(Exception):
     """Too many logins are waiting on this node."""
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(msgspec.Struct, frozen=True):
     """The result of verifying a password."""
 
     is_right: bool

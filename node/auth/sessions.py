@@ -5,7 +5,8 @@ of the account; a logout revokes one session.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 from node.model import Account, State
 from node.state.members import find_account
@@ -19,8 +20,7 @@ _AUDIENCE = "session"
 _ALGORITHM = "HS256"
 
 
-@dataclass(frozen=True, slots=True)
-class Session:
+class Session(msgspec.Struct, frozen=True):
     """The contents of a valid token; `account_of` tells whether it is revoked."""
 
     account_id: int

@@ -16,6 +16,8 @@ from hashlib import blake2b
 from ipaddress import IPv6Address, ip_address
 from typing import TypeVar
 
+import msgspec
+
 K = TypeVar("K")
 V = TypeVar("V")
 
@@ -34,8 +36,7 @@ KEEP_TURN = 120.0
 """Seconds for which a turn is kept for its address."""
 
 
-@dataclass(frozen=True, slots=True)
-class Rule:
+class Rule(msgspec.Struct, frozen=True):
     """The first `free` failures cause no wait; each further one doubles it, up to `longest` seconds."""
 
     free: int

@@ -4,7 +4,6 @@ Two ways to say the same are no difference: the order of ports, `/tcp`, or a pub
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Literal
 
 import msgspec
@@ -21,8 +20,7 @@ Effect = Literal["upgrade", "update", "scale", "links", "recreate"]
 _SETS = ("ports", "expose", "volumes", "cap_add", "cap_drop", "devices", "extra_hosts", "security_opt", "secrets")
 
 
-@dataclass(frozen=True, slots=True)
-class Difference:
+class Difference(msgspec.Struct, frozen=True):
     """One field, named by its keys in compose files; None: it is not set."""
 
     field: str

@@ -4,16 +4,16 @@ Readers see a mapping only through `known`, so no key is dropped in silence.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Literal
+
+import msgspec
 
 from node.compose.document import Value, suggest
 
 Fate = Literal["honoured", "translated", "ignored", "refused"]
 
 
-@dataclass(frozen=True, slots=True)
-class Key:
+class Key(msgspec.Struct, frozen=True):
     """What becomes of a key, and how or why."""
 
     fate: Fate

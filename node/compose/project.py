@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+import msgspec
+
 from node.model import Service, ServiceConfig, State
 
 DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
@@ -23,8 +25,7 @@ class NamedLink(NamedTuple):
     alias: str
 
 
-@dataclass(frozen=True, slots=True)
-class ComposeFiles:
+class ComposeFiles(msgspec.Struct, frozen=True):
     """The text of both files, or a piece of it."""
 
     docker: str = ""

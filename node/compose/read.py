@@ -7,8 +7,9 @@ import posixpath
 import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
 from itertools import combinations, islice
+
+import msgspec
 
 from node.compose import values
 from node.compose.document import MAX_VALUES, ComposeError, ReadFile, Reading, Source, Value, suggest
@@ -27,16 +28,14 @@ MAX_COMPARED = 100_000
 _ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![0-9])")
 
 
-@dataclass(frozen=True, slots=True)
-class ComposeFile:
+class ComposeFile(msgspec.Struct, frozen=True):
     """A file with the name that messages call it by."""
 
     name: str
     content: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ComposeInput:
+class ComposeInput(msgspec.Struct, frozen=True, kw_only=True):
     """All that a project depends on."""
 
     files: Sequence[ComposeFile]
@@ -46,7 +45,7 @@ class ComposeInput:
     """Of the stack; None: COMPOSE_PROJECT_NAME, else the files' `name`, else that of the folder."""
     folder: str = "/"
     read_file: ReadFile | None = None
-    variables: Mapping[str, str] = field(default_factory=dict)
+    variables: Mapping[str, str] = msgspec.field(default_factory=dict)
     env_files: Sequence[str] = ()
     """Absolute paths of files with more variables; without any, `.env` in the folder counts if it is there."""
     stack_variables: Callable[[str], Mapping[str, str]] = lambda name: {}

@@ -42,8 +42,7 @@ class UnreadableSnapshotError(Exception):
     """This release cannot read a leader's snapshot; nothing of it was saved."""
 
 
-@dataclass(frozen=True, slots=True)
-class Unreadable:
+class Unreadable(msgspec.Struct, frozen=True):
     """The last snapshot that this release could not read."""
 
     meta: SnapshotMeta

@@ -6,12 +6,12 @@ Finds and removes them for `node.joining.leftovers`.  A running node never calls
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import docker
 import docker.errors
+import msgspec
 
 from node.engine.dockerd import CALL_TIMEOUT, CLUSTER_LABEL, DEFAULT_URL, never_started
 from node.engine.errors import engine_error
@@ -24,8 +24,7 @@ AT_ONCE = 6
 BRIDGE_OPTION = "com.docker.network.bridge.name"
 
 
-@dataclass(frozen=True, slots=True)
-class EngineLeftovers:
+class EngineLeftovers(msgspec.Struct, frozen=True):
     """What Docker has with the label of a cluster."""
 
     containers: Mapping[str, str]

@@ -8,8 +8,9 @@ The same commands do the same in Docker's containers.  So `sh -c 'seq 100000; sl
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import islice
+
+import msgspec
 
 from node.ports import ERR, OUT
 
@@ -24,8 +25,7 @@ _LETTERS = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"a": b"\a", b"b": b"\b", b"\
 _LOGS = {"/proc/1/fd/1": OUT, "/proc/1/fd/2": ERR}
 
 
-@dataclass(frozen=True, slots=True)
-class Print:
+class Print(msgspec.Struct, frozen=True):
     """Some output; with `to_log` it goes to the log of the container, not to the caller."""
 
     kind: int
@@ -33,13 +33,11 @@ class Print:
     to_log: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Sleep:
+class Sleep(msgspec.Struct, frozen=True):
     """The command goes on after a long time."""
 
 
-@dataclass(frozen=True, slots=True)
-class Exit:
+class Exit(msgspec.Struct, frozen=True):
     """The command ends."""
 
     code: int
@@ -48,8 +46,7 @@ class Exit:
 Step = Print | Sleep | Exit
 
 
-@dataclass(frozen=True, slots=True)
-class _Statement:
+class _Statement(msgspec.Struct, frozen=True):
     words: tuple[str, ...]
     kind: int = OUT
     to_log: bool = False

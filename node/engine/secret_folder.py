@@ -9,9 +9,10 @@ import os
 import shutil
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from node.model import SecretMount
 from node.ports import EngineError, SecretFiles
@@ -20,8 +21,7 @@ IN_MEMORY = ("tmpfs", "ramfs")
 VERSION_FILE = "version"
 
 
-@dataclass(frozen=True, slots=True)
-class SecretFolder:
+class SecretFolder(msgspec.Struct, frozen=True):
     """The folder with the secrets of all containers."""
 
     path: Path

@@ -57,8 +57,7 @@ class Starts(msgspec.Struct, frozen=True):
     """See `Claim.known`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Place:
+class Place(msgspec.Struct, frozen=True):
     """Where a daemon runs, as digests."""
 
     machine: str

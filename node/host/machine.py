@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import msgspec
 import trio
 
 from node.plan.host.machine import (
@@ -27,8 +28,7 @@ SAMPLE_SECONDS = 0.2
 SAMPLE_AGE = 60.0
 
 
-@dataclass(frozen=True, slots=True)
-class Hardware:
+class Hardware(msgspec.Struct, frozen=True):
     """Hardware facts, reported once and after each change."""
 
     cpu_model: str

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Protocol
 
+import msgspec
 import trio
 
 from node.host.machine import Machine
@@ -32,8 +33,7 @@ class Asks(Protocol):
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
 
 
-@dataclass(frozen=True, slots=True)
-class _Asked:
+class _Asked(msgspec.Struct, frozen=True):
     at: float
     answer: SeenUsage | None
     """The latest answer."""

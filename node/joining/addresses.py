@@ -12,14 +12,15 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network, ip_address, ip_network
 from pathlib import Path
 
+import msgspec
+
 _SIOCGIFCONF = 0x8912
 _MAX_ADDRESSES = 1024
 _NOT_UNDERLAY = ("lo", "docker", "br-", "veth", "corral", "virbr", "cni", "flannel", "wg", "tun", "tap")
 DEFAULT_MTU = 1500
 
 
-@dataclass(frozen=True, slots=True)
-class Interface:
+class Interface(msgspec.Struct, frozen=True):
     """A network interface."""
 
     name: str
@@ -28,8 +29,7 @@ class Interface:
     has_default_route: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Chosen:
+class Chosen(msgspec.Struct, frozen=True):
     """The address to advertise, and the MTU of the interface behind it."""
 
     address: str

@@ -9,6 +9,8 @@ import uuid
 from dataclasses import dataclass
 from random import Random, SystemRandom
 
+import msgspec
+
 from node.auth.keys import ApiKeySecret, new_api_key
 from node.commands import (
     AddEnvironmentKey,
@@ -67,8 +69,7 @@ class ClusterSettings:
     api_tls: ApiTls = USUAL_API_TLS
 
 
-@dataclass(frozen=True, slots=True)
-class NewCluster:
+class NewCluster(msgspec.Struct, frozen=True):
     """A new cluster, with the secrets that its creator sees once."""
 
     identity: Identity

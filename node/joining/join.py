@@ -13,6 +13,7 @@ from functools import partial
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
+import msgspec
 import trio
 
 from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, ApiTls, Folders
@@ -110,8 +111,7 @@ def probe_address(joining: Joining) -> str:
     return joining.bind
 
 
-@dataclass(frozen=True, slots=True)
-class Joined:
+class Joined(msgspec.Struct, frozen=True):
     """The result of a join."""
 
     identity: Identity

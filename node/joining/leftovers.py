@@ -4,9 +4,9 @@ They remain when the data folder was moved away or lost, also after a reboot.  A
 them: the pre-flight names them, and they are removed once all checks have passed.
 """
 
-from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
 import trio
 
 from dns.control import ControlError, end_server, lock_of, remove_lock
@@ -27,8 +27,7 @@ class LeftoversError(Exception):
     """Something could not be removed; the message says what, and how to remove it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Leftovers:
+class Leftovers(msgspec.Struct, frozen=True):
     """What was found on this host."""
 
     engine: EngineLeftovers

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import msgspec
 import trio
 
 from dns.control import ControlClient, ControlError
@@ -205,8 +206,7 @@ def judge_space(folder: str, free_bytes: int) -> Finding:
     return Finding("disk", "ok", detail)
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(msgspec.Struct, frozen=True):
     """The host to probe."""
 
     name: str
@@ -222,8 +222,7 @@ class Target:
     """True for a joining host, whose `ProbeListener` answers on TCP, too; a member's peer port speaks only TLS."""
 
 
-@dataclass(frozen=True, slots=True)
-class PairReport:
+class PairReport(msgspec.Struct, frozen=True):
     """The findings of one host about another."""
 
     findings: tuple[Finding, ...]

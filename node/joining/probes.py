@@ -12,9 +12,9 @@ import socket
 import struct
 from array import array
 from contextlib import ExitStack
-from dataclasses import dataclass
 from ipaddress import ip_address
 
+import msgspec
 import trio
 
 from protocol.probe import ANSWER_BYTES, MAGIC, MAX_PROBE_BYTES, ProbeKeys, decode_answer, encode_question
@@ -36,8 +36,7 @@ _IP_MTU_DISCOVER, _IPV6_MTU_DISCOVER, _PMTUDISC_PROBE = 10, 23, 3
 _SO_ATTACH_FILTER, _IP_PKTINFO = 26, 8
 
 
-@dataclass(frozen=True, slots=True)
-class Reached:
+class Reached(msgspec.Struct, frozen=True):
     """The time until the answer, or None without an answer; then `error` is the kernel's error, or None for silence."""
 
     seconds: float | None

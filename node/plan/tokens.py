@@ -6,9 +6,10 @@ because older releases would refuse an unknown field in the command and in the r
 """
 
 import uuid
-from dataclasses import dataclass
 from random import Random
 from typing import Literal
+
+import msgspec
 
 from node.model import JoinToken, State
 from node.plan.facts import token_states
@@ -21,8 +22,7 @@ _NUMBER_BITS, _RANDOM_BITS = 48, 62
 _VERSION, _VARIANT = 8, 0b10
 
 
-@dataclass(frozen=True, slots=True)
-class Maker:
+class Maker(msgspec.Struct, frozen=True):
     """Who made it: root on a host, an account by number, or an administrator's key without an account."""
 
     kind: Literal["root", "account", "key"] = "root"

@@ -4,15 +4,15 @@ The first address of every subnet is the bridge's own (the gateway); containers 
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import AddressValueError, IPv4Address, IPv4Network
+
+import msgspec
 
 FIRST_CONTAINER_OFFSET = 2
 
 
-@dataclass(frozen=True, slots=True)
-class Subnet:
+class Subnet(msgspec.Struct, frozen=True):
     """An IPv4 network as numbers."""
 
     base: int

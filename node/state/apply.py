@@ -57,8 +57,7 @@ BOUNDED_BY_PLANNERS = frozenset({c.PurgeRows, c.RemoveHost})
 S = TypeVar("S", bound=State | None, covariant=True)
 
 
-@dataclass(frozen=True, slots=True)
-class Fault:
+class Fault(msgspec.Struct, frozen=True):
     """A command whose handler raised an unexpected error."""
 
     proposal: str

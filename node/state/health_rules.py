@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Literal
+
+import msgspec
 
 from node.model import LaunchConfig, RefusedError
 from node.state.ports import LAST_PORT
@@ -42,8 +43,7 @@ def check_health_check(launch: LaunchConfig) -> None:
         raise RefusedError("InvalidOption", message, "healthCheck")
 
 
-@dataclass(frozen=True, slots=True)
-class Question:
+class Question(msgspec.Struct, frozen=True):
     """What an HTTP check sends."""
 
     method: str

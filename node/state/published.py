@@ -5,9 +5,10 @@ Only parses and compares text; the scheduler chooses public ports.
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from ipaddress import AddressValueError, IPv4Address, IPv6Address
 from typing import Literal
+
+import msgspec
 
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Host, LaunchConfig, PortBinding
@@ -21,8 +22,7 @@ DNS_PORT = 53
 HOW_TO_SERVE_NAMES = f"publish it on one address of the host, ADDRESS:{DNS_PORT}:{DNS_PORT}/udp"
 
 
-@dataclass(frozen=True, slots=True)
-class PortSpec:
+class PortSpec(msgspec.Struct, frozen=True):
     """A requested port; with `public` None, the scheduler chooses one."""
 
     private: int

@@ -1,13 +1,13 @@
 """What kinds of services there are, and what each has: read by commands, planners, names and the API alike."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+import msgspec
 
 from node.model import LaunchConfig, ServiceKind
 
 
-@dataclass(frozen=True, slots=True)
-class Kind:
+class Kind(msgspec.Struct, frozen=True):
     """One kind."""
 
     label: str

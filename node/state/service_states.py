@@ -4,8 +4,9 @@ Section 3 of the v1 API has the names.  docs/processes.md also draws the states 
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 from typing import Literal
+
+import msgspec
 
 from node.model import Service, ServiceState
 
@@ -31,15 +32,14 @@ IN_WORDS: Mapping[Move, str] = {
 """For messages, where the action's name is no English."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stage:
+class Stage(msgspec.Struct, frozen=True):
     """One state."""
 
     runs: bool = False
     """Whether the service's containers should run."""
     upgrades: bool = False
     """Whether there are containers of two launch configs, and `Service.upgrade` says which is which."""
-    moves: Mapping[Move, ServiceState] = field(default_factory=dict)
+    moves: Mapping[Move, ServiceState] = msgspec.field(default_factory=dict)
     """The next state for each request; a request that is missing here is refused."""
     settles: frozenset[ServiceState] = frozenset()
     """The states that planners may set, including the same one."""

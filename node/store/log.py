@@ -7,9 +7,9 @@ calls it from one thread.  Rules from chapters 3.8 and 5 of Ongaro's dissertatio
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
 from msgspec.structs import replace
 
 from node.failpoints import failpoint
@@ -32,8 +32,7 @@ MANY_FREE_PAGES = 2048
 """Unused pages (of 4 KB) that a file may keep even if they are more than half of it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Staging:
+class Staging(msgspec.Struct, frozen=True):
     """A snapshot whose chunks are being written; it is used once the store has switched to it."""
 
     snapshot: Snapshot

@@ -5,7 +5,6 @@ be stable, and in which order.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from io import BytesIO
 from struct import Struct
 from zlib import crc32
@@ -48,8 +47,7 @@ class Position(msgspec.Struct, frozen=True):
     last: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class Stored:
+class Stored(msgspec.Struct, frozen=True):
     """The record of a snapshot; its chunks are those of `generation`."""
 
     meta: SnapshotMeta

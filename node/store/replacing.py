@@ -6,8 +6,9 @@ rest.
 
 import os
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
+
+import msgspec
 
 from node.store import records
 from node.store.database import Database
@@ -22,8 +23,7 @@ ROOM_BYTES = 8 * 1024 * 1024
 CHUNKS_AT_ONCE = 16
 
 
-@dataclass(frozen=True, slots=True)
-class Content:
+class Content(msgspec.Struct, frozen=True):
     """Everything in a log file."""
 
     saved: SavedState

@@ -86,8 +86,7 @@ def bootstrap(me: NodeId) -> SavedState:
     return SavedState(HardState(Term(1), me), None, (config,))
 
 
-@dataclass(frozen=True, slots=True)
-class Timing:
+class Timing(msgspec.Struct, frozen=True):
     """Spans in seconds. The defaults suit a LAN and event loops that are sometimes late by a few hundred ms."""
 
     election_timeout: float = 1.0
@@ -254,8 +253,7 @@ class ProgressState(Enum):
     """The log no longer has the entries that the follower needs: it gets a snapshot in chunks."""
 
 
-@dataclass(frozen=True, slots=True)
-class PeerStatus:
+class PeerStatus(msgspec.Struct, frozen=True):
     """What the leader knows of another member."""
 
     match: Index

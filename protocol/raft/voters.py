@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
+import msgspec
+
 from protocol.ids import NodeId
 from protocol.raft.messages import MAX_VOTERS, Config, make_config
 from protocol.raft.quorum import has_quorum
@@ -16,8 +18,7 @@ REPLACE_AFTER = 30.0
 """Seconds for which a voter must have been dead or read-only before another host takes its vote."""
 
 
-@dataclass(frozen=True, slots=True)
-class VoterPlan:
+class VoterPlan(msgspec.Struct, frozen=True):
     """The next configuration to propose."""
 
     config: Config

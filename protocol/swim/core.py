@@ -8,9 +8,10 @@ gossip apart from probes, push/pull, and contact with dead members, so that part
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from random import Random
 from typing import Final
+
+import msgspec
 
 from protocol.ids import Incarnation, NodeId
 from protocol.swim.broadcast import transmit_limit
@@ -54,16 +55,14 @@ STALL_INTERVALS: Final = 2
 """A wake-up that is late by this many probe intervals shows that this host was paused."""
 
 
-@dataclass(frozen=True, slots=True)
-class Datagram:
+class Datagram(msgspec.Struct, frozen=True):
     """Bytes to seal and send; losing them is allowed."""
 
     to: Address
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class SwimOutput:
+class SwimOutput(msgspec.Struct, frozen=True):
     """What the driver has to do after one input."""
 
     send: tuple[Datagram, ...]

@@ -1,62 +1,55 @@
 """The events of the failure detector, in the order in which they happened."""
 
-from dataclasses import dataclass
 from typing import TypeAlias
+
+import msgspec
 
 from protocol.swim.members import Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberJoined:
+class MemberJoined(msgspec.Struct, frozen=True):
     """A new member, or one that is back after leaving."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberUpdated:
+class MemberUpdated(msgspec.Struct, frozen=True):
     """Its metadata changed: address, labels, release."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberSuspected:
+class MemberSuspected(msgspec.Struct, frozen=True):
     """It may be dead; it still counts as alive."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberCleared:
+class MemberCleared(msgspec.Struct, frozen=True):
     """It refuted the suspicion."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberDied:
+class MemberDied(msgspec.Struct, frozen=True):
     """It is dead, as far as this host knows."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberRevived:
+class MemberRevived(msgspec.Struct, frozen=True):
     """It was declared dead and is alive."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberLeft:
+class MemberLeft(msgspec.Struct, frozen=True):
     """It has left."""
 
     member: Member
 
 
-@dataclass(frozen=True, slots=True)
-class MemberForgotten:
+class MemberForgotten(msgspec.Struct, frozen=True):
     """It was gone for so long that it is forgotten."""
 
     member: Member

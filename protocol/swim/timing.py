@@ -1,11 +1,11 @@
 """Timing of the failure detector: memberlist's LAN profile, made faster, so that a death is noticed in 3 to 4 s."""
 
 import math
-from dataclasses import dataclass
+
+import msgspec
 
 
-@dataclass(frozen=True, slots=True)
-class SwimTiming:
+class SwimTiming(msgspec.Struct, frozen=True):
     """All spans in seconds. Members of one group should agree on them, but nothing breaks if they do not."""
 
     probe_interval: float = 0.5

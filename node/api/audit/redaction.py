@@ -7,7 +7,6 @@ otherwise remain readable in the audit log.
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache
 from itertools import islice
 from typing import Any
@@ -43,8 +42,7 @@ def is_telling(name: str) -> bool:
     return _TELLING.search(name) is not None
 
 
-@dataclass(frozen=True, slots=True)
-class _Rule:
+class _Rule(msgspec.Struct, frozen=True):
     """What to keep of one field."""
 
     is_hidden: bool

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
+import msgspec
+
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogWish
 from node.auth.access import Caller
@@ -76,8 +78,7 @@ class JoinSecrets(Protocol):
         """Have the secrets opened that are not known yet; return soon, even if no host can."""
 
 
-@dataclass(frozen=True, slots=True)
-class Urls:
+class Urls(msgspec.Struct, frozen=True):
     """The URLs for an answer, with the address and the scope that the client has used."""
 
     base: str
@@ -93,15 +94,14 @@ class Urls:
         return f"{self.root}/{plural.lower()}"
 
 
-@dataclass(frozen=True, slots=True)
-class Here:
+class Here(msgspec.Struct, frozen=True):
     """Facts about the answering node; most answers need none, so they are computed on demand."""
 
     replica: Replica
     rng: Random
     alarms: Callable[[], Sequence[str]] = tuple
     """The current problems of this node."""
-    refusals: Mapping[str, int] = field(default_factory=dict)
+    refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
     keys: ClusterKeys | None = None
     """The keys that sign tickets."""

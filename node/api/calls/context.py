@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
+
+import msgspec
 
 from node.api.calls.browser import SESSION_COOKIE, is_browser
 from node.api.calls.call import Urls
@@ -21,8 +22,7 @@ CHALLENGE = ("WWW-Authenticate", 'Basic realm="Enter API access key and secret k
 _HOST = re.compile(r"(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::([0-9]{1,5}))?\Z")
 
 
-@dataclass(frozen=True, slots=True)
-class Scope:
+class Scope(msgspec.Struct, frozen=True):
     """The environment of a call, and whether the path named it."""
 
     environment_id: int | None = None

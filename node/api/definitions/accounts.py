@@ -1,9 +1,10 @@
 """Accounts, passwords, identities, and local access control."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Literal
+
+import msgspec
 
 from node.api.calls.access import Access, login_of
 from node.api.calls.call import Call, Urls
@@ -313,8 +314,7 @@ IDENTITY = Definition(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class LocalAuth:
+class LocalAuth(msgspec.Struct, frozen=True):
     """The settings of local access control, as a row."""
 
     id: int = ADMIN_ACCOUNT_ID

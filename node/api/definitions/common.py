@@ -4,8 +4,9 @@ Lists of states contain all states of a state machine in API.md 3, so that clien
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id, parse_id
@@ -93,8 +94,7 @@ def find_in(table: Table) -> Any:
     return find
 
 
-@dataclass(frozen=True, slots=True)
-class RowsOf:
+class RowsOf(msgspec.Struct, frozen=True):
     """The `rows` of a type that shows a table of the state, or some of its rows, ordered by id.
 
     The feed uses the table's name to notify subscribers of the type when rows change.

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+import msgspec
+
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import PREFIXES
 from node.api.http_server.messages import Response
@@ -24,8 +26,7 @@ Input = dict[str, Any]
 """A checked request body: only known fields, converted, with references as row ids."""
 
 
-@dataclass(frozen=True, slots=True)
-class Field:
+class Field(msgspec.Struct, frozen=True):
     """A field of a type, described as in `/v1/schemas`."""
 
     type: str
@@ -86,8 +87,7 @@ class Link:
     """Says whether a row has the link, where that costs much less than `follow`."""
 
 
-@dataclass(frozen=True, slots=True)
-class File:
+class File(msgspec.Struct, frozen=True):
     """A link to a file instead of a resource."""
 
     name: str
@@ -131,12 +131,11 @@ class Action:
     """Returns why this caller may not run it on this row, in spite of its role; None if it may."""
 
 
-@dataclass(frozen=True, slots=True)
-class Creation:
+class Creation(msgspec.Struct, frozen=True):
     """A command that creates a row, and values that only the first answer shows."""
 
     command: AnyCommand | Deferred
-    reveal: Values = field(default_factory=dict)
+    reveal: Values = msgspec.field(default_factory=dict)
     identity: str | None = None
     """Identifies the created row, if it has no number."""
 

@@ -3,7 +3,7 @@
 All callers see only their own, even administrators, since the UI applies all preferences that it gets.
 """
 
-from dataclasses import dataclass
+import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -16,8 +16,7 @@ from node.state.members import find_account
 NAME_CHARS = "a-zA-Z0-9._-"
 
 
-@dataclass(frozen=True, slots=True)
-class Preference:
+class Preference(msgspec.Struct, frozen=True):
     """One preference of an account."""
 
     account_id: int

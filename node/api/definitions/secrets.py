@@ -1,8 +1,8 @@
 """Secrets that containers get as files; their values are never returned."""
 
 import base64
-from dataclasses import dataclass
 
+import msgspec
 from msgspec.structs import replace
 
 from node.api.calls.access import Access
@@ -34,8 +34,7 @@ _MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4
 _ACTIVE = frozenset({"active"})
 
 
-@dataclass(frozen=True, slots=True)
-class Comparison:
+class Comparison(msgspec.Struct, frozen=True):
     """The answer of the action `compare`."""
 
     is_equal: bool

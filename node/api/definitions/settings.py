@@ -1,6 +1,8 @@
 """Settings: the values in the state, or else the defaults listed here."""
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+import msgspec
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
@@ -40,8 +42,7 @@ PUBLIC = frozenset({
 """Settings that all callers may read."""
 
 
-@dataclass(frozen=True, slots=True)
-class Setting:
+class Setting(msgspec.Struct, frozen=True):
     """A setting, with or without a value in the state."""
 
     id: str

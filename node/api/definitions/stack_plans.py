@@ -5,7 +5,7 @@ The command is applied to a copy of this node's state, so a plan has the same re
 
 import hashlib
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -27,8 +27,7 @@ DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
 _PLANNERS = trio.CapacityLimiter(1)
 
 
-@dataclass(frozen=True, slots=True)
-class StackPlan:
+class StackPlan(msgspec.Struct, frozen=True):
     """What a command would do to the services of a stack."""
 
     services: list[Values]

@@ -5,7 +5,6 @@ others for our own websocket handlers (API.md section 7).
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -54,8 +53,7 @@ CONTAINER_PROXY = Definition(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Access:
+class Access(msgspec.Struct, frozen=True):
     """The URL to connect to, and the claims of the ticket."""
 
     path: str

@@ -6,8 +6,9 @@ Pure; node.api.http_server.server does the I/O.
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from http import HTTPStatus
+
+import msgspec
 
 from node.api.http_server.messages import Limits
 
@@ -37,8 +38,7 @@ class InvalidFraming(Exception):
         self.status = status
 
 
-@dataclass(frozen=True, slots=True)
-class Head:
+class Head(msgspec.Struct, frozen=True):
     """A request without its body."""
 
     method: str

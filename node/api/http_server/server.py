@@ -11,10 +11,11 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from email.utils import formatdate
 from functools import lru_cache, partial
 
+import msgspec
 import trio
 
 from node.api.http_server.errors import http_error
@@ -89,8 +90,7 @@ async def serve(
             pool.close_idle()
 
 
-@dataclass(frozen=True, slots=True)
-class Server:
+class Server(msgspec.Struct, frozen=True):
     """A restartable server: it opens its listeners at each start."""
 
     listen: Callable[[], Awaitable[Sequence[trio.abc.Listener[trio.abc.Stream]]]]

@@ -7,8 +7,8 @@ frame closes the socket with its code.  Rules: RFC 6455, implemented by wsproto;
 import base64
 import binascii
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 
+import msgspec
 import trio
 
 from node.api.http_server.errors import ApiError, http_error
@@ -25,8 +25,7 @@ MAX_REASON_BYTES = 120
 """A control frame has room for 125 bytes, two of them for the code."""
 
 
-@dataclass(frozen=True, slots=True)
-class SocketLimits:
+class SocketLimits(msgspec.Struct, frozen=True):
     """The limits of a websocket."""
 
     message_bytes: int = 256 * KIB

@@ -1,8 +1,9 @@
 """The methods of the API for resources of any type (API.md 1.3 to 1.5)."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, NoReturn
+
+import msgspec
 
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
@@ -39,8 +40,7 @@ _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
 """Commands that set a name which must be unique in the whole cluster, with what they name."""
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+class Change(msgspec.Struct, frozen=True):
     """A command to submit, and how to answer after it took effect."""
 
     command: AnyCommand | Deferred
@@ -53,8 +53,7 @@ class Change:
     """Identifies the created row, if it has no number."""
 
 
-@dataclass(frozen=True, slots=True)
-class Operation:
+class Operation(msgspec.Struct, frozen=True):
     """An operation of this node; its result is the answer, or the resource if it is empty."""
 
     action: Action

@@ -126,8 +126,7 @@ def id_of(definition: Definition, row: Any) -> str | None:
     return format_id(definition.id, row.id) or "" if isinstance(row.id, int) else definition.id
 
 
-@dataclass(frozen=True, slots=True)
-class _Columns:
+class _Columns(msgspec.Struct, frozen=True):
     """The fields of a resource in output order."""
 
     names: tuple[str, ...]

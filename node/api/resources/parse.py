@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
@@ -31,8 +30,7 @@ _NO_TYPES = ("scripts",)
 """Names below a scope that are not types."""
 
 
-@dataclass(frozen=True, slots=True)
-class ResourcePath:
+class ResourcePath(msgspec.Struct, frozen=True):
     """A parsed path: `[/v1][/projects/SCOPE][/TYPE[/ID[/LINK]]]`."""
 
     version: str | None = None

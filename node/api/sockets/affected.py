@@ -5,9 +5,10 @@ One row can show as several resources, and one resource can show parts of severa
 
 import logging
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
+import msgspec
 import trio
 
 from node.api.calls.call import Call
@@ -28,8 +29,7 @@ Key = tuple[str, str]
 """Type and id of a resource."""
 
 
-@dataclass(frozen=True, slots=True)
-class Changed:
+class Changed(msgspec.Struct, frozen=True):
     """A resource that looks different."""
 
     definition: Definition

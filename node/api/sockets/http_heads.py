@@ -5,7 +5,8 @@ cookies here nor act as our own pages.  Pure.
 """
 
 import re
-from dataclasses import dataclass
+
+import msgspec
 
 from node.api.http_server.messages import Request
 
@@ -34,8 +35,7 @@ class InvalidHead(Exception):
     """The container's answer is not valid HTTP."""
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
+class Answer(msgspec.Struct, frozen=True):
     """The rewritten head of an answer, and the data that followed it."""
 
     status: int

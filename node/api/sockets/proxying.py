@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+import msgspec
 import trio
 
 from node.api.definitions.streams import PROXY, why_lost
@@ -33,8 +34,7 @@ SILENCE = 300.0
 WRITE_TIMEOUT = 30.0
 
 
-@dataclass(frozen=True, slots=True)
-class Proxying:
+class Proxying(msgspec.Struct, frozen=True):
     """Takes over the connections of such requests."""
 
     streams: Opens

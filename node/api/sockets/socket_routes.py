@@ -6,8 +6,9 @@ Clients authenticate as for other calls or, if the route names a claim, with a t
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from urllib.parse import urlsplit
+
+import msgspec
 
 from node.api.calls.call import Call, Urls
 from node.api.http_server.errors import ApiError
@@ -21,8 +22,7 @@ Serve = Callable[[Call, Socket, Params], Awaitable[None]]
 _PATH = re.compile(r"/v1(?:/projects?/([^/]+))?/([a-z]+)(?:/[A-Za-z0-9_-]*)?/?\Z", re.IGNORECASE)
 
 
-@dataclass(frozen=True, slots=True)
-class SocketRoute:
+class SocketRoute(msgspec.Struct, frozen=True):
     """A kind of websocket."""
 
     serve: Serve
@@ -30,8 +30,7 @@ class SocketRoute:
     """The claim that a ticket must have, or None for normal authentication; `call.ticket` has all claims."""
 
 
-@dataclass(frozen=True, slots=True)
-class Found:
+class Found(msgspec.Struct, frozen=True):
     """The route for a handshake's path."""
 
     route: SocketRoute

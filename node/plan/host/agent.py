@@ -5,7 +5,7 @@ it.  One step per container at a time; the next one follows when the engine's li
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -71,8 +71,7 @@ _FOR_ALL_HOSTS = frozenset(
 """Tables in which any row may matter to any host."""
 
 
-@dataclass(frozen=True, slots=True)
-class HostPlan:
+class HostPlan(msgspec.Struct, frozen=True):
     """The agent's next steps; once they are done, the next plan is empty."""
 
     actions: tuple[AnyAction, ...] = ()
@@ -85,12 +84,11 @@ class HostPlan:
     failures: tuple[Failure, ...] = ()
     """Containers that cost the others nothing."""
 
-    leftovers: Mapping[str, int] = field(default_factory=dict)
+    leftovers: Mapping[str, int] = msgspec.field(default_factory=dict)
     """Until when each keeps the host from starting containers; for `note_leftovers`."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Wait:
+class _Wait(msgspec.Struct, frozen=True):
     """Do nothing before `until`."""
 
     until: int

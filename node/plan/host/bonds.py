@@ -6,7 +6,6 @@ that it was made for.
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 import msgspec
 
@@ -16,8 +15,7 @@ from node.state.engine_rules import uses_names
 from node.state.units import part_named, uses_of
 
 
-@dataclass(frozen=True, slots=True)
-class Bond:
+class Bond(msgspec.Struct, frozen=True):
     """What one container has of others."""
 
     volumes_from: tuple[str, ...]

@@ -9,6 +9,8 @@ from heapq import heappop, heappush
 from itertools import count
 from math import inf
 
+import msgspec
+
 from node.commands import HealthVerdict
 from node.model import Container, HealthCheck, State, host_of_node
 from node.plan.host.names import address_of
@@ -78,8 +80,7 @@ def begin(row: Container, now: float) -> Run:
     return Run(patient_until=inf if patience is None else now + patience / 1000)
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(msgspec.Struct, frozen=True):
     """One start of one container, and how to check it."""
 
     container_id: int

@@ -3,8 +3,9 @@
 Pure: passwords stay sealed here; node.sealing opens them on the host that pulls.
 """
 
-from dataclasses import dataclass
 from shlex import quote
+
+import msgspec
 
 from node.images import registry_of
 from node.model import Container, Host, RegistryCredential, SealedSecret, State
@@ -24,8 +25,7 @@ _REFUSED = (
 """Words in a registry's answer that mean "access denied" or "no such image, or access denied"."""
 
 
-@dataclass(frozen=True, slots=True)
-class SealedLogin:
+class SealedLogin(msgspec.Struct, frozen=True):
     """A login as one host sees it.  Equal logins get the same answer from a registry."""
 
     credential_id: int

@@ -8,10 +8,11 @@ lists.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from itertools import chain, compress, islice
 from operator import is_not
 from typing import Any, TypeVar
+
+import msgspec
 
 from dns.frozenmap import FrozenMap, Mutation
 from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Record, is_address, is_name
@@ -34,8 +35,7 @@ MAX_LABEL = 63
 Row = TypeVar("Row")
 
 
-@dataclass(frozen=True, slots=True)
-class NameTable:
+class NameTable(msgspec.Struct, frozen=True):
     """Names of one environment, lower-case and without the last dot, as one host's DNS server needs them."""
 
     names: FrozenMap[Record]

@@ -6,7 +6,9 @@ links and routes, so that no packet passes unguarded.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+import msgspec
 
 from node.plan.host.overlay_model import (
     LABEL_SUFFIX,
@@ -69,16 +71,14 @@ Told = Mapping[bytes, tuple[str, int]]
 """The endpoint last told to the device, by public key."""
 
 
-@dataclass(frozen=True, slots=True)
-class OverlayPlan:
+class OverlayPlan(msgspec.Struct, frozen=True):
     """What is to be done, in order, and what an operator should know."""
 
     actions: tuple[Action, ...] = ()
     warnings: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Traces:
+class Traces(msgspec.Struct, frozen=True):
     """What a node has left of its overlay on a host that it no longer runs on."""
 
     port: int | None = None

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from typing import Literal
 
+import msgspec
+
 from dns.zone import NAMESERVER_ADDRESS
 
 MARK = "corral overlay"
@@ -136,8 +138,7 @@ class OverlayConfig:
 # What a host has.
 
 
-@dataclass(frozen=True, slots=True)
-class Vxlan:
+class Vxlan(msgspec.Struct, frozen=True):
     """What makes a VXLAN device a different one; the kernel changes none of it in place."""
 
     vni: int
@@ -161,8 +162,7 @@ class Link:
     """Whether the device computes transmit checksums; None if that was not checked."""
 
 
-@dataclass(frozen=True, slots=True)
-class Address:
+class Address(msgspec.Struct, frozen=True):
     """An address on a link."""
 
     link: str
@@ -183,16 +183,14 @@ class Route:
     metric: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class Neighbour:
+class Neighbour(msgspec.Struct, frozen=True):
     """A permanent neighbour entry of the tunnel."""
 
     address: str
     mac: str
 
 
-@dataclass(frozen=True, slots=True)
-class Forwarding:
+class Forwarding(msgspec.Struct, frozen=True):
     """Where the VXLAN device sends what is meant for a link address."""
 
     mac: str
@@ -250,8 +248,7 @@ class Facts:
 # What is told to others.
 
 
-@dataclass(frozen=True, slots=True)
-class PeerReport:
+class PeerReport(msgspec.Struct, frozen=True):
     """How the path to one host does."""
 
     node: str
@@ -279,8 +276,7 @@ class OverlayReport:
     warnings: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Conflict:
+class Conflict(msgspec.Struct, frozen=True):
     """Something of this host's that uses addresses of the overlay's range."""
 
     what: str
@@ -290,8 +286,7 @@ class Conflict:
     """It holds the whole range: our routes would take a part of it away, which may be meant."""
 
 
-@dataclass(frozen=True, slots=True)
-class Underlay:
+class Underlay(msgspec.Struct, frozen=True):
     """An address over which others could reach this host."""
 
     link: str
@@ -299,8 +294,7 @@ class Underlay:
     mtu: int
 
 
-@dataclass(frozen=True, slots=True)
-class Findings:
+class Findings(msgspec.Struct, frozen=True):
     """What this host offers an overlay."""
 
     has_wireguard: bool

@@ -6,11 +6,12 @@ Vital ones end the round when they fail, since what follows would do harm withou
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+import msgspec
+
 from node.plan.host.overlay_model import Address, Forwarding, Neighbour, Route, Vxlan
 
 
-@dataclass(frozen=True, slots=True)
-class EnableForwarding:
+class EnableForwarding(msgspec.Struct, frozen=True):
     """Let this host pass packets between its links."""
 
     why: str
@@ -26,16 +27,14 @@ class LoadRules:
     is_vital: ClassVar[bool] = True
 
 
-@dataclass(frozen=True, slots=True)
-class DropRules:
+class DropRules(msgspec.Struct, frozen=True):
     """Remove the nft table."""
 
     why: str
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class CreateTunnel:
+class CreateTunnel(msgspec.Struct, frozen=True):
     """Make the tunnel's link: VXLAN if `vxlan` is given, else WireGuard in the kernel or else in a process."""
 
     link: str
@@ -45,8 +44,7 @@ class CreateTunnel:
     is_vital: ClassVar[bool] = True
 
 
-@dataclass(frozen=True, slots=True)
-class SetLink:
+class SetLink(msgspec.Struct, frozen=True):
     """Bring a link's MTU and mark to this, and bring it up."""
 
     link: str
@@ -55,8 +53,7 @@ class SetLink:
     is_vital: ClassVar[bool] = True
 
 
-@dataclass(frozen=True, slots=True)
-class StopChecksumOffload:
+class StopChecksumOffload(msgspec.Struct, frozen=True):
     """Have the kernel fill in transmit checksums itself."""
 
     link: str
@@ -64,8 +61,7 @@ class StopChecksumOffload:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveTunnel:
+class RemoveTunnel(msgspec.Struct, frozen=True):
     """Remove a link of ours, with its process and socket if it has them."""
 
     link: str
@@ -73,8 +69,7 @@ class RemoveTunnel:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class PeerChange:
+class PeerChange(msgspec.Struct, frozen=True):
     """What changes for one WireGuard peer; None leaves as is."""
 
     public_key: bytes
@@ -96,8 +91,7 @@ class ConfigureWireGuard:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class PutAddress:
+class PutAddress(msgspec.Struct, frozen=True):
     """Add an address to a link, or bring its label to this."""
 
     address: Address
@@ -105,8 +99,7 @@ class PutAddress:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveAddress:
+class RemoveAddress(msgspec.Struct, frozen=True):
     """Take an address from a link."""
 
     address: Address
@@ -114,8 +107,7 @@ class RemoveAddress:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class PutRoute:
+class PutRoute(msgspec.Struct, frozen=True):
     """Add a route, or replace ours to the same destination; never another program's."""
 
     route: Route
@@ -124,8 +116,7 @@ class PutRoute:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveRoute:
+class RemoveRoute(msgspec.Struct, frozen=True):
     """Remove a route of ours."""
 
     route: Route
@@ -133,8 +124,7 @@ class RemoveRoute:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class PutNeighbour:
+class PutNeighbour(msgspec.Struct, frozen=True):
     """Tell the tunnel's link which link address a gateway has, and where that is."""
 
     link: str
@@ -143,8 +133,7 @@ class PutNeighbour:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveNeighbour:
+class RemoveNeighbour(msgspec.Struct, frozen=True):
     """Forget a neighbour."""
 
     link: str
@@ -153,8 +142,7 @@ class RemoveNeighbour:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class PutForwarding:
+class PutForwarding(msgspec.Struct, frozen=True):
     """Tell the VXLAN device on which host a link address is."""
 
     link: str
@@ -163,8 +151,7 @@ class PutForwarding:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveForwarding:
+class RemoveForwarding(msgspec.Struct, frozen=True):
     """Forget where a link address is."""
 
     link: str
@@ -173,8 +160,7 @@ class RemoveForwarding:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class PutDockerRule:
+class PutDockerRule(msgspec.Struct, frozen=True):
     """Insert a rule at the head of DOCKER-USER."""
 
     rule: str
@@ -182,8 +168,7 @@ class PutDockerRule:
     is_vital: ClassVar[bool] = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveDockerRule:
+class RemoveDockerRule(msgspec.Struct, frozen=True):
     """Delete a rule of ours from DOCKER-USER."""
 
     rule: str

@@ -6,6 +6,8 @@ Pure: values stay sealed here; node.host.agent opens them for the moment in whic
 from dataclasses import dataclass, field
 from functools import cached_property
 
+import msgspec
+
 from node.model import Container, Host, Secret, SecretMount, State
 from node.state.secret_files import secrets_by_name, secrets_version
 
@@ -20,8 +22,7 @@ class SealedFile:
     """This host's copy of the key to which the value is sealed."""
 
 
-@dataclass(frozen=True, slots=True)
-class SealedFiles:
+class SealedFiles(msgspec.Struct, frozen=True):
     """All secrets of a container."""
 
     files: tuple[SealedFile, ...]

@@ -6,7 +6,9 @@ all secrets are sealed again.  Several hosts could do each of these things, so t
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+
+import msgspec
 
 from node.model import Environment, EnvironmentKey, Host, JoinToken, SealedSecret, State
 from node.plan.leader.builder import Steps, finish
@@ -55,20 +57,19 @@ class Reseal(Duty):
 AnyDuty = MakeKey | ShareKey | Reseal
 
 
-@dataclass(frozen=True, slots=True)
-class _Index:
+class _Index(msgspec.Struct, frozen=True):
     """Hosts, keys and secrets of a state, grouped so that no environment has to search them all."""
 
-    hosts: list[Host] = field(default_factory=list)
+    hosts: list[Host] = msgspec.field(default_factory=list)
     """All hosts of the cluster."""
-    guards: list[Host] = field(default_factory=list)
+    guards: list[Host] = msgspec.field(default_factory=list)
     """The hosts that have the CA key."""
-    own: dict[int, list[Host]] = field(default_factory=dict)
+    own: dict[int, list[Host]] = msgspec.field(default_factory=dict)
     """By environment."""
-    by_seal_name: dict[str, list[Host]] = field(default_factory=dict)
-    keys: dict[int, list[EnvironmentKey]] = field(default_factory=dict)
+    by_seal_name: dict[str, list[Host]] = msgspec.field(default_factory=dict)
+    keys: dict[int, list[EnvironmentKey]] = msgspec.field(default_factory=dict)
     """By environment; the last is in use."""
-    secrets: dict[int, list[tuple[SecretRow, SealedSecret]]] = field(default_factory=dict)
+    secrets: dict[int, list[tuple[SecretRow, SealedSecret]]] = msgspec.field(default_factory=dict)
     """By the id of the key that they are sealed to."""
 
     def holders(self, key: EnvironmentKey) -> list[Host]:

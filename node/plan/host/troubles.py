@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from math import inf
 from typing import Literal
 
+import msgspec
+
 from node.model import Host, State
 from node.ports import MemberView
 from protocol.ids import NodeId
@@ -70,8 +72,7 @@ class TroubleNotice:
         return {LABEL: self._said} if self._said else {}
 
 
-@dataclass(frozen=True, slots=True)
-class TroubledHost:
+class TroubledHost(msgspec.Struct, frozen=True):
     """Another host that reports a problem."""
 
     host: Host

@@ -5,8 +5,9 @@ waits longer each time, so that others get their turn.
 """
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
 from itertools import islice
+
+import msgspec
 
 from node.plan.host.agent_steps import LAST_RETRY_MS, backoff_ms
 from node.plan.leader.service_steps import Awaits
@@ -37,8 +38,7 @@ class Tries:
             self._tried.pop(thing, None)
 
 
-@dataclass(frozen=True, slots=True)
-class Outcome:
+class Outcome(msgspec.Struct, frozen=True):
     """The result of looking at a row."""
 
     environment_id: int

@@ -5,7 +5,6 @@ have to wait there if the host failed.
 """
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 
 import msgspec
 
@@ -34,8 +33,7 @@ SERVICES_AT_ONCE = 50
 """Services that one plan looks at for that; others have their turn later."""
 
 
-@dataclass(frozen=True, slots=True)
-class Move:
+class Move(msgspec.Struct, frozen=True):
     """A container, with its sidekicks, that would be better on another host."""
 
     container: Container

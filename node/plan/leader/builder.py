@@ -2,9 +2,10 @@
 
 from collections import Counter
 from collections.abc import Collection, Generator
-from dataclasses import dataclass
 from random import Random
 from typing import TypeVar
+
+import msgspec
 
 from node.commands import Placement, SingleCommand, encode_command
 from node.model import Container, Service, State
@@ -36,8 +37,7 @@ def finish(steps: Steps[T]) -> T:
             return result
 
 
-@dataclass(frozen=True, slots=True)
-class Failure:
+class Failure(msgspec.Struct, frozen=True):
     """What could not be planned, because the planner raised an error."""
 
     what: str

@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import islice
 
+import msgspec
+
 from node.model import Container, Host, Service, Sidekick, State
 from node.plan.leader.builder import Steps
 from node.plan.leader.ranking import Load
@@ -32,16 +34,14 @@ class Candidate:
     """What excludes it; empty if it fits."""
 
 
-@dataclass(frozen=True, slots=True)
-class Placed:
+class Placed(msgspec.Struct, frozen=True):
     """A container with a host, and why it is there."""
 
     container: Container
     why: str
 
 
-@dataclass(frozen=True, slots=True)
-class Explanation:
+class Explanation(msgspec.Struct, frozen=True):
     """Where the containers of a service are, and where one more would go."""
 
     placed: tuple[Placed, ...]

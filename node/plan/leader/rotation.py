@@ -5,7 +5,8 @@ remembered.  Each start takes the latest values, so only running containers can 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+import msgspec
 
 from node.commands import RestartContainer
 from node.model import Container, Secret, Service
@@ -22,8 +23,7 @@ RESTING = frozenset({"activating", "active", "updating-active", "upgraded", "can
 """States in which no upgrade or restart takes containers away at its own pace."""
 
 
-@dataclass(frozen=True, slots=True)
-class Rotation:
+class Rotation(msgspec.Struct, frozen=True):
     """A rotation that is not over."""
 
     message: str

@@ -6,10 +6,10 @@ everything all the same.
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field
 from itertools import islice
 from random import Random
 
+import msgspec
 from msgspec.structs import replace
 
 from node.commands import FinishStackRemoval, SingleCommand
@@ -43,18 +43,16 @@ PURGE_EVERY_MS = 10_000
 Pair = tuple[Container | None, Container | None]
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterView:
+class ClusterView(msgspec.Struct, frozen=True):
     """What the leader knows besides the state."""
 
-    dead_for: Mapping[NodeId, float] = field(default_factory=dict)
+    dead_for: Mapping[NodeId, float] = msgspec.field(default_factory=dict)
     """Seconds since gossip declared a node dead; nodes that are not named are alive or unknown."""
     lost: frozenset[NodeId] = frozenset()
     """The dead nodes whose hosts do not answer either.  On the others only the daemon is dead: containers run on."""
 
 
-@dataclass(frozen=True, slots=True)
-class Round:
+class Round(msgspec.Struct, frozen=True):
     """The result of a round."""
 
     commands: tuple[SingleCommand, ...]

@@ -4,8 +4,10 @@ Pure and deterministic.  `node.state.Allocations` says what is in use; the calle
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
+
+import msgspec
 
 from node.commands import Placement, Seat
 from node.model import Container, Host, LaunchConfig, PortBinding, Service, Sidekick, State
@@ -25,8 +27,7 @@ MAX_REASONS = 5
 """How many reasons it gives; each host may have its own."""
 
 
-@dataclass(frozen=True, slots=True)
-class NoPlace:
+class NoPlace(msgspec.Struct, frozen=True):
     """No host fits; `why` counts the excluded hosts by reason and says what to try."""
 
     why: str

@@ -5,14 +5,14 @@ copies, and only when each voter has one.
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass
+
+import msgspec
 
 from node.model import Host, State
 from protocol.ids import NodeId
 
 
-@dataclass(frozen=True, slots=True)
-class Seals:
+class Seals(msgspec.Struct, frozen=True):
     """Hosts that should get a copy, and nodes whose copy should be dropped."""
 
     give: tuple[Host, ...] = ()

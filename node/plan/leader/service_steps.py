@@ -1,9 +1,9 @@
 """Steps that several planners of services take: fill slots, remove containers, say how a service is."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Literal
 
+import msgspec
 from msgspec.structs import replace
 
 from node.commands import AddContainer, Placement, SetContainerDesired, SetServiceState
@@ -99,8 +99,7 @@ def units_of(plan: PlanBuilder, service: Service) -> list[Container]:
     return sorted(found.values(), key=lambda row: row.create_index)
 
 
-@dataclass(frozen=True, slots=True)
-class Kept:
+class Kept(msgspec.Struct, frozen=True):
     """How far a service has its scale."""
 
     staying: list[Container]

@@ -6,7 +6,6 @@ starts it after that.  On another host, or with `start_first`, the old one stops
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 import msgspec
 
@@ -36,8 +35,7 @@ PREPARED = frozenset({"created", "exited", "running"})
 """A container with one of these states is there: its image and its settings are good."""
 
 
-@dataclass(frozen=True, slots=True)
-class Slot:
+class Slot(msgspec.Struct, frozen=True):
     """The containers with one number, without those that are being removed."""
 
     number: int
