@@ -21,20 +21,20 @@ from dns.messages import (
     Ack,
     FrameError,
     NeedFull,
-    Refused,
     Request,
     Response,
     Status,
     StatusReply,
-    Stop,
+    StopServer,
     Update,
+    ZoneRefused,
     decode_body,
     decode_length,
     encode_frame,
     parts_of,
 )
 from dns.port import receive_exactly
-from dns.zone import NAMESERVER_ADDRESS, Change, Zone, diff_zones
+from dns.zone import NAMESERVER_ADDRESS, Zone, ZoneChange, diff_zones
 
 LISTEN = (f"{NAMESERVER_ADDRESS}:53",)
 """Where the DNS server listens by default."""
@@ -112,7 +112,7 @@ class ControlClient:
         self._published = zone
         return serial
 
-    async def send_change(self, change: Change) -> int:
+    async def send_change(self, change: ZoneChange) -> int:
         """Change the server's zone and return its serial; raise NeedFullError if the change does not fit."""
         return await self._send((change,))
 
@@ -133,7 +133,7 @@ class ControlClient:
 
     async def stop(self) -> None:
         """Tell the server to stop, and wait until it closes the connection."""
-        _serial_of(await self._ask(Stop(), STATUS_TIMEOUT))
+        _serial_of(await self._ask(StopServer(), STATUS_TIMEOUT))
         with trio.move_on_after(STOP_TIMEOUT), suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
             await receive_exactly(self._stream, 1)
 
@@ -156,7 +156,7 @@ class ControlClient:
                 raise ControlError(f"the DNS server did not answer: {failed!r}") from failed
         if response is None:
             raise ControlError("the DNS server closed the connection: it ended, or another publisher took over")
-        if not isinstance(response, Ack | NeedFull | Refused | StatusReply):
+        if not isinstance(response, Ack | NeedFull | ZoneRefused | StatusReply):
             raise ControlError(f"{type(response).__name__} is no answer")
         return response
 
@@ -167,7 +167,7 @@ def _serial_of(response: Response) -> int:
             return serial
         case NeedFull(serial):
             raise NeedFullError(serial)
-        case Refused(why):
+        case ZoneRefused(why):
             raise ControlError(f"the DNS server refused: {why}")
         case _:
             raise ControlError(f"expected an acknowledgement, the DNS server said {response}")

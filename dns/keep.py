@@ -10,7 +10,7 @@ from pathlib import Path
 from zlib import crc32
 
 from dns.messages import FrameError, Full, Message, decode_body, encode_body, parts_of
-from dns.zone import Change, GapError, NextZone, Zone
+from dns.zone import GapError, NextZone, Zone, ZoneChange
 
 MAGIC = b"corral dns zone 2\n"
 MAGIC_1 = b"corral dns zone 1\n"
@@ -92,7 +92,7 @@ def _put_together(zone: Zone, changes: Iterator[Message]) -> Generator[None, Non
     following = NextZone(zone, parts=1)
     more = True
     for change in changes:
-        if not isinstance(change, Change) or not more:
+        if not isinstance(change, ZoneChange) or not more:
             raise StateError("its parts are not those of one zone")
         try:
             following.add(change)

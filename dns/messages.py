@@ -15,9 +15,9 @@ from dns.frozenmap import FrozenMap
 from dns.zone import (
     Alias,
     Aname,
-    Change,
     Record,
     Zone,
+    ZoneChange,
     diff_zones,
     is_address,
     is_name,
@@ -58,7 +58,7 @@ class Status:
 
 
 @dataclass(frozen=True, slots=True)
-class Stop:
+class StopServer:
     """Stop."""
 
 
@@ -77,7 +77,7 @@ class NeedFull:
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class ZoneRefused:
     """I keep my zone: the message breaks a rule."""
 
     why: str
@@ -99,10 +99,12 @@ class StatusReply:
     """Why an address is not bound yet, or empty."""
 
 
-Update = Full | Change
-Request = Full | Change | Status | Stop
-Response = Ack | NeedFull | Refused | StatusReply
+Update = Full | ZoneChange
+Request = Full | ZoneChange | Status | StopServer
+Response = Ack | NeedFull | ZoneRefused | StatusReply
 Message = Request | Response
+_KINDS: Mapping[type[Message], str] = {ZoneChange: "Change", StopServer: "Stop", ZoneRefused: "Refused"}
+"""The names in frames, where they are not those of the classes: a server may be of an earlier release."""
 
 
 def parts_of(zone: Zone) -> Iterator[Update]:
@@ -122,7 +124,8 @@ def encode_frame(message: Message) -> bytes:
 
 def encode_body(message: Message) -> bytes:
     """Return `message` without a length."""
-    packed = msgpack.packb([type(message).__name__, VERSION, *_fields_of(message)])
+    kind = _KINDS.get(type(message), type(message).__name__)
+    packed = msgpack.packb([kind, VERSION, *_fields_of(message)])
     assert isinstance(packed, bytes)
     return packed
 
@@ -163,7 +166,7 @@ def _fields_of(message: Message) -> list[Any]:
             parts = [list(zone.upstreams), list(zone.allow), list(zone.networks)]
             resolvers = {asker: list(each) for asker, each in zone.resolvers.items()}
             return [zone.serial, zone.domain, _pack_names(zone.names), scopes, *parts, more, resolvers]
-        case Change():
+        case ZoneChange():
             scopes = {asker: list(suffixes) for asker, suffixes in message.set_scopes.items()}
             lists = [
                 None if part is None else list(part) for part in (message.upstreams, message.allow, message.networks)
@@ -174,12 +177,12 @@ def _fields_of(message: Message) -> list[Any]:
             return [message.from_serial, message.to_serial, _pack_names(message.set), *dropped, *lists, *place]
         case Ack(serial) | NeedFull(serial):
             return [serial]
-        case Refused(why):
+        case ZoneRefused(why):
             return [why]
         case StatusReply():
             counts, listening = dict(message.counts), list(message.listening)
             return [message.serial, message.pid, message.version, message.queries, counts, listening, message.trouble]
-        case Status() | Stop():
+        case Status() | StopServer():
             return []
 
 
@@ -216,10 +219,10 @@ def _read_full(fields: list[Any]) -> Full:
     return Full(zone, more is True)
 
 
-def _read_change(fields: list[Any]) -> Change:
+def _read_change(fields: list[Any]) -> ZoneChange:
     from_serial, to_serial, changed, drop, set_scopes, drop_scopes, *settings = fields
     upstreams, allow, networks, part, more, set_resolvers, drop_resolvers = settings
-    return Change(
+    return ZoneChange(
         from_serial=_serial(from_serial),
         to_serial=_serial(to_serial),
         set=_names(changed),
@@ -245,10 +248,10 @@ _READERS: dict[str, Callable[[list[Any]], Message]] = {
     "Full": _read_full,
     "Change": _read_change,
     "Status": lambda fields: Status(),
-    "Stop": lambda fields: Stop(),
+    "Stop": lambda fields: StopServer(),
     "Ack": lambda fields: Ack(fields[0]),
     "NeedFull": lambda fields: NeedFull(*fields),
-    "Refused": lambda fields: Refused(*fields),
+    "Refused": lambda fields: ZoneRefused(*fields),
     "StatusReply": _read_status_reply,
 }
 

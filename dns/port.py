@@ -18,18 +18,18 @@ from dns.messages import (
     FrameError,
     Full,
     NeedFull,
-    Refused,
     Response,
     Status,
     StatusReply,
-    Stop,
+    StopServer,
     Update,
+    ZoneRefused,
     decode_body,
     decode_length,
     encode_frame,
 )
 from dns.responder import Responder
-from dns.zone import Change, GapError, NextZone
+from dns.zone import GapError, NextZone, ZoneChange
 
 MAX_CONNECTIONS = 8
 FREED_AT_ONCE = 128
@@ -114,7 +114,7 @@ class ControlPort:
             response = self._respond(body, scope)
         except FrameError as broken:
             logger.warning("refused a control frame: %s", broken)
-            response = Refused(str(broken))
+            response = ZoneRefused(str(broken))
         with trio.fail_after(REPLY_TIMEOUT):
             await stream.send_all(encode_frame(response))
         await self._free_replaced()
@@ -125,16 +125,16 @@ class ControlPort:
 
     def _respond(self, body: bytes, scope: trio.CancelScope) -> Response:
         match request := decode_body(body):
-            case Full() | Change():
+            case Full() | ZoneChange():
                 self._become_publisher(scope)
                 return self._take(request)
             case Status():
                 return self._status()
-            case Stop():
+            case StopServer():
                 self._stopping = True
                 return Ack(self._responder.zone.serial)
             case _:
-                return Refused(f"{type(request).__name__} is for the server to say")
+                return ZoneRefused(f"{type(request).__name__} is for the server to say")
 
     def _take(self, update: Update) -> Ack | NeedFull:
         """Add one part of a zone or change; after the last one, serve the result."""

@@ -41,7 +41,7 @@ class Fixed:
         return self.body
 
 
-class Rotation:
+class RotatingReply:
     """A reply whose addresses are in another order each time."""
 
     __slots__ = ("_end", "_head", "_offset", "_records", "_ring", "_rng", "_size", "_span", "_tail", "_turns")
@@ -78,7 +78,7 @@ class Rotation:
 def make_ready(reply: Reply, rng: Random) -> Ready:
     """Return `reply` in the form in which it is sent."""
     if len(reply.records) > 1 and reply.shown:
-        return Rotation(reply, rng)
+        return RotatingReply(reply, rng)
     return Fixed(reply.head + b"".join(reply.records[: reply.shown]) + reply.tail)
 
 

@@ -145,7 +145,7 @@ class Zone:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ZoneChange:
     """The change from one zone to a later one, or a part of it; fields with None stay as they are."""
 
     from_serial: int
@@ -201,7 +201,7 @@ def make_zone(
         networks=tuple(networks),
         skipped=tuple(skipped),
     )
-    return apply_change(empty, Change(serial, serial, kept))
+    return apply_change(empty, ZoneChange(serial, serial, kept))
 
 
 class NextZone:
@@ -216,7 +216,7 @@ class NextZone:
         self._clients: dict[str, dict[str, tuple[str, ...]]] = {}
         """`scopes` and `resolvers`, if they change."""
 
-    def add(self, change: Change) -> None:
+    def add(self, change: ZoneChange) -> None:
         """Add the next part; raise GapError if it does not follow."""
         if change.from_serial != self._zone.serial:
             raise GapError(f"the change starts from serial {change.from_serial}, this zone is at {self._zone.serial}")
@@ -266,14 +266,14 @@ class NextZone:
                 self._reverse.set(address, tuple(sorted((*others, name))))
 
 
-def apply_change(zone: Zone, change: Change) -> Zone:
+def apply_change(zone: Zone, change: ZoneChange) -> Zone:
     """Return the zone after a `change` of one part; raise GapError if it does not start from `zone`."""
     following = NextZone(zone)
     following.add(change)
     return following.finish()
 
 
-def diff_zones(old: Zone, new: Zone, *, part: int = 0) -> Iterator[Change]:
+def diff_zones(old: Zone, new: Zone, *, part: int = 0) -> Iterator[ZoneChange]:
     """Return the changes from `old` to `new`, numbered from `part`: one, or the parts of a large one.
 
     A change of the domain needs a whole zone and raises ValueError.
@@ -283,7 +283,7 @@ def diff_zones(old: Zone, new: Zone, *, part: int = 0) -> Iterator[Change]:
     return _cut(old, new, part)
 
 
-def _cut(old: Zone, new: Zone, part: int) -> Iterator[Change]:
+def _cut(old: Zone, new: Zone, part: int) -> Iterator[ZoneChange]:
     settings: dict[str, Any] = {
         name: getattr(new, name)
         for name in ("upstreams", "allow", "networks")
@@ -303,15 +303,15 @@ def _cut(old: Zone, new: Zone, part: int) -> Iterator[Change]:
 
 
 _Entry = tuple[str, str, Any]
-"""One difference: the field of a `Change`, the key and the value."""
+"""One difference: the field of a `ZoneChange`, the key and the value."""
 
 
-def _change_of(entries: Iterable[_Entry]) -> Change:
+def _change_of(entries: Iterable[_Entry]) -> ZoneChange:
     fields: dict[str, dict[str, Any]] = {}
     for kind, key, value in entries:
         fields.setdefault(kind, {})[key] = value
     given: dict[str, Any] = {kind: tuple(each) if kind.startswith("drop") else each for kind, each in fields.items()}
-    return Change(0, 0, **given)
+    return ZoneChange(0, 0, **given)
 
 
 def _entries(old: Zone, new: Zone) -> Iterator[_Entry]:

@@ -49,7 +49,7 @@ from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
 from node.overlay.docker_firewall import has_lost_rules
-from node.peers.credentials import Credentials
+from node.peers.credentials import TlsContexts
 from node.peers.gossip import Gossip
 from node.peers.invalid_input import InvalidInputLog
 from node.peers.link import Handler, Link
@@ -102,7 +102,7 @@ class Base:
     """The parts that end last: those that talk to the other nodes."""
 
     store: LogStore
-    credentials: Credentials
+    credentials: TlsContexts
     link: Link
     gossip: Gossip
     probes: ProbeService
@@ -209,7 +209,7 @@ def assemble(identity: Identity, folder: DataFolder, options: Options) -> Parts:
 
 def _assemble_base(identity: Identity, folder: DataFolder, options: Options) -> Base:
     rng, invalid_inputs = random.SystemRandom(), InvalidInputLog()
-    credentials = Credentials(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
+    credentials = TlsContexts(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
     overlay_port = identity.overlay_port if options.has_overlay else None
     probes = ProbeService(overlay_port=overlay_port)
     gossip = Gossip(

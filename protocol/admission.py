@@ -9,8 +9,8 @@ from ipaddress import ip_address, ip_network
 
 import msgspec
 
-from protocol.join import Facts, Finding, JoinInfo, JoinRefused, KernelFeatures, RefusalCode, TokenProof
-from protocol.tokens import JoinToken, is_expired, secret_matches, token_secret_hash
+from protocol.join import Finding, JoinFacts, JoinInfo, JoinRefused, KernelFeatures, RefusalCode, TokenProof
+from protocol.tokens import ParsedToken, is_expired, secret_matches, token_secret_hash
 
 CLOCK_WARN_SECONDS = 5.0
 CLOCK_FAIL_SECONDS = 30.0
@@ -51,7 +51,7 @@ class TokenState(msgspec.Struct, frozen=True):
     """Replaced by `node token rotate`; kept for a while so that the refusal can say so."""
 
 
-def check_served_ca(token: JoinToken, served_digest: bytes, url: str) -> JoinRefused | None:
+def check_served_ca(token: ParsedToken, served_digest: bytes, url: str) -> JoinRefused | None:
     """Refuse a CA that is not the token's, before the secret is said; `served_digest` is `pki.ca_digest`."""
     if token.matches_ca(served_digest):
         return None
@@ -63,7 +63,7 @@ def check_served_ca(token: JoinToken, served_digest: bytes, url: str) -> JoinRef
     )
 
 
-def proof_of(token: JoinToken) -> TokenProof:
+def proof_of(token: ParsedToken) -> TokenProof:
     """Return what is said to a member once its CA is known to be the token's."""
     return TokenProof(token.environment_id, token.token_id, token.secret)
 
@@ -83,7 +83,7 @@ def check_token(proof: TokenProof, known: Mapping[str, TokenState], now: float) 
     return None
 
 
-def check_facts(facts: Facts, cluster: ClusterFacts, now: float) -> tuple[Finding, ...]:
+def check_facts(facts: JoinFacts, cluster: ClusterFacts, now: float) -> tuple[Finding, ...]:
     """Return a finding for each thing a host must bring, in a fixed order; `now` is the member's clock."""
     return (
         check_identity(facts, cluster.hosts),
@@ -98,7 +98,7 @@ def check_facts(facts: Facts, cluster: ClusterFacts, now: float) -> tuple[Findin
     )
 
 
-def check_info(info: JoinInfo, facts: Facts, now: float) -> tuple[Finding, ...]:
+def check_info(info: JoinInfo, facts: JoinFacts, now: float) -> tuple[Finding, ...]:
     """Return what the joiner can tell by itself from JoinInfo, before it asks a member; `now` is its own clock."""
     cluster = ClusterFacts(info.version, info.feature_level, info.overlay_mode, info.overlay_network)
     return (
@@ -125,7 +125,7 @@ def refusal_of(findings: Iterable[Finding]) -> JoinRefused | None:
     )
 
 
-def check_identity(facts: Facts, hosts: Iterable[KnownHost]) -> Finding:
+def check_identity(facts: JoinFacts, hosts: Iterable[KnownHost]) -> Finding:
     """Fail when the node is a member already: one identity joins once."""
     for host in hosts:
         if host.node_id == facts.node_id:
@@ -181,7 +181,7 @@ def check_docker(api: str, version: str) -> Finding:
     return Finding("docker", "ok", f"{version} (API {api})")
 
 
-def check_release(facts: Facts, cluster: ClusterFacts) -> Finding:
+def check_release(facts: JoinFacts, cluster: ClusterFacts) -> Finding:
     """Fail for a release that does not know what the cluster already uses; warn for a newer one."""
     if facts.feature_level < cluster.feature_level:
         return Finding(
@@ -246,7 +246,7 @@ def check_range(in_use: tuple[str, ...], network: str) -> Finding:
     )
 
 
-def check_advertise(facts: Facts, network: str) -> Finding:
+def check_advertise(facts: JoinFacts, network: str) -> Finding:
     """Fail for an address others cannot use; warn for one the host does not have itself (it may be behind NAT)."""
     try:
         address = ip_address(facts.advertise)

@@ -64,7 +64,7 @@ class KernelFeatures(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     nft: bool
 
 
-class Facts(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class JoinFacts(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Facts that a joining host reports about itself; the member checks them where it can."""
 
     name: HostName
@@ -103,7 +103,7 @@ class PreflightRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, 
     """Ask a member to check these facts and to probe this host's ports, which answer for the nonce's key."""
 
     token: TokenProof
-    facts: Facts
+    facts: JoinFacts
     nonce: Annotated[bytes, Meta(min_length=16, max_length=64)]
 
 
@@ -138,7 +138,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="
 
     token: TokenProof
     csr: Annotated[bytes, Meta(max_length=4096)]
-    facts: Facts
+    facts: JoinFacts
     wireguard_key: Key32
     """Public half."""
 
@@ -157,7 +157,7 @@ class GossipKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return "GossipKey(…)"
 
 
-class OverlayConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class OverlaySettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How this cluster's overlay is built; the host's own subnet follows through replicated state."""
 
     mode: OverlayMode
@@ -182,7 +182,7 @@ class JoinReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="jo
     environment_name: Word
     host_id: Word
     members: Endpoints
-    overlay: OverlayConfig
+    overlay: OverlaySettings
 
 
 RefusalCode = Literal[

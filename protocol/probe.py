@@ -39,7 +39,7 @@ def is_probe(packet: bytes) -> bool:
     return packet.startswith(MAGIC)
 
 
-class Answer(msgspec.Struct, frozen=True):
+class ProbeAnswer(msgspec.Struct, frozen=True):
     """What came back: which question arrived at the other side, and at what size."""
 
     sequence: int
@@ -53,10 +53,10 @@ def encode_question(key: bytes, sequence: int, size: int = ANSWER_BYTES) -> byte
     return _seal(key, _QUESTION, sequence, size).ljust(size, b"\0")
 
 
-def decode_answer(key: bytes, packet: bytes) -> Answer | None:
+def decode_answer(key: bytes, packet: bytes) -> ProbeAnswer | None:
     """Return the answer, or None if the holder of `key` did not send it."""
     opened = _open(packet, {_key_id(key): key}, _ANSWER)
-    return None if opened is None else Answer(opened[1], opened[2])
+    return None if opened is None else ProbeAnswer(opened[1], opened[2])
 
 
 def _key_id(key: bytes) -> bytes:

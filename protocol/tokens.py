@@ -30,7 +30,7 @@ ASK_AGAIN = "copy the whole word printed by `node token create`"
 
 
 @dataclass(frozen=True, slots=True)
-class JoinToken:
+class ParsedToken:
     """A token taken apart; its text form is `render_token`."""
 
     environment_id: str
@@ -47,21 +47,21 @@ class JoinToken:
         return len(digest) >= DIGEST_BYTES and hmac.compare_digest(self.ca_digest, digest[:DIGEST_BYTES])
 
 
-def new_join_token(environment_id: str, ca_digest: bytes, rng: Random) -> JoinToken:
+def new_join_token(environment_id: str, ca_digest: bytes, rng: Random) -> ParsedToken:
     """Draw a token from `rng` (pass `random.SystemRandom()` outside simulations)."""
     if not _ENVIRONMENT.match(environment_id):
         raise ValueError(f"expected an environment id of lower-case letters and digits, got {environment_id[:40]!r}")
     token_id, secret = rng.randbytes(TOKEN_ID_BYTES), rng.randbytes(SECRET_BYTES)
-    return JoinToken(environment_id, ca_digest[:DIGEST_BYTES], _to_base32(token_id), _to_base32(secret))
+    return ParsedToken(environment_id, ca_digest[:DIGEST_BYTES], _to_base32(token_id), _to_base32(secret))
 
 
-def render_token(token: JoinToken) -> str:
+def render_token(token: ParsedToken) -> str:
     """Return the word a person copies to the joining host."""
     body = f"{_PREFIX}_{token.environment_id}_{_to_base32(token.ca_digest)}_{token.token_id}_{token.secret}"
     return f"{body}_{_checksum(body)}"
 
 
-def parse_token(text: str) -> JoinToken:
+def parse_token(text: str) -> ParsedToken:
     """Return the token, or raise DecodeError telling a cut, changed or foreign one apart; never quotes the secret."""
     text = text.strip()
     _refuse_foreign(text)
@@ -77,7 +77,7 @@ def parse_token(text: str) -> JoinToken:
         raise DecodeError(f"the join token has a wrong character in it (its checksum does not fit): {ASK_AGAIN}")
     if not _ENVIRONMENT.match(environment_id) or not all(map(_BASE32.match, (digest, token_id, secret))):
         raise DecodeError(f"the join token is malformed: {ASK_AGAIN}")
-    return JoinToken(environment_id, base64.b32decode(digest.upper()), token_id, secret)
+    return ParsedToken(environment_id, base64.b32decode(digest.upper()), token_id, secret)
 
 
 def _refuse_foreign(text: str) -> None:

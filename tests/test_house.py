@@ -1,6 +1,8 @@
 """House rules on the shape of the code: docstrings, sizes, packages."""
 
 import ast
+import re
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -35,6 +37,14 @@ def test_file_and_functions_are_small(path: Path) -> None:
         and node.end_lineno - node.lineno >= MAX_FUNCTION_LINES
     ]
     assert not long
+
+
+def test_each_class_has_a_name_of_its_own() -> None:
+    places = defaultdict[str, list[str]](list)
+    for path in SOURCES:
+        for name in re.findall(r"^class (\w+)", path.read_text(), re.MULTILINE):
+            places[name].append(name_of(path))
+    assert not {name: paths for name, paths in places.items() if len(paths) > 1}
 
 
 def test_every_test_folder_is_a_package() -> None:

@@ -25,7 +25,7 @@ async def _no_websocket(request: Request) -> Response | SocketServer:
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class PathRoute:
     """The handlers for a path and everything below it."""
 
     prefix: str
@@ -40,16 +40,16 @@ class Route:
 class Routes:
     """The table for an HTTP server; the longest matching prefix wins."""
 
-    def __init__(self, *routes: Route) -> None:
+    def __init__(self, *routes: PathRoute) -> None:
         self._routes = sorted(routes, key=lambda route: len(route.prefix), reverse=True)
 
-    def find(self, path: str) -> Route:
+    def find(self, path: str) -> PathRoute:
         """Return the entry for a path: `/v1` matches `/v1/hosts`, but not `/v10`."""
         below = f"{path.lower()}/"
         for route in self._routes:
             if not route.prefix or below.startswith(f"{route.prefix}/"):
                 return route
-        return Route("")
+        return PathRoute("")
 
     async def handle(self, request: Request) -> Response:
         """Answer a request."""
@@ -68,9 +68,9 @@ class Routes:
 def make_routes(api: Api, container_proxy: Tunneller | None = None) -> Routes:
     """Return the table with everything that a node serves."""
     return Routes(
-        Route("/v1", api.handle, upgrade=api.upgrade),
-        Route("/v1/container-proxy", tunnel=container_proxy),
-        Route("/static", answer_asset),
-        Route(DOWNLOADS, answer_download),
-        Route("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.
+        PathRoute("/v1", api.handle, upgrade=api.upgrade),
+        PathRoute("/v1/container-proxy", tunnel=container_proxy),
+        PathRoute("/static", answer_asset),
+        PathRoute(DOWNLOADS, answer_download),
+        PathRoute("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.
     )

@@ -22,7 +22,7 @@ from node.api.calls.call import (
     ComparesSecrets,
     Here,
     HostUsages,
-    JoinSecrets,
+    OpensJoinSecrets,
     Operations,
     ReadsLogs,
     Urls,
@@ -108,7 +108,7 @@ class Api:
         access: Access | None = None,
         usages: HostUsages | None = None,
         lookups: AsksNames | None = None,
-        join_secrets: JoinSecrets | None = None,
+        join_secrets: OpensJoinSecrets | None = None,
         comparer: ComparesSecrets | None = None,
         plain_http: PlainHttp = "anywhere",
         lost: Callable[[], Collection[NodeId]] = frozenset,
@@ -394,7 +394,7 @@ class Api:
         if isinstance(planned, methods.Operation):
             answer = await methods.operate(call, planned, self._operations)
             return (200 if planned.action.output != definition.id else 202), answer
-        if isinstance(planned, methods.Change):
+        if isinstance(planned, methods.Submission):
             return await self._submit(exchange, call, planned)
         return 200, planned
 
@@ -411,7 +411,7 @@ class Api:
             return Batch(commands=tuple(msgspec.structs.replace(each, who=who) for each in command.commands))
         return msgspec.structs.replace(command, who=who)
 
-    async def _submit(self, exchange: _Exchange, call: Call, change: methods.Change) -> Answer:
+    async def _submit(self, exchange: _Exchange, call: Call, change: methods.Submission) -> Answer:
         command = await change.command(self._access) if callable(change.command) else change.command
         check_command(call, command)
         try:
@@ -466,7 +466,7 @@ async def _read(call: Call, definition: Definition, path: ResourcePath, params: 
 
 def _plan(
     call: Call, definition: Definition, path: ResourcePath, method: str, data: Mapping[str, Any], action: str | None
-) -> methods.Change | methods.Operation | Json:
+) -> methods.Submission | methods.Operation | Json:
     if method == "POST" and path.id is None:
         return methods.plan_create(call, definition, data)
     if path.id is None:
@@ -482,8 +482,8 @@ def _plan(
     return methods.plan_delete(call, definition, path.id)
 
 
-def _check_has_plan(call: Call, planned: methods.Change | methods.Operation | Json) -> None:
-    if asks_for_plan(call) and not (isinstance(planned, methods.Change) and planned.definition is STACK):
+def _check_has_plan(call: Call, planned: methods.Submission | methods.Operation | Json) -> None:
+    if asks_for_plan(call) and not (isinstance(planned, methods.Submission) and planned.definition is STACK):
         raise no_plan()
 
 

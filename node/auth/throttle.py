@@ -53,7 +53,7 @@ BY_ADDRESS = Rule(free=20, longest=300.0)
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class LoginAttempt:
     """A login attempt."""
 
     login: str
@@ -79,7 +79,7 @@ class _Failures:
 
 
 @dataclass(slots=True)
-class _Line:
+class _LoginQueue:
     """The turns of unknown clients for one login."""
 
     failures: _Failures = _Failures()
@@ -121,18 +121,18 @@ class Throttle:
 
     def __init__(self, key: bytes) -> None:
         self._key = key
-        self._lines: dict[int, _Line] = {}
+        self._lines: dict[int, _LoginQueue] = {}
         self._addresses: OrderedDict[str, _Failures] = OrderedDict()
         self._clients: OrderedDict[int, OrderedDict[str, _Failures]] = OrderedDict()
         """Account → clients from which it has logged in."""
 
-    def knows(self, attempt: Attempt) -> bool:
+    def knows(self, attempt: LoginAttempt) -> bool:
         """Whether the account has logged in from this client before."""
         if attempt.account_id is None:
             return False
         return attempt.device is not None or _client(attempt) in self._clients.get(attempt.account_id, ())
 
-    def start(self, attempt: Attempt, now: float) -> float:
+    def start(self, attempt: LoginAttempt, now: float) -> float:
         """Start an attempt; return 0, or the seconds to wait, in which case the attempt does not count."""
         if self.knows(attempt):
             return self._start_known(attempt, now)
@@ -146,14 +146,14 @@ class Throttle:
             _keep(self._addresses, address, failures.more(now), MAX_KEYS)
         return line.start(address, now)
 
-    def succeed(self, attempt: Attempt) -> None:
+    def succeed(self, attempt: LoginAttempt) -> None:
         """Record a successful attempt: the client is now known, and the failure is removed from its address."""
         address = _address_key(attempt.address)
         if not self.knows(attempt) and (failures := self._addresses.get(address)) is not None:
             self._addresses[address] = _Failures(failures.count - 1, failures.latest)
         self._remember(attempt, _Failures())
 
-    def retract(self, attempt: Attempt, now: float) -> None:
+    def retract(self, attempt: LoginAttempt, now: float) -> None:
         """Cancel an attempt whose password was not verified; the client may try again at once."""
         if self.knows(attempt):
             self._remember(attempt, _Failures())
@@ -164,7 +164,7 @@ class Throttle:
         turns = sum(len(line.turns) for line in self._lines.values())
         return len(self._addresses) + len(self._lines) + turns + sum(map(len, self._clients.values()))
 
-    def _start_known(self, attempt: Attempt, now: float) -> float:
+    def _start_known(self, attempt: LoginAttempt, now: float) -> float:
         clients = self._clients.get(attempt.account_id or 0, OrderedDict[str, _Failures]())
         failures = clients.get(_client(attempt), _Failures())
         wait = failures.wait(BY_LOGIN, now)
@@ -172,15 +172,15 @@ class Throttle:
             self._remember(attempt, failures.more(now))
         return wait
 
-    def _remember(self, attempt: Attempt, failures: _Failures) -> None:
+    def _remember(self, attempt: LoginAttempt, failures: _Failures) -> None:
         if attempt.account_id is not None:
             clients = self._clients.get(attempt.account_id, OrderedDict())
             _keep(clients, _client(attempt), failures, MAX_CLIENTS)
             _keep(self._clients, attempt.account_id, clients, MAX_KEYS)
 
-    def _line(self, login: str) -> _Line:
+    def _line(self, login: str) -> _LoginQueue:
         digest = blake2b(login.lower().encode(errors="surrogatepass"), key=self._key, digest_size=8).digest()
-        return self._lines.setdefault(int.from_bytes(digest) % LINES, _Line())
+        return self._lines.setdefault(int.from_bytes(digest) % LINES, _LoginQueue())
 
 
 def _keep(table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
@@ -190,7 +190,7 @@ def _keep(table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
         table.popitem(last=False)
 
 
-def _client(attempt: Attempt) -> str:
+def _client(attempt: LoginAttempt) -> str:
     return f"device {attempt.device}" if attempt.device is not None else _address_key(attempt.address)
 
 

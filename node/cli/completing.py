@@ -11,7 +11,7 @@ from node.cli.options import settings_of
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-    from node.cli.session import Session
+    from node.cli.session import ApiSession
 
 Complete = Callable[[click.Context, click.Parameter, str], "list[CompletionItem]"]
 
@@ -29,7 +29,7 @@ def complete_stacks(ctx: click.Context, param: click.Parameter, incomplete: str)
 def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
     """Complete `web/nginx=2`, with the present scale."""
 
-    def scales(session: "Session") -> Iterator[str]:
+    def scales(session: "ApiSession") -> Iterator[str]:
         for each in session.candidates("service"):
             if each.row.get("scale") is not None:
                 yield f"{each.names[0]}={each.row['scale']}"
@@ -37,7 +37,7 @@ def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str)
     return _complete(scales)(ctx, param, incomplete)
 
 
-def _names(session: "Session", noun: str) -> Sequence[str]:
+def _names(session: "ApiSession", noun: str) -> Sequence[str]:
     match noun:
         case "context":
             return [each.name for each in session.saved.contexts]
@@ -53,13 +53,13 @@ def _names(session: "Session", noun: str) -> Sequence[str]:
             return [each.names[0] for each in session.candidates(noun)]
 
 
-def _complete(find: "Callable[[Session], Any]") -> Complete:
+def _complete(find: "Callable[[ApiSession], Any]") -> Complete:
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
         from click.shell_completion import CompletionItem
 
-        from node.cli.session import Session
+        from node.cli.session import ApiSession
 
-        session = Session(settings_of(ctx), os.environ)
+        session = ApiSession(settings_of(ctx), os.environ)
         try:
             names = list(find(session))
         except Exception:

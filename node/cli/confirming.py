@@ -11,9 +11,9 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.errors import CliError
-from node.cli.names import Candidate, pick
+from node.cli.names import NamedRow, pick
 from node.cli.output import clean
-from node.cli.session import Session
+from node.cli.session import ApiSession
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -25,16 +25,16 @@ def yes_option(*more: str) -> Callable[[F], F]:
 
 
 def confirm(
-    session: Session,
+    session: ApiSession,
     verb: str,
     noun: str,
-    found: Sequence[Candidate],
+    found: Sequence[NamedRow],
     texts: Sequence[str],
     *,
     yes: bool,
     only_short: bool = False,
     note: str = "",
-    detail: Callable[[Candidate], str] = lambda each: "",
+    detail: Callable[[NamedRow], str] = lambda each: "",
 ) -> None:
     """Return if the user agrees; `only_short` asks only if a name was not written in full."""
     short = [text for text in texts if not any(each.is_full(text) for each in found)]

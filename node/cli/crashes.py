@@ -14,7 +14,7 @@ from typing import Any
 
 from node.cli.errors import CliError
 from node.cli.output import clean
-from node.cli.session import Session
+from node.cli.session import ApiSession
 
 Json = dict[str, Any]
 
@@ -46,7 +46,7 @@ def cannot_run(row: Json) -> bool:
 
 
 @dataclass(slots=True)
-class Watch:
+class CrashWatch:
     """What is known about the containers of one goal; times are those of the caller's clock."""
 
     starts: dict[str, int] | None = None
@@ -111,7 +111,7 @@ def tell_end(row: Json) -> str:
     return f"{clean(str(row.get('name')))} {clean(how)}" + (f", after {starts} starts" if starts > 1 else "")
 
 
-def last_lines(session: Session, row: Json, count: int = LAST_LINES) -> tuple[str, ...]:
+def last_lines(session: ApiSession, row: Json, count: int = LAST_LINES) -> tuple[str, ...]:
     """Return the last lines of a container's log; none if it cannot be read."""
     from node.cli.sockets import SocketEnded, connect_with
 

@@ -5,36 +5,36 @@ from dataclasses import dataclass
 from typing import Any
 
 from node.cli.errors import CliError
-from node.cli.names import MAX_LISTED, Ambiguous, Candidate, NoSuch, candidates_of, is_sidekick, pick
-from node.cli.session import Session
+from node.cli.names import MAX_LISTED, Ambiguous, NamedRow, NoSuch, candidates_of, is_sidekick, pick
+from node.cli.session import ApiSession
 
 Json = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Named:
+class Selection:
     """The named containers and services, without duplicates."""
 
-    containers: tuple[Candidate, ...]
+    containers: tuple[NamedRow, ...]
     """Containers that were named themselves."""
-    services: tuple[Candidate, ...]
+    services: tuple[NamedRow, ...]
 
 
-def find_named(session: Session, texts: Iterable[str]) -> Named:
+def find_named(session: ApiSession, texts: Iterable[str]) -> Selection:
     """Return the named containers and services."""
     rows = candidates_of(session.list("container"))
-    containers: dict[str, Candidate] = {}
-    services: dict[str, Candidate] = {}
+    containers: dict[str, NamedRow] = {}
+    services: dict[str, NamedRow] = {}
     for text in texts:
         container, service = _find(session, rows, text)
         if container is not None:
             containers[container.id] = container
         elif service is not None:
             services[service.id] = service
-    return Named(tuple(containers.values()), tuple(services.values()))
+    return Selection(tuple(containers.values()), tuple(services.values()))
 
 
-def _find(session: Session, rows: Sequence[Candidate], text: str) -> tuple[Candidate, None] | tuple[None, Candidate]:
+def _find(session: ApiSession, rows: Sequence[NamedRow], text: str) -> tuple[NamedRow, None] | tuple[None, NamedRow]:
     """Return the container or the service: whole names go before beginnings, and containers before services."""
     missing: CliError | None = None
     container = None
@@ -55,7 +55,7 @@ def _find(session: Session, rows: Sequence[Candidate], text: str) -> tuple[Candi
         raise (also_missing if "/" in text or missing is None else missing) from None
 
 
-def find_running(session: Session, text: str) -> Candidate:
+def find_running(session: ApiSession, text: str) -> NamedRow:
     """Return the named container, or a running one of the named service."""
     named = find_named(session, [text])
     if named.containers:
@@ -70,7 +70,7 @@ def find_running(session: Session, text: str) -> Candidate:
     raise CliError(f"no container of {service.names[0]} is running", states or "it has none", try_)
 
 
-def check_offers(container: Candidate, action: str, what: str) -> None:
+def check_offers(container: NamedRow, action: str, what: str) -> None:
     """Raise an error that begins with `what` if the container lacks an action of running ones."""
     if action not in (container.row.get("actions") or {}):
         name, state = container.names[0], container.row["state"]
@@ -81,12 +81,12 @@ def check_offers(container: Candidate, action: str, what: str) -> None:
         raise CliError(what, f"it is {state}", remedies.get(state, f"see `node logs {name}` and `node container ls`"))
 
 
-def containers_of(session: Session, service: Candidate) -> list[Candidate]:
+def containers_of(session: ApiSession, service: NamedRow) -> list[NamedRow]:
     """Return the containers that a service has now."""
     return candidates_of(session.client.list(f"{session.path('service', service.id)}/instances"))
 
 
-def all_containers(session: Session, named: Named) -> list[Candidate]:
+def all_containers(session: ApiSession, named: Selection) -> list[NamedRow]:
     """Return all containers that match now, without duplicates."""
     own = (each for service in named.services for each in containers_of(session, service))
     return list({each.id: each for each in (*named.containers, *own)}.values())

@@ -37,7 +37,7 @@ MAX_WELCOME = 60_000
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class DaemonSettings:
     """Folders and settings of the daemon."""
 
     folders: Folders
@@ -116,9 +116,9 @@ def host_options() -> Callable[[F], F]:
     return decorate
 
 
-def split_flags(flags: dict[str, Any]) -> tuple[Place, HostFlags]:
+def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
     """Return the options of `host_options` in two groups."""
-    place = Place(
+    place = DaemonSettings(
         folders=Folders(flags["data_dir"].absolute(), flags["run_dir"].absolute()),
         engine=flags["engine"],
         bind=flags["bind"],
@@ -161,7 +161,7 @@ def host_name(wanted: str | None) -> str:
         raise click.UsageError(str(error)) from None
 
 
-def load_identity(place: Place) -> "Identity | None":
+def load_identity(place: DaemonSettings) -> "Identity | None":
     """Return this host's identity; None on a new host."""
     from node.store.files import CorruptFileError
     from node.store.identity import DataFolder
@@ -180,7 +180,7 @@ def load_identity(place: Place) -> "Identity | None":
 
 
 @contextmanager
-def held_folder(place: Place) -> "Iterator[DataFolder]":
+def held_folder(place: DaemonSettings) -> "Iterator[DataFolder]":
     """Lock the data folder while it may be written; if it was created and remains unused, remove it again.
 
     Create it before contacting a cluster: if the cluster admits this host and it cannot save its identity, that would
@@ -228,7 +228,7 @@ def own_addresses() -> tuple[str, ...]:
     return tuple(address for interface in local_interfaces() for address in interface.addresses)
 
 
-async def look_for_leftovers(place: Place) -> "Leftovers | None":
+async def look_for_leftovers(place: DaemonSettings) -> "Leftovers | None":
     """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
     if not place.has_overlay:
         return None
@@ -260,7 +260,7 @@ def find_in_use(network: str, leftovers: "Leftovers | None" = None) -> tuple[str
     return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
 
 
-async def look_at_kernel(place: Place, network: str, port: int) -> "KernelFeatures":
+async def look_at_kernel(place: DaemonSettings, network: str, port: int) -> "KernelFeatures":
     """Return which kinds of overlay this host supports."""
     from protocol.join import KernelFeatures
 
@@ -283,7 +283,7 @@ async def look_at_kernel(place: Place, network: str, port: int) -> "KernelFeatur
     )
 
 
-def version_asker(place: Place) -> "Callable[[], Awaitable[EngineVersion]]":
+def version_asker(place: DaemonSettings) -> "Callable[[], Awaitable[EngineVersion]]":
     """Return a function that gets the version of the engine."""
     if place.engine == "memory":
         from node.engine.memory import MemoryEngine
@@ -302,7 +302,7 @@ def say_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
         click.echo(line, err=file is None, file=file)
 
 
-def daemon_argv(place: Place, welcome_fd: int | None) -> list[str]:
+def daemon_argv(place: DaemonSettings, welcome_fd: int | None) -> list[str]:
     """Return the daemon's command line."""
     folders = place.folders
     words = [sys.executable, "-P", "-m", "node.daemon", "--data-dir", str(folders.data), "--run-dir", str(folders.run)]
@@ -328,7 +328,7 @@ def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str
     return {**variables, "PYTHONPATH": f"{root}{os.pathsep}{inherited}" if inherited else root}
 
 
-def become_daemon(place: Place, welcome: str) -> NoReturn:
+def become_daemon(place: DaemonSettings, welcome: str) -> NoReturn:
     """Replace this process with the daemon, which prints `welcome` when it is ready."""
     welcome_fd = None
     if welcome:

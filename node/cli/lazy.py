@@ -27,7 +27,7 @@ def _write_examples(examples: Sequence[str], formatter: click.HelpFormatter) -> 
                 formatter.write(f"{'':>{formatter.current_indent}}{typed(f'`{line}`').strip('`')}\n")
 
 
-class Command(click.Command):
+class CliCommand(click.Command):
     """A command whose help ends with examples."""
 
     def __init__(self, *args: Any, examples: Sequence[str] = (), **kwargs: Any) -> None:
@@ -41,10 +41,10 @@ class Command(click.Command):
         super().format_epilog(ctx, formatter)
 
 
-class Group(click.Group):
+class CliGroup(click.Group):
     """A group of commands with examples, and with `hints`: what to type instead of words that other tools have."""
 
-    command_class = Command
+    command_class = CliCommand
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Group(click.Group):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class LazyCommand:
     """A command that is known by name and one-liner until it is called."""
 
     help: str
@@ -85,13 +85,13 @@ class Entry:
     """Its `command` is the command."""
 
 
-class LazyGroup(Group):
+class LazyGroup(CliGroup):
     """A group that imports a command's module when the command is called."""
 
     def __init__(
         self,
         *args: Any,
-        entries: Mapping[str, Entry],
+        entries: Mapping[str, LazyCommand],
         verbs: Mapping[str, str] = MappingProxyType({}),
         alone: Mapping[str, str] = MappingProxyType({}),
         **kwargs: Any,

@@ -20,7 +20,7 @@ MAX_LISTED = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class NamedRow:
     """A row with its names; the first one is displayed."""
 
     row: Json
@@ -38,19 +38,19 @@ class Candidate:
         return text == self.id or (text in self.names and text != self.short)
 
 
-def candidates_of(rows: Iterable[Json]) -> list[Candidate]:
+def candidates_of(rows: Iterable[Json]) -> list[NamedRow]:
     """Return candidates for rows with one name each, without removed ones."""
-    return [Candidate(row, (str(row.get("name") or row["id"]),)) for row in rows if row.get("state") not in GONE]
+    return [NamedRow(row, (str(row.get("name") or row["id"]),)) for row in rows if row.get("state") not in GONE]
 
 
-def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list[Candidate]:
+def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list[NamedRow]:
     """Return services by `stack/service`, `service.stack`, and the service's name alone."""
     names = {stack["id"]: str(stack.get("name")) for stack in stacks}
     found = []
     for row in services:
         if row.get("state") not in GONE:
             stack, name = names.get(row.get("environmentId"), "?"), str(row["name"])
-            found.append(Candidate(row, (f"{stack}/{name}", f"{name}.{stack}", name), short=name))
+            found.append(NamedRow(row, (f"{stack}/{name}", f"{name}.{stack}", name), short=name))
     return found
 
 
@@ -62,7 +62,7 @@ class Ambiguous(CliError):
     """Several rows have that name, or names that begin like that."""
 
 
-def pick(candidates: Sequence[Candidate], text: str, noun: str, where: str = "") -> Candidate:
+def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") -> NamedRow:
     """Return the matching one: by exact id or name, else by a unique beginning.
 
     One that is being removed gives way to another with its name.
@@ -89,7 +89,7 @@ def pick(candidates: Sequence[Candidate], text: str, noun: str, where: str = "")
     raise _not_found(candidates, text, noun, where)
 
 
-def _not_found(candidates: Sequence[Candidate], text: str, noun: str, where: str) -> NoSuch:
+def _not_found(candidates: Sequence[NamedRow], text: str, noun: str, where: str) -> NoSuch:
     shown = {name: each.names[0] for each in candidates for name in each.names}
     near = list(dict.fromkeys(shown[name] for name in difflib.get_close_matches(text, shown, n=3)))
     if near:

@@ -11,13 +11,13 @@ from typing import NoReturn
 import click
 
 from node.cli.errors import DONE, FAILED, INTERRUPTED, CliError, Interrupted, program
-from node.cli.lazy import Entry, LazyGroup
+from node.cli.lazy import LazyCommand, LazyGroup
 from node.cli.options import reach_options
 from node.config import VERSION
 
 
-def _entry(module: str, help_: str) -> Entry:
-    return Entry(help_, f"node.cli.commands.{module}")
+def _entry(module: str, help_: str) -> LazyCommand:
+    return LazyCommand(help_, f"node.cli.commands.{module}")
 
 
 ENTRIES = {

@@ -16,7 +16,7 @@ import click
 from node.cli import contexts
 from node.cli.errors import CliError, say
 from node.cli.fields import parse_filters
-from node.cli.names import GONE, Ambiguous, Candidate, NoSuch, candidates_of, pick, service_candidates
+from node.cli.names import GONE, Ambiguous, NamedRow, NoSuch, candidates_of, pick, service_candidates
 from node.cli.options import Settings, settings
 from node.cli.output import clean
 from node.cli.printer import Printer
@@ -79,7 +79,7 @@ def is_coloured(file: Any, chosen: Settings, variables: Mapping[str, str]) -> bo
     return bool(variables.get("FORCE_COLOR")) or (variables.get("TERM") != "dumb" and bool(file.isatty()))
 
 
-class Session:
+class ApiSession:
     """The API as a command uses it."""
 
     def __init__(self, chosen: Settings, variables: Mapping[str, str]) -> None:
@@ -173,11 +173,11 @@ class Session:
         rows = self.client.list(self.path(noun), **params)
         return [row for row in rows if row.get("state") not in GONE]
 
-    def find(self, noun: str, text: str) -> Candidate:
+    def find(self, noun: str, text: str) -> NamedRow:
         """Return the row with this name or id."""
         return self.find_all(noun, [text])[0]
 
-    def find_all(self, noun: str, texts: Sequence[str], **params: str) -> Sequence[Candidate]:
+    def find_all(self, noun: str, texts: Sequence[str], **params: str) -> Sequence[NamedRow]:
         """Return the rows with these names or ids, each once."""
         known = self.candidates(noun, **params)
         found = {}
@@ -190,7 +190,7 @@ class Session:
             found[each.id] = each
         return list(found.values())
 
-    def candidates(self, noun: str, **params: str) -> Sequence[Candidate]:
+    def candidates(self, noun: str, **params: str) -> Sequence[NamedRow]:
         """Return the rows of the environment with the names that a command takes."""
         rows = self.list(noun, **params)
         return service_candidates(rows, self.list("stack")) if noun == "service" else candidates_of(rows)
@@ -226,12 +226,12 @@ class Session:
             raise CliError("nothing was done")
 
 
-def pass_session(func: Callable[Concatenate[Session, P], T]) -> Callable[P, T]:
+def pass_session(func: Callable[Concatenate[ApiSession, P], T]) -> Callable[P, T]:
     """Pass the session to a command as its first argument."""
 
     @functools.wraps(func)
     def run(*args: P.args, **kwargs: P.kwargs) -> T:
-        session = Session(settings(), os.environ)
+        session = ApiSession(settings(), os.environ)
         try:
             return func(session, *args, **kwargs)
         finally:

@@ -12,11 +12,11 @@ from typing import Any, Protocol
 
 import click
 
-from node.cli.crashes import Watch, cannot_run, is_ended, last_lines, tell_end
+from node.cli.crashes import CrashWatch, cannot_run, is_ended, last_lines, tell_end
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, LEAVING, is_sidekick
 from node.cli.output import clean, fold
-from node.cli.session import Session
+from node.cli.session import ApiSession
 
 Json = dict[str, Any]
 
@@ -48,7 +48,7 @@ class Goal:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class GoalStatus:
     """The progress of a goal."""
 
     is_done: bool
@@ -121,7 +121,7 @@ class NoDisplay:
         """Do nothing."""
 
 
-def display_for(session: Session) -> Display:
+def display_for(session: ApiSession) -> Display:
     """Return the requested display; by default in place on a terminal and plain lines elsewhere."""
     chosen = session.settings
     if chosen.progress == "none" or chosen.quiet or (chosen.json and chosen.progress == "auto"):
@@ -144,13 +144,13 @@ _BEGUN = {
 }
 
 
-def outcome(session: Session, done: str) -> str:
+def outcome(session: ApiSession, done: str) -> str:
     """Return what to say of an accepted change: with --no-wait it has only begun."""
     return done if session.settings.wait else _BEGUN.get(done, done)
 
 
 def wait_for(
-    session: Session,
+    session: ApiSession,
     goals: Sequence[Goal],
     *,
     clock: Callable[[], float] = time.monotonic,
@@ -164,7 +164,7 @@ def wait_for(
         return
     started = counted = clock()
     display = display_for(session)
-    watches = [Watch({}, is_new=True) if goal.is_new else Watch() for goal in goals]
+    watches = [CrashWatch({}, is_new=True) if goal.is_new else CrashWatch() for goal in goals]
     steady = STEADY if session.settings.steady is None else session.settings.steady
     try:
         seen = [look(session, goal) for goal in goals]
@@ -199,7 +199,7 @@ def wait_for(
         display.end()
 
 
-def look(session: Session, goal: Goal, before: Seen | None = None) -> Seen:
+def look(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:
     """Return the progress of one goal."""
     row = _row_of(session, goal)
     if row is not None and before is not None and not before.is_done and row.get("transitioning") == "yes":
@@ -209,20 +209,20 @@ def look(session: Session, goal: Goal, before: Seen | None = None) -> Seen:
     return progress_of(goal, row)
 
 
-def progress_of(goal: Goal, row: Json | None) -> Seen:
+def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     """Return the progress that a resource shows; a service must include its instances."""
     if row is None or row.get("state") in GONE:
-        return Seen(goal.is_removal, "removed", error=None if goal.is_removal else "it was removed")
+        return GoalStatus(goal.is_removal, "removed", error=None if goal.is_removal else "it was removed")
     state = str(row.get("state"))
     count = _count(row) if goal.noun == "service" else ""
     message = str(row.get("transitioningMessage") or "")
     reason = f" ({clean(message)})" if message and message != "In Progress" else ""
     text, undo = f"{state}{count}", _undo(goal, row)
     if row.get("transitioning") == "error" and not goal.is_removal:
-        return Seen(False, text, reason, message or state, undo=undo)
+        return GoalStatus(False, text, reason, message or state, undo=undo)
     containers = () if goal.is_removal or goal.may_end else _containers_in(goal, row)
     is_done = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
-    return Seen(is_done, text, reason, containers=_staying(containers, row), undo=undo)
+    return GoalStatus(is_done, text, reason, containers=_staying(containers, row), undo=undo)
 
 
 def _staying(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:
@@ -276,7 +276,7 @@ def _containers_in(goal: Goal, row: Json) -> tuple[Json, ...]:
     return (row,) if goal.noun == "container" else tuple(row.get("instances") or ())
 
 
-def _row_of(session: Session, goal: Goal, **params: str) -> Json | None:
+def _row_of(session: ApiSession, goal: Goal, **params: str) -> Json | None:
     from node.cli.client import ApiFailure
 
     try:
@@ -296,7 +296,7 @@ def _count(row: Json) -> str:
     return f", {count_running(row)} of {row.get('scale')} containers run"
 
 
-def _raise_failures(goals: Sequence[Goal], seen: Sequence[Seen]) -> None:
+def _raise_failures(goals: Sequence[Goal], seen: Sequence[GoalStatus]) -> None:
     for goal, each in zip(goals, seen, strict=True):
         if each.error is not None:
             try_ = f"see `node {goal.noun} inspect {goal.name}`{each.undo}"
@@ -304,10 +304,10 @@ def _raise_failures(goals: Sequence[Goal], seen: Sequence[Seen]) -> None:
 
 
 def _raise_crashes(
-    session: Session,
+    session: ApiSession,
     goals: Sequence[Goal],
-    seen: Sequence[Seen],
-    watches: Sequence[Watch],
+    seen: Sequence[GoalStatus],
+    watches: Sequence[CrashWatch],
     now: float,
     *,
     is_over: bool,
@@ -329,7 +329,12 @@ def _hint_for_jobs(goal: Goal, row: Json) -> str:
 
 
 def _not_converged(
-    session: Session, goals: Sequence[Goal], seen: Sequence[Seen], watches: Sequence[Watch], *, is_shown: bool
+    session: ApiSession,
+    goals: Sequence[Goal],
+    seen: Sequence[GoalStatus],
+    watches: Sequence[CrashWatch],
+    *,
+    is_shown: bool,
 ) -> NotConverged:
     """Return the error of a wait that is over; the reasons stand above it already if the progress `is_shown`."""
     late = [(goal, each) for goal, each in zip(goals, seen, strict=True) if not each.is_done]

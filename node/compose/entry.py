@@ -170,7 +170,7 @@ _STRATEGY: Converters = {
 
 
 @dataclass(slots=True, eq=False)
-class Entry:
+class ServiceEntry:
     """One entry while it is read: it becomes a service or a sidekick."""
 
     value: Value
@@ -206,11 +206,11 @@ class Entry:
         return self.said[key].items() if key in self.said else []
 
 
-def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> Entry:
+def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEntry:
     """Read what both files say about a name.  Raises ComposeError."""
     own = known(value, "service")
     said = own | known(rancher, "rancher-compose.yml")
-    entry = Entry(value, said, service_name(value.key), places=dict(said), sets_scale="scale" in own)
+    entry = ServiceEntry(value, said, service_name(value.key), places=dict(said), sets_scale="scale" in own)
     _read_image(entry)
     entry.take(entry.launch, said, LAUNCH_KEYS)
     entry.take(entry.launch, said, RANCHER_LAUNCH_KEYS)
@@ -225,7 +225,7 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> Entry:
     return entry
 
 
-def _read_image(entry: Entry) -> None:
+def _read_image(entry: ServiceEntry) -> None:
     said = entry.said
     if "image" not in said and "build" in entry.value.entries():
         raise entry.value.entries()["build"].key_error(f"build is not supported: {NO_BUILD}")
@@ -242,7 +242,7 @@ def _read_image(entry: Entry) -> None:
         said["pull_policy"].warn(f"pull_policy {policy} is ignored: a host pulls an image if it lacks it")
 
 
-def _read_labels(entry: Entry) -> None:
+def _read_labels(entry: ServiceEntry) -> None:
     for each in entry.items("label_file"):
         entry.labels |= each.read_variables()
     if "labels" in entry.said:
@@ -253,7 +253,7 @@ def _read_labels(entry: Entry) -> None:
         )
 
 
-def _read_environment(entry: Entry) -> None:
+def _read_environment(entry: ServiceEntry) -> None:
     found: dict[str, str] = {}
     for each in entry.items("env_file"):
         said = known(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
@@ -270,7 +270,7 @@ def _read_environment(entry: Entry) -> None:
     entry.launch["environment"] = found
 
 
-def _warn_of_templates(entry: Entry) -> None:
+def _warn_of_templates(entry: ServiceEntry) -> None:
     """Swarm fills in `{{.Task.Slot}}` and the like in these keys."""
     launch = entry.launch
     mounted = (
@@ -286,7 +286,7 @@ def _warn_of_templates(entry: Entry) -> None:
             entry.said[key].warn(f"templates of Swarm such as {{{{.Node.Hostname}}}} in {key} stay as they are written")
 
 
-def _read_healthcheck(entry: Entry) -> None:
+def _read_healthcheck(entry: ServiceEntry) -> None:
     said = known(entry.said.get("healthcheck"), "service.healthcheck")
     if "disable" in said and values.boolean(said["disable"]):
         entry.launch["health_cmd"] = ("NONE",)
@@ -294,7 +294,7 @@ def _read_healthcheck(entry: Entry) -> None:
         entry.take(entry.launch, said, HEALTHCHECK_KEYS)
 
 
-def _read_network_mode(entry: Entry) -> None:
+def _read_network_mode(entry: ServiceEntry) -> None:
     value = entry.said.get("network_mode") or entry.said.get("net")
     if value is None:
         return
@@ -308,7 +308,7 @@ def _read_network_mode(entry: Entry) -> None:
         entry.said["ports"].warn(f"ports have no effect in the network mode {mode}")
 
 
-def _read_names(entry: Entry) -> None:
+def _read_names(entry: ServiceEntry) -> None:
     """Collect the names under which Docker's own DNS would answer for the container."""
     said, names = entry.said, {entry.value.key}
     if "container_name" in said:
@@ -341,7 +341,7 @@ def _aliases(value: Value) -> Iterator[str]:
             each.warn(f"{name[:80]} is no name in DNS: that takes letters, digits, -, _ and dots")
 
 
-def _read_deploy(entry: Entry) -> None:
+def _read_deploy(entry: ServiceEntry) -> None:
     said = known(entry.said.get("deploy"), "service.deploy")
     entry.take(entry.service, said, {"replicas": SERVICE_KEYS["scale"]})
     entry.sets_scale |= "replicas" in said
@@ -362,7 +362,7 @@ def _read_deploy(entry: Entry) -> None:
             update["failure_action"].warn("failure_action continue is ignored: an upgrade waits for each batch")
 
 
-def _read_restart(entry: Entry, deploy: Mapping[str, Value], *, is_job: bool) -> None:
+def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: bool) -> None:
     value = entry.said.get("restart")
     policy = value.text() if value is not None else "on-failure" if is_job else "always"
     if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
@@ -381,7 +381,7 @@ def _read_restart(entry: Entry, deploy: Mapping[str, Value], *, is_job: bool) ->
         entry.launch["restart_policy"] = policy
 
 
-def _read_resources(entry: Entry, said: Mapping[str, Value]) -> None:
+def _read_resources(entry: ServiceEntry, said: Mapping[str, Value]) -> None:
     limits = known(said.get("limits"), "service.deploy.resources.limits")
     entry.take(entry.launch, limits, _LIMITS)
     entry.take(entry.launch, known(said.get("reservations"), "service.deploy.resources.reservations"), _RESERVATIONS)
@@ -391,7 +391,7 @@ def _read_resources(entry: Entry, said: Mapping[str, Value]) -> None:
         entry.places["cpu_quota"] = cpus
 
 
-def _read_placement(entry: Entry, said: Mapping[str, Value]) -> None:
+def _read_placement(entry: ServiceEntry, said: Mapping[str, Value]) -> None:
     for each in said["constraints"].items() if "constraints" in said else ():
         match = _CONSTRAINT.match(each.text())
         subject = "" if match is None else match[1].strip()
@@ -407,5 +407,5 @@ def _read_placement(entry: Entry, said: Mapping[str, Value]) -> None:
         _add_rule(entry, "container_label_ne", "io.rancher.stack_service.name=${stack_name}/${service_name}")
 
 
-def _add_rule(entry: Entry, kind: str, rule: str) -> None:
+def _add_rule(entry: ServiceEntry, kind: str, rule: str) -> None:
     entry.labels[_AFFINITY + kind] = ",".join(filter(None, (entry.labels.get(_AFFINITY + kind), rule)))

@@ -13,7 +13,7 @@ import msgspec
 
 from node.compose import values
 from node.compose.document import MAX_VALUES, ComposeError, ReadFile, Reading, Source, Value, suggest
-from node.compose.entry import Entry, read_entry
+from node.compose.entry import ServiceEntry, read_entry
 from node.compose.keys import known
 from node.compose.merging import Merger, Tree, top_level
 from node.compose.mounts import Mounts
@@ -167,7 +167,7 @@ def _check_names(services: Mapping[str, Value]) -> None:
             raise each.key_error(f"{other[:80]} and {key[:80]} would have the same name in the stack: rename one")
 
 
-def _check_networks(entries: Sequence[Entry], declared: Mapping[str, Value]) -> None:
+def _check_networks(entries: Sequence[ServiceEntry], declared: Mapping[str, Value]) -> None:
     for each in declared.values():
         known(each, "networks")
     for entry in entries:
@@ -183,7 +183,7 @@ def _check_networks(entries: Sequence[Entry], declared: Mapping[str, Value]) -> 
             return
 
 
-def _check_addresses(entries: Sequence[Entry]) -> None:
+def _check_addresses(entries: Sequence[ServiceEntry]) -> None:
     """Warn of settings that count on a fixed address."""
     owners = {address: each for each in entries for address in each.addresses}
     for entry in entries if owners else ():

@@ -12,7 +12,7 @@ from typing import Any
 
 from node.compose import values
 from node.compose.document import Value, suggest
-from node.compose.entry import Entry
+from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
 from node.compose.keys import known
 from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeService, NamedLink, UpgradeStrategy, service_name
@@ -32,7 +32,7 @@ class Units:
     """The entries of a project, each with its primary.  Raises ComposeError."""
 
     def __init__(
-        self, stack: str, entries: Sequence[Entry], placeholders: Collection[str], off: Collection[str]
+        self, stack: str, entries: Sequence[ServiceEntry], placeholders: Collection[str], off: Collection[str]
     ) -> None:
         """`placeholders` and `off` are names in the files: those without settings, and those of other profiles."""
         self._stack, self._placeholders, self._off = stack, placeholders, off
@@ -58,16 +58,16 @@ class Units:
             where.warn(f"links form a cycle, so these services start in any order: {_arrows(cycle)}")
         return {unit[0].name: _service(unit, tuple(links[unit[0]]), needs[unit[0]]) for unit in self._units}
 
-    def _find(self, name: str, where: Value) -> Entry:
+    def _find(self, name: str, where: Value) -> ServiceEntry:
         if name in self._off:
             raise where.error(f"service {name} is in a profile that is not active: add it with --profile")
         if name not in self._named:
             raise where.error(f"the files have no service {name[:60]}{suggest(name, self._named)}")
         return self._named[name]
 
-    def _read_sidekicks(self, entries: Sequence[Entry]) -> dict[Entry, Entry]:
+    def _read_sidekicks(self, entries: Sequence[ServiceEntry]) -> dict[ServiceEntry, ServiceEntry]:
         """Return the sidekicks that labels name, each with its primary."""
-        found: dict[Entry, Entry] = {}
+        found: dict[ServiceEntry, ServiceEntry] = {}
         for entry in entries:
             where = entry.said.get("labels", entry.value)
             for name in filter(None, map(str.strip, entry.labels.get(SIDEKICKS, "").split(","))):
@@ -77,7 +77,7 @@ class Units:
             raise entry.value.key_error(f"{entry.name} is a sidekick, and cannot have sidekicks itself")
         return found
 
-    def _read_uses(self, entry: Entry) -> list[Entry]:
+    def _read_uses(self, entry: ServiceEntry) -> list[ServiceEntry]:
         """Note and return the entries whose volumes or network this one has."""
         found = []
         for each in entry.items("volumes_from"):
@@ -91,8 +91,8 @@ class Units:
             entry.launch["network_launch_config"] = found[-1].name
         return found
 
-    def _groups(self, entries: Sequence[Entry]) -> Iterable[tuple[Entry, ...]]:
-        groups: dict[Entry, tuple[Entry, ...]] = {each: (each,) for each in entries}
+    def _groups(self, entries: Sequence[ServiceEntry]) -> Iterable[tuple[ServiceEntry, ...]]:
+        groups: dict[ServiceEntry, tuple[ServiceEntry, ...]] = {each: (each,) for each in entries}
         bonds = [(primary, each) for each, primary in self._declared.items()]
         for one, other in (*bonds, *((each, used) for each in entries for used in self._uses[each])):
             if other not in groups[one]:
@@ -102,7 +102,7 @@ class Units:
                 groups |= dict.fromkeys(group, group)
         return dict.fromkeys(groups.values())
 
-    def _arrange(self, group: Sequence[Entry]) -> list[Entry]:
+    def _arrange(self, group: Sequence[ServiceEntry]) -> list[ServiceEntry]:
         """Put the primary first: the one that names sidekicks, else one with a network that lends no volumes."""
         lenders = {name for each in group for name in each.launch["data_volumes_from_launch_configs"]}
         leaders = list(dict.fromkeys(self._declared[each] for each in group if each in self._declared))
@@ -122,7 +122,7 @@ class Units:
                     each.places.get(name, each.value).warn(f"{name} of the sidekick {each.name} is ignored")
         return [primary, *sidekicks]
 
-    def _links(self, entry: Entry) -> Iterator[NamedLink]:
+    def _links(self, entry: ServiceEntry) -> Iterator[NamedLink]:
         for each in entry.items("links"):
             name, _, alias = map(str.strip, each.text().partition(":"))
             other = None if name in self._placeholders else self._find(name, each)
@@ -138,7 +138,7 @@ class Units:
             prefix = "" if stack.lower() in ("", self._stack.lower()) else f"{stack}/"
             yield NamedLink(prefix + service_name(name), alias or name)
 
-    def _needs(self, entry: Entry) -> Iterator[tuple[str, str]]:
+    def _needs(self, entry: ServiceEntry) -> Iterator[tuple[str, str]]:
         for name, each in (values.pairs(entry.said["depends_on"]) if "depends_on" in entry.said else {}).items():
             said = known(each, "service.depends_on")
             condition = CONDITIONS[values.one_of(*CONDITIONS)(said["condition"])] if "condition" in said else "started"
@@ -158,7 +158,7 @@ class Units:
                 each.warn(f"{entry.name} does not wait for {other.name}: a service and its sidekicks start together")
 
 
-def _find_cycle(edges: Mapping[Entry, Iterable[str]]) -> list[Entry]:
+def _find_cycle(edges: Mapping[ServiceEntry, Iterable[str]]) -> list[ServiceEntry]:
     named = {each.name: each for each in edges}
     try:
         TopologicalSorter({each.name: targets for each, targets in edges.items()}).prepare()
@@ -167,11 +167,11 @@ def _find_cycle(edges: Mapping[Entry, Iterable[str]]) -> list[Entry]:
     return []
 
 
-def _arrows(cycle: Sequence[Entry]) -> str:
+def _arrows(cycle: Sequence[ServiceEntry]) -> str:
     return " → ".join(each.name for each in cycle)
 
 
-def _service(unit: Sequence[Entry], links: tuple[NamedLink, ...], needs: dict[str, Any]) -> ComposeService:
+def _service(unit: Sequence[ServiceEntry], links: tuple[NamedLink, ...], needs: dict[str, Any]) -> ComposeService:
     primary, *others = unit
     fields: dict[str, Any] = {"name": primary.name, "depends_on": needs, **primary.service}
     with _placed(primary):
@@ -186,13 +186,13 @@ def _service(unit: Sequence[Entry], links: tuple[NamedLink, ...], needs: dict[st
     return ComposeService(with_hashes(config, checks), links, UpgradeStrategy(**primary.strategy), primary.sets_scale)
 
 
-def _health_keys(entry: Entry) -> dict[str, Any]:
+def _health_keys(entry: ServiceEntry) -> dict[str, Any]:
     return {
         key: getattr(entry.launch["health_check"], key) for key in known(entry.said["health_check"], "health_check")
     }
 
 
-def _alias(entry: Entry, fields: Mapping[str, Any]) -> ServiceConfig:
+def _alias(entry: ServiceEntry, fields: Mapping[str, Any]) -> ServiceConfig:
     for key, each in entry.said.items():
         if key not in ("image", "links", "external_links", "metadata", "description", "profiles"):
             each.warn(f"{key} of an alias is ignored: it has no containers")
@@ -200,7 +200,7 @@ def _alias(entry: Entry, fields: Mapping[str, Any]) -> ServiceConfig:
     return ServiceConfig(kind="dnsService", scale=0, launch=NO_LAUNCH, **kept)
 
 
-def _launch(entry: Entry) -> LaunchConfig:
+def _launch(entry: ServiceEntry) -> LaunchConfig:
     has_names = entry.launch.get("network_mode", "managed") in ("managed", "container")
     labels = {name: value for name, value in entry.labels.items() if name != HASH}
     launch = LaunchConfig(labels=labels, net_alias=tuple(sorted(entry.aliases)) if has_names else (), **entry.launch)
@@ -214,7 +214,7 @@ def _launch(entry: Entry) -> LaunchConfig:
 
 
 @contextmanager
-def _placed(entry: Entry) -> Iterator[None]:
+def _placed(entry: ServiceEntry) -> Iterator[None]:
     """Give a refusal the place of the key that it is about."""
     try:
         yield

@@ -15,7 +15,7 @@ Call = Callable[[Callable[[Raft, float], None]], None]
 
 
 @dataclass(slots=True, eq=False)
-class Context:
+class ConsensusContext:
     """Only the driver sets `raft` and calls methods that change it; the other parts read it and use `call`."""
 
     me: NodeId

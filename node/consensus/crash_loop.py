@@ -40,7 +40,7 @@ class TooNew(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Suspect:
+class CrashSuspect:
     """Entries, or a snapshot, that may have ended a run of the daemon."""
 
     first: Index
@@ -54,7 +54,7 @@ class Suspect:
         """Whether this release does not apply it."""
         return self.ends >= MAX_ENDS
 
-    def is_met_by(self, other: "Suspect") -> bool:
+    def is_met_by(self, other: "CrashSuspect") -> bool:
         """Whether a crash at `other` counts for this one too; a later snapshot includes what an earlier one had."""
         if self.is_snapshot or other.is_snapshot:
             return self.is_snapshot and other.is_snapshot and other.last >= self.first
@@ -66,7 +66,7 @@ class Suspect:
         return f"entry {self.first}" if self.first == self.last else f"entries {self.first} to {self.last}"
 
 
-def encode_suspect(suspect: Suspect, release: str) -> bytes:
+def encode_suspect(suspect: CrashSuspect, release: str) -> bytes:
     """Return the record that a later start finds if this run ends now."""
     return _encode_record(crc32(release.encode()), suspect.is_snapshot, suspect.ends, suspect.first, suspect.last)
 
@@ -76,7 +76,7 @@ def _encode_record(release: int, is_snapshot: bool, ends: int, first: Index, las
     return _check.pack(crc32(fields)) + fields
 
 
-def find_suspect(record: bytes, release: str) -> Suspect | None:
+def find_suspect(record: bytes, release: str) -> CrashSuspect | None:
     """Read the record that an earlier run left; crashes of another release do not count."""
     if len(record) != RECORD_BYTES or _check.unpack_from(record) != (crc32(record[_check.size :]),):
         return None
@@ -84,7 +84,7 @@ def find_suspect(record: bytes, release: str) -> Suspect | None:
     if not 0 < first <= last:
         return None
     is_own = found_release == crc32(release.encode())
-    return Suspect(Index(first), Index(last), is_snapshot, min(ends, MAX_ENDS) if is_own else 0)
+    return CrashSuspect(Index(first), Index(last), is_snapshot, min(ends, MAX_ENDS) if is_own else 0)
 
 
 class CrashLoopGuard:
@@ -103,7 +103,7 @@ class CrashLoopGuard:
         self._too_new = TooNew(entry, needed, known)
 
     @property
-    def barred(self) -> Suspect | None:
+    def barred(self) -> CrashSuspect | None:
         """What this release does not apply because it ended earlier runs."""
         return self._suspect if self._suspect is not None and self._suspect.is_barred else None
 
@@ -150,7 +150,7 @@ class CrashLoopGuard:
     def begin(self, first: Index, last: Index, *, is_snapshot: bool = False) -> None:
         """Record what is being applied; the next start finds it if this process dies before `note_applied`."""
         suspect, ends = self._suspect, 1
-        if suspect is not None and suspect.is_met_by(Suspect(first, last, is_snapshot)):
+        if suspect is not None and suspect.is_met_by(CrashSuspect(first, last, is_snapshot)):
             ends += suspect.ends
         self._memory[:] = _encode_record(self._release_crc, is_snapshot, ends, first, last)
 

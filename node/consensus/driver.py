@@ -19,7 +19,7 @@ from node.commands import AnyCommand
 from node.consensus.caught_up import CaughtUp
 from node.consensus.clocks import Clocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
-from node.consensus.context import Context
+from node.consensus.context import ConsensusContext
 from node.consensus.core_failure import BrokenCoreError, CoreFailure
 from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
 from node.consensus.disk_failure import DiskFailure, stand_in, transfer_on_failure
@@ -112,7 +112,7 @@ class Consensus(LocalReplica):
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
         self._calls: list[Callable[[Raft, float], None]] = []
         self._machine = machine = StateMachine(self.crash_loop)
-        self._context = Context(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
+        self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self._proposals = Proposals(
             me,
             transport,

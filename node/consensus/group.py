@@ -6,7 +6,7 @@ Holds these parts and passes the core's output on to them; decides nothing itsel
 import logging
 from collections.abc import Awaitable, Callable
 
-from node.consensus.context import Context
+from node.consensus.context import ConsensusContext
 from node.consensus.leadership_transfer import LeadershipTransfer
 from node.consensus.read_index import ReadIndex
 from node.consensus.state_check import StateCheck
@@ -61,7 +61,9 @@ def may_speak(node: NodeId, state: State | None, raft: Raft | None) -> bool:
 class Group:
     """The parts that talk to other members, apart from proposals."""
 
-    def __init__(self, context: Context, *, offload: Offload, make_snapshot: Callable[[], Awaitable[object]]) -> None:
+    def __init__(
+        self, context: ConsensusContext, *, offload: Offload, make_snapshot: Callable[[], Awaitable[object]]
+    ) -> None:
         self._context = context
         self._make_snapshot = make_snapshot
         self._lost_logs: dict[NodeId, str] = {}

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.consensus.context import Context
+from node.consensus.context import ConsensusContext
 from node.model import RefusedError
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.ports import Unavailable
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
@@ -40,7 +40,7 @@ class Begun:
 class LeadershipTransfer:
     """Both ends: requests of this node, and requests of others to this node as the leader."""
 
-    context: Context
+    context: ConsensusContext
 
     async def transfer(self, to: NodeId | None) -> NodeId:
         """Let the voter `to` lead, or the one with the longest log; return the new leader.
@@ -67,7 +67,7 @@ class LeadershipTransfer:
         except (RefusedError, Unavailable) as error:
             log.info("%s", error)
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.TRANSFER."""
         raft = self.context.raft
         if raft is None or not raft.is_leader:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 import trio
 
 from node.consensus.caught_up import CaughtUp
-from node.consensus.context import Context
+from node.consensus.context import ConsensusContext
 from node.consensus.group import may_speak, view_of
 from node.consensus.ports import Applied
 from node.consensus.snapshots import Snapshots
@@ -24,7 +24,7 @@ class LocalReplica:
     """The reading half of node.ports.Replica, and more questions that the daemon's parts ask."""
 
     _machine: StateMachine
-    _context: Context
+    _context: ConsensusContext
     _caught_up: CaughtUp
     _snapshots: Snapshots
     _stale_since: int | None

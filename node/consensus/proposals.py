@@ -17,7 +17,7 @@ from node.commands import AnyCommand, Proposal, decode_command, encode_command, 
 from node.consensus.ports import Transport
 from node.logs import tell_error
 from node.model import Done, Refused, RefusedError, Result, State
-from node.peers.link import Caller, LinkDownError, Reply, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, Reply, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.ports import Unavailable
 from node.state import TOO_OLD, count_results, find_result
@@ -184,12 +184,12 @@ class Proposals:
         state = self.state()
         return None if state is None else count_results(state)
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.SUBMIT: take another node's proposal if this node leads."""
         submit, command = self._read(caller, payload)
         return encode_record(await self._offer_here(submit, command, caller.node))
 
-    def execute(self, caller: Caller, payload: bytes, reply: Reply) -> None:
+    def execute(self, caller: PeerCaller, payload: bytes, reply: Reply) -> None:
         """Taker of Kind.EXECUTE: order a proposal if this node leads, and reply when it is applied here."""
         submit, command = self._read(caller, payload)
         if (result := self.result_of(submit.proposal)) is not None:
@@ -201,7 +201,7 @@ class Proposals:
             settled = partial(self._note_taken, reply)
             self._put(Offered(submit.proposal, command, len(submit.command), settled, submit.since))
 
-    def _read(self, caller: Caller, payload: bytes) -> tuple[Submit, AnyCommand]:
+    def _read(self, caller: PeerCaller, payload: bytes) -> tuple[Submit, AnyCommand]:
         """Read a proposal of another node; AuthenticityError if that node may not submit it."""
         submit = decode_submit(payload)
         sender = caller.node or NodeId("")

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import trio
 
 from node.model import Change, State
-from node.plan.leader.quota_usage import Usage
+from node.plan.leader.quota_usage import QuotaUsage
 from node.plan.leader.quotas import QuotaAlarm, alarms
 
 COUNT_AFTER = 5.0
@@ -19,7 +19,7 @@ class QuotaWatch:
     """The usage of this node's state.  Every member keeps it, so that a new leader knows it at once."""
 
     def __init__(self) -> None:
-        self.usage = Usage()
+        self.usage = QuotaUsage()
         self._behind, self._far_behind = trio.Event(), trio.Event()
 
     @property
@@ -40,7 +40,7 @@ class QuotaWatch:
         task_status.started()
         if self.usage.is_behind and (state := self.usage.state) is not None:
             # An earlier run may have stopped anywhere in the middle, so count everything again.
-            self.usage = Usage()
+            self.usage = QuotaUsage()
             self.note(state, ())
         while True:
             await self._behind.wait()

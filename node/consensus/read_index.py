@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.consensus.context import Context
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.consensus.context import ConsensusContext
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId
@@ -24,7 +24,7 @@ ASK_TIMEOUT = 2.0
 
 
 @dataclass(slots=True, eq=False)
-class Question:
+class PendingRead:
     """A read that waits for the index which the leader's core returns."""
 
     answered: trio.Event = field(default_factory=trio.Event)
@@ -39,11 +39,11 @@ class Question:
 class ReadIndex:
     """Both ends: reads on this node, and requests of followers to this node as the leader."""
 
-    context: Context
+    context: ConsensusContext
     _waiting: int = 0
-    _gathered: list[Question] = field(default_factory=list)
+    _gathered: list[PendingRead] = field(default_factory=list)
     """Questions for the core's next read index; they share one."""
-    _asked: dict[int, list[Question]] = field(default_factory=dict)
+    _asked: dict[int, list[PendingRead]] = field(default_factory=dict)
     _progressed: trio.Event = field(default_factory=trio.Event)
     """Set when an entry was applied or the leader has changed."""
 
@@ -65,7 +65,7 @@ class ReadIndex:
             "X-Corral-Read shows what this node knows"
         )
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.READ_INDEX."""
         index = await self._ask_here() if self.context.leader() == self.context.me else None
         if index is None:
@@ -105,7 +105,7 @@ class ReadIndex:
                 await progressed.wait()
 
     async def _ask_here(self) -> Index | None:
-        question = Question()
+        question = PendingRead()
         if not self._gathered:
             self.context.call(self._ask_core)
         self._gathered.append(question)

@@ -16,7 +16,7 @@ import msgspec
 import trio
 
 from node.commands import AnyCommand
-from node.consensus.context import Context
+from node.consensus.context import ConsensusContext
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.ports import NoRoomError, Storage, StoreFailedError
 from node.logs import tell_error
@@ -57,7 +57,7 @@ class Unreadable(msgspec.Struct, frozen=True):
 class Snapshots:
     """The snapshot on this node's disk, and the next one."""
 
-    context: Context
+    context: ConsensusContext
     storage: Storage
     offload: Offload
     now_ms: Callable[[], int]

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.consensus.context import Context
+from node.consensus.context import ConsensusContext
 from node.model import State
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.ports import Offload
 from node.state import DIGEST_FORMAT, state_digest
 from protocol.ids import Index, NodeId
@@ -36,7 +36,7 @@ log = logging.getLogger("corral.statecheck")
 
 
 @dataclass(slots=True, eq=False)
-class Wanted:
+class PendingDigest:
     """Waits until this node has applied exactly up to an index, for the digest of that state."""
 
     state: State | None = None
@@ -56,7 +56,7 @@ def pick_diverged(digests: Mapping[NodeId, str]) -> tuple[frozenset[NodeId], boo
 class StateCheck:
     """Both ends: digests of this node's state, and the comparison on the leader."""
 
-    context: Context
+    context: ConsensusContext
     offload: Offload
     replace: Callable[[NodeId], Awaitable[None]]
     """Replaces a member's state by the leader's; for the leader's own state it transfers leadership."""
@@ -64,7 +64,7 @@ class StateCheck:
     compared: Index = Index(0)  # noqa: RUF009
     """The last index at which all answers agreed."""
     _compared_at: float = 0.0
-    _wanted: dict[Index, Wanted] = field(default_factory=dict)
+    _wanted: dict[Index, PendingDigest] = field(default_factory=dict)
 
     def cut(self, entries: Sequence[Entry]) -> Sequence[Entry]:
         """Cut a batch at the next wanted index, so that the state at that index exists for a moment."""
@@ -80,7 +80,7 @@ class StateCheck:
             wanted.state = self.context.machine.state if index == self.context.machine.index else None
             wanted.reached.set()
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.DIGEST."""
         return (await self._take(decode_index(payload)) or "").encode()
 
@@ -141,7 +141,7 @@ class StateCheck:
         """Return the digest of the state at `index`; None if this node is past it or does not reach it in time."""
         if index < self.context.machine.index or (index not in self._wanted and len(self._wanted) >= MAX_WANTED):
             return None
-        wanted = self._wanted.setdefault(index, Wanted())
+        wanted = self._wanted.setdefault(index, PendingDigest())
         self.note_applied()
         with trio.move_on_after(ANSWER_TIMEOUT):
             await wanted.reached.wait()

@@ -27,7 +27,7 @@ HANG_UP_TIMEOUT = 5.0
 HANG_UP_GRACE = 0.5
 
 
-class Call(Protocol):
+class ClientCall(Protocol):
     """Runs a function of the client library in a thread."""
 
     def __call__(self, call: Callable[[Any], Any], /) -> Awaitable[Any]: ...
@@ -36,7 +36,7 @@ class Call(Protocol):
 class Streaming:
     """The streams of one Docker daemon."""
 
-    def __init__(self, url: str, call: Call, label: tuple[str, str]) -> None:
+    def __init__(self, url: str, call: ClientCall, label: tuple[str, str]) -> None:
         self._url = url
         self._call = call
         self._label = label
@@ -130,7 +130,7 @@ async def _read_stats(answer: RawAnswer) -> AsyncGenerator[Mapping[str, Any], No
 class DockerExec:
     """A command that runs in a container."""
 
-    def __init__(self, call: Call, exec_id: str, external_id: str, spec: ExecSpec, answer: RawAnswer) -> None:
+    def __init__(self, call: ClientCall, exec_id: str, external_id: str, spec: ExecSpec, answer: RawAnswer) -> None:
         self._call = call
         self._exec_id = exec_id
         self._external_id = external_id

@@ -10,7 +10,7 @@ from node.consensus.driver import Consensus, Transport
 from node.host.local_identity import LocalIdentity
 from node.joining.admission import Admission, Renewal, encode_renewal
 from node.joining.preflight import DAY_SECONDS, check_certificate
-from node.peers.credentials import Credentials
+from node.peers.credentials import TlsContexts
 from node.peers.link import LinkDownError, RequestFailedError
 from node.ports import Unavailable
 from protocol.errors import ProtocolError
@@ -43,7 +43,7 @@ class CertificateRenewal:
     consensus: Consensus
     transport: Transport
     admission: Admission
-    credentials: Credentials
+    credentials: TlsContexts
     now: Callable[[], float]
     _warn_again_at: float = 0.0
 

@@ -19,7 +19,7 @@ from node.commands import ClaimHost
 from node.consensus.driver import Consensus
 from node.host.local_identity import LocalIdentity
 from node.model import Host, RefusedError, host_of_node
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.plan.host.claims import CLAIMS_SINCE, explain_copy, judge_replies, remember
 from node.plan.host.troubles import Trouble
 from node.ports import Unavailable
@@ -175,7 +175,7 @@ class Claims:
                 log.warning("%s cannot be written: %s", self.path, error)
             await self.wakeup.wait(at_most=wait, settle=0.05)
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Answer the claim of another node, or of a copy of this one."""
         claim = decode_claim(payload)
         if claim.node == self.identity.current.node:

@@ -13,11 +13,11 @@ import trio
 
 from node.consensus.driver import Consensus, Transport
 from node.host.overlay_loop import OverlayLoop
-from node.joining.preflight import Target, ask_docker, check_certificate, merge_ways, probe_pair
+from node.joining.preflight import ProbeTarget, ask_docker, check_certificate, merge_ways, probe_pair
 from node.joining.probes import ProbeService
 from node.logs import tell_error
 from node.model import Host, host_of_node
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.engine_health import explain_engine, hosts_without_engine
 from node.plan.host.troubles import troubled_hosts
 from node.ports import Engine
@@ -92,7 +92,7 @@ class Doctor:
             findings += found[host.node]
         return tuple(findings)
 
-    async def answer_probe(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer_probe(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.PROBE."""
         host = host_of_node(self.consensus.state, caller.node) if caller.node else None
         if host is None:
@@ -195,11 +195,11 @@ class Doctor:
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
         return _named(host, (*merge_ways(mine.findings, reply.findings), clock))
 
-    def _target(self, host: Host) -> Target:
+    def _target(self, host: Host) -> ProbeTarget:
         member = self.consensus.members.get(host.node)
         address, port = (member.address, member.peer_port) if member else (host.address, host.peer_port)
         overlay_port = host.overlay_port if self.overlay_is_probed else None
-        return Target(host.name, address, port, overlay_port)
+        return ProbeTarget(host.name, address, port, overlay_port)
 
     def _key(self, nonce: bytes) -> bytes:
         return derive_probe_key(self.identity().gossip_key, nonce)

@@ -16,7 +16,7 @@ import trio
 from node.commands import ReportHealth
 from node.consensus.driver import Consensus
 from node.model import HealthCheck, RefusedError
-from node.plan.host.health_checks import FIRST_WAIT, Schedule, Target
+from node.plan.host.health_checks import FIRST_WAIT, CheckTarget, Schedule
 from node.ports import Unavailable
 from node.state.health import MAX_VERDICTS
 from node.state.health_rules import judge_status, read_request_line
@@ -114,7 +114,7 @@ class HealthChecks:
                 wait = min(schedule.next_due - trio.current_time(), at_most)
                 await self.wakeup.wait(at_most=max(wait, APART), apart=APART)
 
-    async def _check(self, schedule: Schedule, target: Target) -> None:
+    async def _check(self, schedule: Schedule, target: CheckTarget) -> None:
         fault = await self.ask(target.address, target.check)
         self._running -= 1
         if schedule.note(target, fault, trio.current_time()):

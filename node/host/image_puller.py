@@ -29,7 +29,7 @@ RETRY_AFTER = 1.0
 log = logging.getLogger("corral.images")
 
 
-class Replica(Protocol):
+class PullerReplica(Protocol):
     """The part of node.consensus.driver.Consensus that the puller needs."""
 
     @property
@@ -43,7 +43,7 @@ class Replica(Protocol):
 class ImagePuller:
     """The pull loop of this host."""
 
-    def __init__(self, me: NodeId, replica: Replica, engine: Engine, *, seal_private: bytes = b"") -> None:
+    def __init__(self, me: NodeId, replica: PullerReplica, engine: Engine, *, seal_private: bytes = b"") -> None:
         """`seal_private` opens the registry passwords for image pulls."""
         self._me = me
         self._replica = replica

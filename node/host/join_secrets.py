@@ -5,13 +5,13 @@ on it could make a token of its own.  Opened secrets stay in memory.
 """
 
 from collections.abc import Callable, Collection
-from typing import Protocol
 
 import trio
 
 from node.model import JoinToken, State
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.secret_keys import hosts_to_ask
+from node.ports import AsksPeers
 from node.sealing import open_key, open_secret, token_purpose
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
@@ -27,16 +27,10 @@ MAX_AT_ONCE = 100
 MAX_KNOWN = 1000
 
 
-class Asks(Protocol):
-    """The part of the peer link that this module needs."""
-
-    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
-
-
 class JoinSecrets:
     """The secrets of join tokens that this node has seen or opened."""
 
-    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: Asks) -> None:
+    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: AsksPeers) -> None:
         self._me = me
         self._seal_private = seal_private
         self._state = state
@@ -63,7 +57,7 @@ class JoinSecrets:
                     nursery.start_soon(self._learn, token)
                     await trio.lowlevel.checkpoint()
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.JOIN_SECRET: the secret of the token with this token id, empty if this host has no key."""
         await trio.lowlevel.checkpoint()
         tokens = self._state().tokens.values()

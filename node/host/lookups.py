@@ -19,18 +19,18 @@ from dns.upstream import Address, parse_server
 from dns.zone import NAMESERVER_ADDRESS
 from node.host.resolvers import parse_resolv_conf
 from node.logs import tell_error
-from node.model import Container, State, host_of_node
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.model import Container, host_of_node
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.lookup import (
     Lookup,
     LookupFailed,
-    Question,
+    LookupQuestion,
     Try,
     decode_lookup,
     decode_question,
     encode,
 )
-from node.ports import ContainerNetwork, EngineError
+from node.ports import AsksPeers, ContainerNetwork, EngineError, HasState
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -49,19 +49,6 @@ class FindsNetworks(Protocol):
     async def find_network(self, external_id: str) -> ContainerNetwork: ...
 
 
-class Asks(Protocol):
-    """The part of the peer link that this module needs."""
-
-    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
-
-
-class HasState(Protocol):
-    """What is needed of a replica."""
-
-    @property
-    def state(self) -> State: ...
-
-
 @dataclass(slots=True, eq=False)
 class Lookups:
     """Asks for this node's API, and for other hosts."""
@@ -69,7 +56,7 @@ class Lookups:
     me: NodeId
     replica: HasState
     engine: FindsNetworks
-    link: Asks
+    link: AsksPeers
     forwards_to: Callable[[], tuple[str, ...]] = tuple
     """Returns the resolvers of this host."""
     stand_in: str | None = None
@@ -82,13 +69,13 @@ class Lookups:
             raise LookupFailed(f"{container.name} is on no host")
         if host.node == self.me:
             return await self._ask_here(container.id, query)
-        payload = encode(Question(container.id, query))
+        payload = encode(LookupQuestion(container.id, query))
         try:
             return decode_lookup(await self.link.request(host.node, Kind.LOOKUP, payload, timeout=LOOKUP_TIMEOUT))
         except (LinkDownError, RequestFailedError, DecodeError) as error:
             raise LookupFailed(f"host {host.name}: {tell_error(error)}") from None
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.LOOKUP."""
         if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
             raise DecodeError("only hosts of the cluster may ask")

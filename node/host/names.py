@@ -54,7 +54,7 @@ class ZoneServer(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class Trouble:
+class NameTrouble:
     """Problems with this host's names, and the time until the next attempt."""
 
     why: str = ""
@@ -122,7 +122,7 @@ class Names:
     """When the server's status was last requested."""
     _zone: Zone | None = None
     _renderer: NameRenderer | None = None
-    _trouble: Trouble = field(default_factory=Trouble)
+    _trouble: NameTrouble = field(default_factory=NameTrouble)
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
     _ended: trio.Event = field(default_factory=trio.Event)

@@ -12,10 +12,11 @@ from hmac import compare_digest
 import msgspec
 import trio
 
-from node.host.join_secrets import MAX_ASKED, PATIENCE, Asks
+from node.host.join_secrets import MAX_ASKED, PATIENCE
 from node.model import SealedSecret, Secret, State, host_of_node
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.secret_keys import hosts_to_ask
+from node.ports import AsksPeers
 from node.sealing import file_purpose, open_bytes, open_key
 from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import NodeId
@@ -24,7 +25,7 @@ from protocol.messages import Kind
 EQUAL, DIFFERENT, UNKNOWN = b"=", b"!", b""
 
 
-class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
+class SecretQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
     """Has the sealed value itself: the host that is asked may not have applied the latest one yet."""
 
     uuid: str
@@ -35,7 +36,7 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_li
 class SecretComparer:
     """Compares for this node's API, and for other hosts."""
 
-    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: Asks) -> None:
+    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: AsksPeers) -> None:
         self._me = me
         self._seal_private = seal_private
         self._state = state
@@ -45,22 +46,22 @@ class SecretComparer:
         """Return whether the secret has this value, None if no host can tell now."""
         if row.secret is None:
             return False
-        question = Question(row.uuid, row.secret, sha256(value).digest())
+        question = SecretQuestion(row.uuid, row.secret, sha256(value).digest())
         answer = self._compare(question) or await self._ask_others(question)
         return None if answer == UNKNOWN else answer == EQUAL
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.COMPARE_SECRET."""
         await trio.lowlevel.checkpoint()
         if caller.node is None or host_of_node(self._state(), caller.node) is None:
             raise DecodeError("only hosts of the cluster may ask")
         try:
-            question = msgspec.msgpack.decode(payload, type=Question)
+            question = msgspec.msgpack.decode(payload, type=SecretQuestion)
         except (msgspec.MsgspecError, ValueError):
             raise DecodeError("not a question about a secret") from None
         return self._compare(question)
 
-    async def _ask_others(self, question: Question) -> bytes:
+    async def _ask_others(self, question: SecretQuestion) -> bytes:
         payload = msgspec.msgpack.encode(question)
         for host in hosts_to_ask(self._state(), question.secret, self._me)[:MAX_ASKED]:
             with suppress(LinkDownError, RequestFailedError):
@@ -69,7 +70,7 @@ class SecretComparer:
                     return answer
         return UNKNOWN
 
-    def _compare(self, question: Question) -> bytes:
+    def _compare(self, question: SecretQuestion) -> bytes:
         key = self._state().environment_keys.get(question.secret.key_id)
         if key is None:
             return UNKNOWN

@@ -5,15 +5,15 @@ Nothing of it is written to the Raft log.  Cached values have the time of their 
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from typing import Protocol
 
 import msgspec
 import trio
 
 from node.host.machine import Machine
 from node.model import Host
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.machine import SeenUsage, Usage, decode_usage, encode_usage
+from node.ports import AsksPeers
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -25,12 +25,6 @@ PATIENCE = 1.0
 MAX_ASKED = 100
 """Hosts that are asked at the same time: one page of them."""
 MAX_KNOWN = 10_000
-
-
-class Asks(Protocol):
-    """The part of the peer link that this module needs."""
-
-    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
 
 
 class _Asked(msgspec.Struct, frozen=True):
@@ -45,7 +39,7 @@ class Usages:
 
     me: NodeId
     machine: Machine
-    link: Asks
+    link: AsksPeers
     now_ms: Callable[[], int]
     _asked: dict[int, _Asked] = field(default_factory=dict)
     _under_way: dict[int, trio.Event] = field(default_factory=dict)
@@ -65,7 +59,7 @@ class Usages:
                 for host in due[:MAX_ASKED]:
                     nursery.start_soon(self._ask, host)
 
-    async def answer(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.USAGE."""
         return encode_usage(await self.machine.usage())
 

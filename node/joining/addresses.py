@@ -20,7 +20,7 @@ _NOT_UNDERLAY = ("lo", "docker", "br-", "veth", "corral", "virbr", "cni", "flann
 DEFAULT_MTU = 1500
 
 
-class Interface(msgspec.Struct, frozen=True):
+class HostInterface(msgspec.Struct, frozen=True):
     """A network interface."""
 
     name: str
@@ -40,7 +40,7 @@ class AddressUnclear(ValueError):
     """There is no usable address, or more than one; the message lists them and names the option to choose with."""
 
 
-def pick_advertise_address(interfaces: Iterable[Interface], wanted: str | None, *, overlay_network: str) -> Chosen:
+def pick_advertise_address(interfaces: Iterable[HostInterface], wanted: str | None, *, overlay_network: str) -> Chosen:
     """Return the wanted address, that of the wanted interface, or else the host's only usable address.
 
     Bridges, tunnels, link-local addresses and those of the overlay are used only if they are asked for.
@@ -64,7 +64,7 @@ def pick_advertise_address(interfaces: Iterable[Interface], wanted: str | None, 
     raise AddressUnclear(f"this host has {len(candidates)} addresses, choose one with --advertise: {_list(candidates)}")
 
 
-def _wanted(interfaces: tuple[Interface, ...], wanted: str) -> Chosen:
+def _wanted(interfaces: tuple[HostInterface, ...], wanted: str) -> Chosen:
     for interface in interfaces:
         if wanted in interface.addresses:
             return Chosen(wanted, interface.mtu)
@@ -88,7 +88,7 @@ def _is_underlay(text: str, overlay_network: str) -> bool:
     return not (address.is_loopback or address.is_link_local or address in ip_network(overlay_network))
 
 
-def _list(candidates: list[tuple[Interface, str]]) -> str:
+def _list(candidates: list[tuple[HostInterface, str]]) -> str:
     return ", ".join(
         f"{address} ({interface.name}{', default route' if interface.has_default_route else ''})"
         for interface, address in candidates
@@ -96,24 +96,24 @@ def _list(candidates: list[tuple[Interface, str]]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class KernelRoute:
     """An IPv4 route of the main table."""
 
     interface: str
     network: str
 
 
-def parse_routes(text: str) -> tuple[Route, ...]:
+def parse_routes(text: str) -> tuple[KernelRoute, ...]:
     """Return the routes of /proc/net/route."""
     rows = [line.split() for line in text.splitlines()[1:]]
-    return tuple(Route(row[0], f"{_quad(row[1])}/{int(row[7], 16).bit_count()}") for row in rows if len(row) >= 8)
+    return tuple(KernelRoute(row[0], f"{_quad(row[1])}/{int(row[7], 16).bit_count()}") for row in rows if len(row) >= 8)
 
 
 def _quad(little_endian_hex: str) -> str:
     return socket.inet_ntoa(struct.pack("<I", int(little_endian_hex, 16)))
 
 
-def find_overlaps(routes: Iterable[Route], network: str, *, ours: tuple[str, ...] = ()) -> tuple[str, ...]:
+def find_overlaps(routes: Iterable[KernelRoute], network: str, *, ours: tuple[str, ...] = ()) -> tuple[str, ...]:
     """Return as text the routes that overlap `network`, except those to the interfaces `ours`."""
     wanted = IPv4Network(network)
     return tuple(
@@ -123,18 +123,18 @@ def find_overlaps(routes: Iterable[Route], network: str, *, ours: tuple[str, ...
     )
 
 
-def local_routes() -> tuple[Route, ...]:
+def local_routes() -> tuple[KernelRoute, ...]:
     """Read this host's IPv4 routes."""
     return parse_routes(Path("/proc/net/route").read_text())
 
 
-def local_interfaces() -> tuple[Interface, ...]:
+def local_interfaces() -> tuple[HostInterface, ...]:
     """Read this host's interfaces and their addresses."""
     addresses: dict[str, list[str]] = {name: [] for _, name in socket.if_nameindex()}
     for name, address in (*_ipv4_addresses(), *_ipv6_addresses()):
         addresses.setdefault(name, []).append(address)
     default = {route.interface for route in local_routes() if route.network == "0.0.0.0/0"}
-    return tuple(Interface(name, tuple(found), _mtu(name), name in default) for name, found in addresses.items())
+    return tuple(HostInterface(name, tuple(found), _mtu(name), name in default) for name, found in addresses.items())
 
 
 def has_address(address: str) -> bool:

@@ -15,11 +15,11 @@ import trio
 from node.commands import AdmitHost, SealCaKey
 from node.config import VERSION
 from node.consensus.driver import Consensus, Transport
-from node.joining.preflight import PairReport, Target, probe_pair, target_of
+from node.joining.preflight import PairReport, ProbeTarget, probe_pair, target_of
 from node.joining.probes import ProbeService
 from node.logs import tell_error
 from node.model import AuditEntry, HostFacts, RefusedError, State, host_of_node
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.api_names import api_names
 from node.plan.facts import cluster_facts, join_entry
 from node.plan.leader import seals
@@ -36,7 +36,7 @@ from protocol.join import (
     JoinRefused,
     JoinReply,
     JoinRequest,
-    OverlayConfig,
+    OverlaySettings,
     PreflightReply,
     PreflightRequest,
     decode_join,
@@ -117,7 +117,7 @@ class Admission:
     limit: trio.Semaphore
     audit: Callable[[AuditEntry], None] = lambda entry: None
     """Called with an audit entry for each host that joined, and for each refused token."""
-    probe: Callable[[str, Target, bytes], Awaitable[PairReport]] = probe_pair
+    probe: Callable[[str, ProbeTarget, bytes], Awaitable[PairReport]] = probe_pair
 
     def join_info(self) -> bytes:
         """Return the body of GET /v1/join, which needs no token."""
@@ -137,7 +137,7 @@ class Admission:
         )
         return encode_join_info(info)
 
-    async def answer_preflight(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer_preflight(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Check the new host's facts, and probe its ports from here."""
         request = decode_join(payload)
         if not isinstance(request, PreflightRequest):
@@ -157,7 +157,7 @@ class Admission:
         log.info("pre-flight of %s at %s", request.facts.name, caller.address)
         return encode_join(PreflightReply(self.identity.name, findings, self.overlay_port))
 
-    async def answer_join(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer_join(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Forward a new host's request to the leader."""
         if self.consensus.is_leader:
             return await self.answer_admit(caller, payload)
@@ -169,7 +169,7 @@ class Admission:
         except (LinkDownError, RequestFailedError) as error:
             return encode_join(_no_leader(str(error)))
 
-    async def answer_admit(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer_admit(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Admit a host; only the leader can, for requests of its own and forwarded ones."""
         request = decode_join(payload)
         if not isinstance(request, JoinRequest):
@@ -183,7 +183,7 @@ class Admission:
         except ProtocolError as error:
             return encode_join(JoinRefused("bad_request", f"the certificate request is not good: {error}"))
 
-    async def answer_renew(self, caller: Caller, payload: bytes) -> bytes:
+    async def answer_renew(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Sign a new certificate for a member, which has shown its current one."""
         if caller.node is None or host_of_node(self.consensus.state, caller.node) is None:
             raise AuthenticityError("only members may renew their certificates")
@@ -234,7 +234,7 @@ class Admission:
             environment_name=environment.name,
             host_id=f"1h{done.id}",
             members=tuple(Endpoint(*address) for address in self._gossip_addresses()),
-            overlay=OverlayConfig(
+            overlay=OverlaySettings(
                 state.cluster.overlay_mode, state.cluster.overlay_network, request.facts.overlay_port
             ),
         )

@@ -45,7 +45,7 @@ from protocol.pki import (
 from protocol.raft.messages import Entry, EntryKind
 from protocol.raft.vocabulary import SavedState, bootstrap
 from protocol.seal import new_private_key, public_of
-from protocol.tokens import JoinToken, new_join_token, render_token, token_secret_hash
+from protocol.tokens import ParsedToken, new_join_token, render_token, token_secret_hash
 
 FIRST_KEY_ID = 1
 """The id that a new cluster gives to its first key of an environment."""
@@ -127,7 +127,7 @@ def bootstrap_cluster(
     return NewCluster(identity, render_token(token), admin_key)
 
 
-def _first_token(token: JoinToken, seal_key: bytes, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
+def _first_token(token: ParsedToken, seal_key: bytes, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
     """Make the first environment's key, and its join token, which is sealed to that key."""
     private, public = draw_key(rng)
     key = AddEnvironmentKey(

@@ -10,14 +10,14 @@ from typing import Protocol
 
 import trio
 
-from node.joining.preflight import AskVersion, Local, PairReport, Target, check_local, probe_pair
+from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, check_local, probe_pair
 from node.joining.probes import ProbeListener
 from node.peers.credentials import stranger_context
 from node.peers.outbox import NETWORK_ERRORS
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
 from protocol.errors import DecodeError, ProtocolError
-from protocol.join import Endpoint, Facts, Finding, JoinMessage, decode_join, encode_join
+from protocol.join import Endpoint, Finding, JoinFacts, JoinMessage, decode_join, encode_join
 from protocol.messages import Kind
 from protocol.pki import node_id_of
 from protocol.probe import ProbeKeys
@@ -71,10 +71,10 @@ class JoinHostIO:
         """Return a verified connection to the first member that answers; DecodeError when none does."""
         return await _connect(peers, ca_pem)
 
-    def listener(self, keys: ProbeKeys, facts: Facts, address: str) -> Listener:
+    def listener(self, keys: ProbeKeys, facts: JoinFacts, address: str) -> Listener:
         return ProbeListener(keys, peer_port=facts.peer_port, overlay_port=facts.overlay_port, address=address)
 
-    async def probe(self, me: str, target: Target, key: bytes) -> PairReport:
+    async def probe(self, me: str, target: ProbeTarget, key: bytes) -> PairReport:
         return await probe_pair(me, target, key)
 
     async def write(self, folder: DataFolder, identity: Identity) -> None:

@@ -18,7 +18,7 @@ import trio
 
 from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, ApiTls, Folders
 from node.joining.host_io import THIS_HOST, Conversation, JoinHostIO
-from node.joining.preflight import Local, PairReport, Target, ask_docker, merge_ways
+from node.joining.preflight import Local, PairReport, ProbeTarget, ask_docker, merge_ways
 from node.peers.outbox import NETWORK_ERRORS
 from node.ports import EngineVersion
 from node.store.errors import StoreFailedError
@@ -27,8 +27,8 @@ from protocol.admission import check_info, check_served_ca, proof_of, refusal_of
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId, new_node_id
 from protocol.join import (
-    Facts,
     Finding,
+    JoinFacts,
     JoinInfo,
     JoinRefused,
     JoinReply,
@@ -206,7 +206,7 @@ class _Attempt:
 
     joining: Joining
     node: NodeId
-    facts: Facts
+    facts: JoinFacts
     own: tuple[Finding, ...]
     """Findings that were already shown to the user."""
     now: Callable[[], float]
@@ -244,7 +244,7 @@ class _Attempt:
             raise JoinRefusedError(reply.message, reply.try_)
         if not isinstance(reply, PreflightReply):
             raise DecodeError("the member answered something else than a pre-flight")
-        target = Target(
+        target = ProbeTarget(
             reply.name,
             conversation.address,
             conversation.port,
@@ -309,7 +309,7 @@ async def _check_this_host(
     now: float,
     *,
     host_io: JoinHostIO = THIS_HOST,
-) -> tuple[Facts, tuple[Finding, ...]]:
+) -> tuple[JoinFacts, tuple[Finding, ...]]:
     """Return this host's facts, and the findings of the checks that need no other host."""
     overlay_port = joining.overlay_port or OVERLAY_PORTS[info.overlay_mode]
     in_use = joining.range_in_use(info.overlay_network) if joining.has_overlay else ()
@@ -333,7 +333,7 @@ async def _check_this_host(
     former = joining.leftovers.check(folders.data, is_joining=True) if joining.leftovers else None
     findings = (*findings, *((former,) if former else ()))
     _, version = await ask_docker(ask_version)
-    facts = Facts(
+    facts = JoinFacts(
         name=joining.name,
         node_id=node,
         version=VERSION,

@@ -23,7 +23,7 @@ from node.joining.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
 from node.logs import tell_error
 from node.ports import EngineVersion
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
-from protocol.join import Facts, Finding, KernelFeatures
+from protocol.join import Finding, JoinFacts, KernelFeatures
 
 if TYPE_CHECKING:
     from protocol.pki import Certificate
@@ -206,7 +206,7 @@ def judge_space(folder: str, free_bytes: int) -> Finding:
     return Finding("disk", "ok", detail)
 
 
-class Target(msgspec.Struct, frozen=True):
+class ProbeTarget(msgspec.Struct, frozen=True):
     """The host to probe."""
 
     name: str
@@ -229,13 +229,13 @@ class PairReport(msgspec.Struct, frozen=True):
     path_mtu: int | None
 
 
-def target_of(facts: Facts) -> Target:
+def target_of(facts: JoinFacts) -> ProbeTarget:
     """Return the joining host as a target for the member's probes."""
     mtu = facts.underlay_mtu or 1500
-    return Target(facts.name, facts.advertise, facts.peer_port, facts.overlay_port, mtu, is_listening=True)
+    return ProbeTarget(facts.name, facts.advertise, facts.peer_port, facts.overlay_port, mtu, is_listening=True)
 
 
-async def probe_pair(me: str, target: Target, key: bytes, *, timeout: float = 2.0) -> PairReport:
+async def probe_pair(me: str, target: ProbeTarget, key: bytes, *, timeout: float = 2.0) -> PairReport:
     """Probe all ports of `target` at the same time; `target` must already expect `key`."""
     found: dict[str, Finding] = {}
     mtus: list[int | None] = [None]
@@ -263,7 +263,7 @@ async def probe_pair(me: str, target: Target, key: bytes, *, timeout: float = 2.
     return PairReport(tuple(found[each] for each in ("tcp", "udp", "overlay", "mtu") if each in found), mtus[0])
 
 
-def _judge_port(me: str, target: Target, what: str, kind: str, port: int, got: Reached) -> Finding:
+def _judge_port(me: str, target: ProbeTarget, what: str, kind: str, port: int, got: Reached) -> Finding:
     check = f"{what} {kind} {port}"
     if got.seconds is not None:
         return Finding(check, "ok", f"{me} → {target.name}, {got.seconds * 1000:.1f} ms")

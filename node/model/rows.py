@@ -19,7 +19,7 @@ from node.model.pull_tasks import PullTask
 from node.model.results import Result
 from node.model.row import Row
 from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential, SealedSecret, Secret
-from node.model.upgrade import LaunchVersion, Restart, Succession, Upgrade
+from node.model.upgrade import LaunchVersion, RollingRestart, Succession, Upgrade
 from protocol.ids import NodeId
 
 DEFAULT_ENVIRONMENT_ID = 5
@@ -296,7 +296,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
     succession: Annotated[Succession | None, Since(3)] = None
     """The same for an upgrade to another service."""
-    restart: Annotated[Restart | None, Since(3)] = None
+    restart: Annotated[RollingRestart | None, Since(3)] = None
     """The restart in progress."""
 
 

@@ -58,7 +58,7 @@ class Succession(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=T
     """That of the service when it began, for a rollback."""
 
 
-class Restart(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class RollingRestart(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A restart of a service in batches."""
 
     at: int

@@ -12,7 +12,7 @@ from typing import Any
 
 from pyroute2 import IPRoute, NetlinkError
 
-from node.plan.host.overlay_model import MARK, Address, Forwarding, Link, Neighbour, Route, Vxlan
+from node.plan.host.overlay_model import MARK, Forwarding, Interface, InterfaceAddress, Neighbour, Route, Vxlan
 from node.plan.host.overlay_steps import CreateTunnel, PutRoute
 
 IFF_UP = 0x1
@@ -32,17 +32,17 @@ ETHTOOL_GTXCSUM = 0x16
 ETHTOOL_STXCSUM = 0x17
 
 
-def read_links(netlink: IPRoute) -> dict[int, Link]:
+def read_links(netlink: IPRoute) -> dict[int, Interface]:
     """Return the links by index."""
     return {message["index"]: _parse_link(message) for message in netlink.get_links()}
 
 
-def _parse_link(message: Any) -> Link:
+def _parse_link(message: Any) -> Interface:
     about = message.get_attr("IFLA_LINKINFO")
     kind = (about.get_attr("IFLA_INFO_KIND") if about else None) or ""
     name = message.get_attr("IFLA_IFNAME")
     is_vxlan = kind == "vxlan"
-    return Link(
+    return Interface(
         name=name,
         kind=kind,
         mtu=message.get_attr("IFLA_MTU"),
@@ -63,15 +63,15 @@ def _parse_vxlan(fields: Any) -> Vxlan:
     )
 
 
-def read_addresses(netlink: IPRoute, links: dict[int, Link]) -> Iterator[Address]:
+def read_addresses(netlink: IPRoute, links: dict[int, Interface]) -> Iterator[InterfaceAddress]:
     """Return the IPv4 addresses."""
     for message in netlink.get_addr(family=socket.AF_INET):
         if link := links.get(message["index"]):
             address = message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS")
-            yield Address(link.name, address, message["prefixlen"], message.get_attr("IFA_LABEL") or "")
+            yield InterfaceAddress(link.name, address, message["prefixlen"], message.get_attr("IFA_LABEL") or "")
 
 
-def read_routes(netlink: IPRoute, links: dict[int, Link]) -> Iterator[Route]:
+def read_routes(netlink: IPRoute, links: dict[int, Interface]) -> Iterator[Route]:
     """Return the IPv4 routes of the main table; of a multipath route, the first path."""
     for message in netlink.get_routes(family=socket.AF_INET, table=MAIN_TABLE):
         out = message.get_attr("RTA_OIF")
@@ -145,13 +145,13 @@ def remove_link(netlink: IPRoute, name: str) -> None:
         netlink.link("del", index=index)
 
 
-def put_address(netlink: IPRoute, address: Address) -> None:
+def put_address(netlink: IPRoute, address: InterfaceAddress) -> None:
     """Add an address."""
     index = index_of(netlink, address.link)
     netlink.addr("replace", index=index, address=address.address, prefixlen=address.prefix, label=address.label)
 
 
-def remove_address(netlink: IPRoute, address: Address) -> None:
+def remove_address(netlink: IPRoute, address: InterfaceAddress) -> None:
     """Remove an address."""
     index = index_of(netlink, address.link)
     netlink.addr("del", index=index, address=address.address, prefixlen=address.prefix)

@@ -25,7 +25,7 @@ from node.plan.host.overlay_model import (
     TUNNELS,
     Facts,
     Findings,
-    Link,
+    Interface,
     OverlayConfig,
     OverlayReport,
     Vxlan,
@@ -280,15 +280,15 @@ def _greet_peers(config: OverlayConfig) -> None:
     wireguard.nudge(peer.gateway for peer in config.peers)
 
 
-def _any_tunnel(links: Iterable[Link]) -> str:
+def _any_tunnel(links: Iterable[Interface]) -> str:
     return next((link.name for link in links if link.mark == MARK or link.name in TUNNELS.values()), "")
 
 
-def _read_wireguard(tunnel: Link | None) -> WireGuard | None:
+def _read_wireguard(tunnel: Interface | None) -> WireGuard | None:
     match kind_in_use(tunnel), tunnel:
-        case "wireguard kernel", Link(name=name):
+        case "wireguard kernel", Interface(name=name):
             return wireguard.read_kernel(name)
-        case "wireguard-go", Link(name=name):
+        case "wireguard-go", Interface(name=name):
             return wireguard.read_process(name)
     return None
 

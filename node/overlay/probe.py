@@ -17,10 +17,10 @@ from node.overlay import firewall, netlink
 from node.plan.host.overlay_model import (
     MARK,
     ROUTE_PROTOCOL,
-    Address,
     Conflict,
     Findings,
-    Link,
+    Interface,
+    InterfaceAddress,
     Route,
     Underlay,
     overlaps,
@@ -53,7 +53,9 @@ def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str
     )
 
 
-def find_conflicts(network: str, addresses: list[Address], routes: list[Route], own: set[str]) -> Iterator[Conflict]:
+def find_conflicts(
+    network: str, addresses: list[InterfaceAddress], routes: list[Route], own: set[str]
+) -> Iterator[Conflict]:
     """Return addresses and routes that overlap `network`, except default routes and halves of one."""
     for address in addresses:
         held = str(IPv4Network((address.address, address.prefix), strict=False))
@@ -65,7 +67,9 @@ def find_conflicts(network: str, addresses: list[Address], routes: list[Route], 
             yield Conflict(f"route by {route.link or route.kind}", route.dst, route.link, _is_wider(route.dst, network))
 
 
-def find_underlays(network: str, addresses: list[Address], links: dict[str, Link], own: set[str]) -> Iterator[Underlay]:
+def find_underlays(
+    network: str, addresses: list[InterfaceAddress], links: dict[str, Interface], own: set[str]
+) -> Iterator[Underlay]:
     """Return the addresses that other hosts may reach: on links that are up, neither loopback nor link-local."""
     for address in addresses:
         link = links[address.link]

@@ -15,7 +15,7 @@ def server_name(node: NodeId) -> str:
     return f"{node}.{NODE_DOMAIN}"
 
 
-class Credentials:
+class TlsContexts:
     """The server and client contexts of a member."""
 
     def __init__(self, *, key_and_certificate: Path, ca_pem: str) -> None:

@@ -24,8 +24,8 @@ from protocol.probe import ProbeKeys, is_probe
 from protocol.seal import NONCE_BYTES, Keyring, open_datagram, seal_datagram
 from protocol.swim.core import Swim, SwimOutput
 from protocol.swim.events import Event, MemberForgotten
-from protocol.swim.members import Member
-from protocol.swim.messages import Address, Meta, State
+from protocol.swim.members import GossipMember
+from protocol.swim.messages import Address, MemberState, Meta
 from protocol.swim.probe import Watched
 from protocol.swim.timing import SwimTiming
 
@@ -35,7 +35,12 @@ DRAIN = 8
 RESTART_PAUSE = 1.0
 """Seconds before a failed core is replaced."""
 
-_STATUS: Mapping[State, str] = {State.ALIVE: "alive", State.SUSPECT: "suspect", State.DEAD: "dead", State.LEFT: "left"}
+_STATUS: Mapping[MemberState, str] = {
+    MemberState.ALIVE: "alive",
+    MemberState.SUSPECT: "suspect",
+    MemberState.DEAD: "dead",
+    MemberState.LEFT: "left",
+}
 
 log = logging.getLogger("corral.gossip")
 
@@ -192,7 +197,7 @@ class Gossip:
         notify(self._listeners, event)
 
 
-def _view(member: Member) -> MemberView:
+def _view(member: GossipMember) -> MemberView:
     meta = member.meta
     return MemberView(
         node=member.node,

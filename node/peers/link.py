@@ -19,7 +19,7 @@ import trio
 
 from node.error_groups import first_error, flatten
 from node.peers.channel import Channel
-from node.peers.credentials import Credentials, server_name
+from node.peers.credentials import TlsContexts, server_name
 from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
 from node.peers.outbox import NETWORK_ERRORS, Outbox
 from node.ports import Unavailable
@@ -70,7 +70,7 @@ class RequestFailedError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Caller:
+class PeerCaller:
     """The sender of a frame: a member, known by its certificate, or a stranger (`node` is None)."""
 
     node: NodeId | None
@@ -97,14 +97,14 @@ class _Deferred:
             await self.fewer.wait()
 
 
-Handler = Callable[[Caller, bytes], Awaitable[bytes]]
+Handler = Callable[[PeerCaller, bytes], Awaitable[bytes]]
 """Returns the reply to a request."""
 
 Reply = Callable[[bytes], None]
-Taker = Callable[[Caller, bytes, Reply], None]
+Taker = Callable[[PeerCaller, bytes, Reply], None]
 """Takes a request and replies later, without a task of its own; raises ProtocolError to refuse it."""
 
-Streamer = Callable[[Caller, bytes, Channel], Awaitable[None]]
+Streamer = Callable[[PeerCaller, bytes, Channel], Awaitable[None]]
 """Serves a connection that has become a stream, until the stream ends."""
 
 Resolve = Callable[[NodeId], tuple[str, int] | None]
@@ -130,7 +130,7 @@ class _Peer:
 class Link:
     """Serves the peer port, and keeps a connection to each peer that this node sends to."""
 
-    def __init__(self, credentials: Credentials, invalid_inputs: InvalidInputLog | None = None) -> None:
+    def __init__(self, credentials: TlsContexts, invalid_inputs: InvalidInputLog | None = None) -> None:
         self._credentials = credentials
         self._invalid_inputs = invalid_inputs or InvalidInputLog()
         self._handlers: dict[int, Handler] = {}
@@ -402,7 +402,7 @@ class Link:
             if not self._unknown[address]:
                 del self._unknown[address]
 
-    async def _serve_caller(self, caller: Caller, channel: Channel) -> None:
+    async def _serve_caller(self, caller: PeerCaller, channel: Channel) -> None:
         if caller.node is None:
             await self._serve_stranger(caller, channel)
             return
@@ -428,7 +428,7 @@ class Link:
                 if opening is None:  # The end of a stream does not mean that its node is lost.
                     self._on_lost(caller.node)
 
-    def _why_refused(self, caller: Caller, node: NodeId) -> bytes | None:
+    def _why_refused(self, caller: PeerCaller, node: NodeId) -> bytes | None:
         """Return the reply to a node whose messages are refused, or None if they are accepted."""
         if not self._may_speak(node):
             return REFUSAL
@@ -436,7 +436,7 @@ class Link:
         is_elsewhere = None not in (known, caller.environment_id) and known != caller.environment_id
         return ELSEWHERE if is_elsewhere else None
 
-    async def _serve_stranger(self, caller: Caller, channel: Channel) -> None:
+    async def _serve_stranger(self, caller: PeerCaller, channel: Channel) -> None:
         if self._strangers.total() >= MAX_STRANGERS or self._strangers[caller.address] >= MAX_STRANGERS_PER_ADDRESS:
             return
         self._strangers[caller.address] += 1
@@ -448,7 +448,7 @@ class Link:
             if not self._strangers[caller.address]:
                 del self._strangers[caller.address]
 
-    async def _read_requests(self, caller: Caller, channel: Channel, reader: FrameReader) -> Frame | None:
+    async def _read_requests(self, caller: PeerCaller, channel: Channel, reader: FrameReader) -> Frame | None:
         """Answer requests until the connection ends; return the frame that turns it into a stream, if one comes."""
         outbox, deferred = Outbox(), _Deferred()
         limit = trio.Semaphore(REQUESTS_AT_ONCE)
@@ -479,7 +479,7 @@ class Link:
             nursery.cancel_scope.cancel()
         return None
 
-    def _take(self, taker: Taker, caller: Caller, frame: Frame, outbox: Outbox, deferred: "_Deferred") -> None:
+    def _take(self, taker: Taker, caller: PeerCaller, frame: Frame, outbox: Outbox, deferred: "_Deferred") -> None:
         """Pass a request to its taker, which replies later."""
         number = frame.number
 
@@ -496,7 +496,7 @@ class Link:
             deferred.give_back()
             outbox.put(encode_frame(Frame(Kind.FAILED, number, str(error).encode())))
 
-    async def _answer(self, caller: Caller, frame: Frame, outbox: Outbox, limit: trio.Semaphore) -> None:
+    async def _answer(self, caller: PeerCaller, frame: Frame, outbox: Outbox, limit: trio.Semaphore) -> None:
         """Answer one request; `limit` is released when the reply is queued."""
         try:
             kind, payload = await self._reply_to(caller, frame)
@@ -504,7 +504,7 @@ class Link:
         finally:
             limit.release()
 
-    async def _reply_to(self, caller: Caller, frame: Frame) -> tuple[Kind, bytes]:
+    async def _reply_to(self, caller: PeerCaller, frame: Frame) -> tuple[Kind, bytes]:
         handler = self._handlers.get(frame.kind)
         if handler is None or (caller.node is None and frame.kind not in OPEN_TO_STRANGERS):
             self._note_unknown(caller, frame)
@@ -523,7 +523,7 @@ class Link:
             log.exception("a request of kind %d from %s failed", frame.kind, caller.address)
             return Kind.FAILED, b"the request failed; see this node's log"
 
-    def _note_unknown(self, caller: Caller, frame: Frame) -> None:
+    def _note_unknown(self, caller: PeerCaller, frame: Frame) -> None:
         """Count a frame of an unknown kind, perhaps from a later release; the connection stays open."""
         why = f"a frame of kind {frame.kind}"
         self._invalid_inputs.note(InvalidInput.KIND, caller.address, why, trio.current_time())
@@ -543,11 +543,11 @@ def _address_of(tcp: trio.SocketStream) -> str:
     return "a closed connection"
 
 
-def identify(certificate: bytes | None, address: str) -> Caller:
+def identify(certificate: bytes | None, address: str) -> PeerCaller:
     """Return the caller that a verified certificate belongs to."""
     if not certificate:
-        return Caller(None, address)
-    return Caller(node_id_of(certificate), address, environment_of(certificate))
+        return PeerCaller(None, address)
+    return PeerCaller(node_id_of(certificate), address, environment_of(certificate))
 
 
 def _drain(peer: _Peer) -> None:

@@ -68,7 +68,7 @@ class Lines(_Record, frozen=True, tag=1):
     lines: tuple[LogLine, ...]
 
 
-class Output(_Record, frozen=True, tag=2):
+class ExecOutput(_Record, frozen=True, tag=2):
     """Output of a command; `kind` is node.ports.BOTH, OUT or ERR."""
 
     kind: int
@@ -113,7 +113,7 @@ class Credit(_Record, frozen=True, tag=8):
     messages: int
 
 
-StreamMessage = Lines | Output | Input | InputEnd | Resize | Stats | Ended
+StreamMessage = Lines | ExecOutput | Input | InputEnd | Resize | Stats | Ended
 _AnyMessage = StreamMessage | Credit
 
 _encoder = msgspec.msgpack.Encoder()

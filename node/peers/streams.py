@@ -15,9 +15,9 @@ import msgspec
 import trio
 
 from node.error_groups import first_error
-from node.model import Container, Host, State, host_of_node
+from node.model import Container, Host, host_of_node
 from node.peers.channel import Channel
-from node.peers.link import Caller, LinkDownError, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
 from node.peers.stream_ends import (
     MAX_FRAME_BYTES,
@@ -29,9 +29,9 @@ from node.peers.stream_ends import (
 )
 from node.peers.stream_messages import (
     Ended,
+    ExecOutput,
     Input,
     InputEnd,
-    Output,
     ReachDocker,
     ReachPort,
     ReadLog,
@@ -45,7 +45,7 @@ from node.peers.stream_messages import (
 )
 from node.plan import docker_access
 from node.plan.host.stats import Row, container_row, host_row
-from node.ports import BOTH, Connection, EngineError, ExecSession, ExecSpec, StreamingEngine
+from node.ports import BOTH, Connection, EngineError, ExecSession, ExecSpec, HasState, StreamingEngine
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -60,13 +60,6 @@ FAREWELL_TIMEOUT = 5.0
 
 class StreamFailed(Exception):
     """The stream cannot be opened: the host is unreachable or refuses.  The text is for people."""
-
-
-class HasState(Protocol):
-    """What is needed of a replica."""
-
-    @property
-    def state(self) -> State: ...
 
 
 class HasLink(Protocol):
@@ -129,7 +122,7 @@ class Streams:
                 ours.close()
                 nursery.cancel_scope.cancel()
 
-    async def serve(self, caller: Caller, payload: bytes, channel: Channel) -> None:
+    async def serve(self, caller: PeerCaller, payload: bytes, channel: Channel) -> None:
         """Serve a connection that another host turned into a stream; never raises for its input."""
         with suppress(*NETWORK_ERRORS):
             try:
@@ -233,7 +226,7 @@ class Streams:
         async with self.engine.exec(external_id, spec) as session, trio.open_nursery() as nursery:
             nursery.start_soon(_pass_input, stream, session, nursery.cancel_scope, session.resize)
             while (output := await session.receive()) is not None:
-                await stream.send(Output(*output))
+                await stream.send(ExecOutput(*output))
             ended = Ended(await session.exit_code())
             nursery.cancel_scope.cancel()
         return ended
@@ -304,7 +297,7 @@ async def _pass_both_ways(connection: Connection, stream: StreamEnd) -> Ended:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_pass_input, stream, connection, nursery.cancel_scope)
         while data := await connection.receive():
-            await stream.send(Output(BOTH, data))
+            await stream.send(ExecOutput(BOTH, data))
         nursery.cancel_scope.cancel()
     return Ended()
 

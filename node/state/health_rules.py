@@ -43,7 +43,7 @@ def check_health_check(launch: LaunchConfig) -> None:
         raise RefusedError("InvalidOption", message, "healthCheck")
 
 
-class Question(msgspec.Struct, frozen=True):
+class HealthRequest(msgspec.Struct, frozen=True):
     """What an HTTP check sends."""
 
     method: str
@@ -58,7 +58,7 @@ class Question(msgspec.Struct, frozen=True):
         return "".join(f"{line}\r\n" for line in (*lines, "Connection: close", "")).encode()
 
 
-def read_request_line(text: str) -> Question | None:
+def read_request_line(text: str) -> HealthRequest | None:
     """Read a request line as HAProxy did: `GET /ping`, `GET "/ping" "HTTP/1.0"`, or with headers behind
     `HTTP/1.1`, each after `\\r\\n` in letters and with `\\ ` for a space.  Return None if it is none."""
     request, *headers = text.replace("\\ ", "\0").split("\\r\\n")
@@ -72,7 +72,7 @@ def read_request_line(text: str) -> Question | None:
     if version not in ("HTTP/1.0", "HTTP/1.1"):
         return None
     plain = words[1].replace("\0", "%20")
-    return Question(
+    return HealthRequest(
         words[0].upper(), plain, "HTTP/1.1" if version == "HTTP/1.1" else "HTTP/1.0", tuple(filter(None, told))
     )
 

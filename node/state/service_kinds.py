@@ -7,7 +7,7 @@ import msgspec
 from node.model import LaunchConfig, ServiceKind
 
 
-class Kind(msgspec.Struct, frozen=True):
+class KindTraits(msgspec.Struct, frozen=True):
     """One kind."""
 
     label: str
@@ -15,9 +15,9 @@ class Kind(msgspec.Struct, frozen=True):
     has_containers: bool
 
 
-KINDS: Mapping[ServiceKind, Kind] = {
-    "service": Kind("service", has_containers=True),
-    "dnsService": Kind("alias", has_containers=False),
+KINDS: Mapping[ServiceKind, KindTraits] = {
+    "service": KindTraits("service", has_containers=True),
+    "dnsService": KindTraits("alias", has_containers=False),
 }
 NO_LAUNCH = LaunchConfig(image_uuid="")
 """The launch config of what has no containers."""

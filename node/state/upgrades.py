@@ -28,7 +28,7 @@ from node.model import (
     Done,
     Host,
     RefusedError,
-    Restart,
+    RollingRestart,
     Service,
     Sidekick,
     StackFiles,
@@ -189,7 +189,7 @@ def restart_service(txn: Txn, command: RestartService) -> Done:
     refuse_without_containers(row.name, row.kind)
     _check_pace(row, command)
     done = move_service(txn, row, "restart")
-    restart = Restart(batch_size=command.batch_size, interval_ms=command.interval_ms, at=txn.at)
+    restart = RollingRestart(batch_size=command.batch_size, interval_ms=command.interval_ms, at=txn.at)
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], restart=restart))
     return done
 

@@ -12,8 +12,8 @@ from protocol.swim.events import (
     MemberSuspected,
     MemberUpdated,
 )
-from protocol.swim.members import MAX_MEMBERS, Member
-from protocol.swim.messages import GOSSIP_KIND, MAX_DATAGRAM_BYTES, Address, Meta, State
+from protocol.swim.members import MAX_MEMBERS, GossipMember
+from protocol.swim.messages import GOSSIP_KIND, MAX_DATAGRAM_BYTES, Address, MemberState, Meta
 from protocol.swim.timing import SwimTiming
 
 __all__ = [
@@ -23,17 +23,17 @@ __all__ = [
     "Address",
     "Datagram",
     "Event",
-    "Member",
+    "GossipMember",
     "MemberCleared",
     "MemberDied",
     "MemberForgotten",
     "MemberJoined",
     "MemberLeft",
     "MemberRevived",
+    "MemberState",
     "MemberSuspected",
     "MemberUpdated",
     "Meta",
-    "State",
     "Swim",
     "SwimOutput",
     "SwimTiming",

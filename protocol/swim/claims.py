@@ -25,16 +25,16 @@ from protocol.swim.events import (
     MemberUpdated,
 )
 from protocol.swim.health import LocalHealth
-from protocol.swim.members import Member, MemberTable
+from protocol.swim.members import GossipMember, MemberTable
 from protocol.swim.messages import (
     MAX_INCARNATION,
     Alive,
     Claim,
     Dead,
     Left,
+    MemberState,
     Meta,
     Record,
-    State,
     Suspect,
     encode_message,
 )
@@ -57,7 +57,7 @@ MAX_EVENTS: Final = 16384
 class Membership:
     """The member table with its suspicions and broadcasts."""
 
-    def __init__(self, mine: Member, timing: SwimTiming, health: LocalHealth) -> None:
+    def __init__(self, mine: GossipMember, timing: SwimTiming, health: LocalHealth) -> None:
         self.table = MemberTable(mine)
         self.timing = timing
         self.health = health
@@ -77,7 +77,7 @@ class Membership:
     def my_claim(self) -> Alive | Left:
         """Return our claim about ourselves."""
         mine = self.table.mine
-        if mine.state is State.LEFT:
+        if mine.state is MemberState.LEFT:
             return Left(mine.node, mine.incarnation)
         return Alive(mine.node, mine.incarnation, mine.meta)
 
@@ -87,14 +87,14 @@ class Membership:
         if row is None or node == self.table.me:
             return None
         match row.state:
-            case State.SUSPECT:
+            case MemberState.SUSPECT:
                 suspicion = self.suspicions.get(node)
                 return Suspect(node, row.incarnation, suspicion.accuser if suspicion else self.table.me)
-            case State.DEAD:
+            case MemberState.DEAD:
                 return Dead(node, row.incarnation, self.table.me)
-            case State.LEFT:
+            case MemberState.LEFT:
                 return Left(node, row.incarnation)
-            case State.ALIVE:
+            case MemberState.ALIVE:
                 return None
 
     def handle(self, claim: Claim, now: float) -> bool:
@@ -120,14 +120,14 @@ class Membership:
         """
         node, incarnation = record.node, record.incarnation
         match record.state:
-            case State.ALIVE:
+            case MemberState.ALIVE:
                 return self.handle(Alive(node, incarnation, record.meta), now)
-            case State.SUSPECT:
+            case MemberState.SUSPECT:
                 behind = self.handle(Alive(node, incarnation, record.meta), now)
                 return self.handle(Suspect(node, incarnation, teller), now) or behind
-            case State.DEAD:
+            case MemberState.DEAD:
                 return self.handle(Dead(node, incarnation, teller), now)
-            case State.LEFT:
+            case MemberState.LEFT:
                 return self.handle(Left(node, incarnation), now)
 
     def accuse(self, node: NodeId, now: float) -> None:
@@ -145,8 +145,8 @@ class Membership:
     def leave(self, now: float) -> None:
         """Announce that we leave; later claims about us do not matter."""
         mine = self.table.mine
-        if mine.state is not State.LEFT:
-            self._set(replace(mine, state=State.LEFT, changed_at=now))
+        if mine.state is not MemberState.LEFT:
+            self._set(replace(mine, state=MemberState.LEFT, changed_at=now))
 
     def expire(self, now: float) -> None:
         """Declare members dead whose suspicion has ended."""
@@ -189,7 +189,7 @@ class Membership:
 
     def _handle_about_us(self, claim: Claim, now: float) -> bool:
         mine = self.table.mine
-        if mine.state is State.LEFT:
+        if mine.state is MemberState.LEFT:
             return not isinstance(claim, Left)
         match claim:
             case Alive(incarnation=theirs, meta=meta):
@@ -209,26 +209,26 @@ class Membership:
     def _handle_alive(self, claim: Alive, now: float) -> None:
         row = self.table.rows.get(claim.node)
         if row is None:
-            self._admit(Member(claim.node, claim.meta, State.ALIVE, claim.incarnation, now))
+            self._admit(GossipMember(claim.node, claim.meta, MemberState.ALIVE, claim.incarnation, now))
             return
-        if not row.yields_to(State.ALIVE, claim.incarnation):
+        if not row.yields_to(MemberState.ALIVE, claim.incarnation):
             return
-        changed_at = row.changed_at if row.state is State.ALIVE else now
-        fresh = Member(claim.node, claim.meta, State.ALIVE, claim.incarnation, changed_at)
+        changed_at = row.changed_at if row.state is MemberState.ALIVE else now
+        fresh = GossipMember(claim.node, claim.meta, MemberState.ALIVE, claim.incarnation, changed_at)
         self._set(fresh)
         match row.state:
-            case State.SUSPECT:
+            case MemberState.SUSPECT:
                 self._tell(MemberCleared(fresh))
-            case State.DEAD:
+            case MemberState.DEAD:
                 self._tell(MemberRevived(fresh))
-            case State.LEFT:
+            case MemberState.LEFT:
                 self._tell(MemberJoined(fresh))
-            case State.ALIVE:
+            case MemberState.ALIVE:
                 pass
         if row.meta != claim.meta and not row.is_gone:
             self._tell(MemberUpdated(fresh))
 
-    def _admit(self, member: Member) -> None:
+    def _admit(self, member: GossipMember) -> None:
         if not self._has_place(member.node):
             return
         if self.table.is_full():
@@ -259,16 +259,16 @@ class Membership:
             running.hastened = running.hastened or hastened
             if running.confirm(claim.accuser, self.timing.confirmations):
                 self.queue.put(claim.node, encode_message(claim))
-        elif row.yields_to(State.SUSPECT, claim.incarnation):
-            fresh = Member(claim.node, row.meta, State.SUSPECT, claim.incarnation, now)
+        elif row.yields_to(MemberState.SUSPECT, claim.incarnation):
+            fresh = GossipMember(claim.node, row.meta, MemberState.SUSPECT, claim.incarnation, now)
             self._set(fresh, claim)
             self.suspicions[claim.node] = Suspicion(claim.incarnation, claim.accuser, now, hastened=hastened)
-            if row.state is State.ALIVE:
+            if row.state is MemberState.ALIVE:
                 self._tell(MemberSuspected(fresh))
 
     def _handle_dead(self, claim: Dead, now: float) -> None:
         row = self.table.rows.get(claim.node)
-        if row is None or not row.yields_to(State.DEAD, claim.incarnation):
+        if row is None or not row.yields_to(MemberState.DEAD, claim.incarnation):
             return
         if row.is_gone:
             self._die(row, claim, now)
@@ -279,22 +279,24 @@ class Membership:
         if is_news:
             self.queue.put(claim.node, encode_message(claim))
 
-    def _die(self, row: Member, claim: Dead, now: float) -> None:
-        fresh = Member(row.node, row.meta, State.DEAD, claim.incarnation, row.changed_at if row.is_gone else now)
+    def _die(self, row: GossipMember, claim: Dead, now: float) -> None:
+        fresh = GossipMember(
+            row.node, row.meta, MemberState.DEAD, claim.incarnation, row.changed_at if row.is_gone else now
+        )
         self._set(fresh, claim)
         if not row.is_gone:
             self._tell(MemberDied(fresh))
 
     def _handle_left(self, claim: Left, now: float) -> None:
         row = self.table.rows.get(claim.node)
-        if row is None or not row.yields_to(State.LEFT, claim.incarnation):
+        if row is None or not row.yields_to(MemberState.LEFT, claim.incarnation):
             return
-        fresh = Member(row.node, row.meta, State.LEFT, claim.incarnation, now)
+        fresh = GossipMember(row.node, row.meta, MemberState.LEFT, claim.incarnation, now)
         self._set(fresh, claim)
-        if row.state is not State.LEFT:
+        if row.state is not MemberState.LEFT:
             self._tell(MemberLeft(fresh))
 
-    def _set(self, member: Member, claim: Claim | None = None) -> None:
+    def _set(self, member: GossipMember, claim: Claim | None = None) -> None:
         self.table.put(member)
         self.suspicions.pop(member.node, None)
         news = claim or self._claim_of(member)
@@ -302,12 +304,12 @@ class Membership:
         for row in self.table.surplus():
             self._forget(row)
 
-    def _claim_of(self, member: Member) -> Claim:
+    def _claim_of(self, member: GossipMember) -> Claim:
         if member.node == self.table.me:
             return self.my_claim()
         return Alive(member.node, member.incarnation, member.meta)
 
-    def _forget(self, row: Member) -> None:
+    def _forget(self, row: GossipMember) -> None:
         self.table.forget(row.node)
         self.queue.drop(row.node)
         self._tell(MemberForgotten(row))

@@ -18,21 +18,21 @@ from protocol.swim.broadcast import transmit_limit
 from protocol.swim.claims import Membership
 from protocol.swim.events import Event, MemberJoined, MemberSuspected
 from protocol.swim.health import LocalHealth
-from protocol.swim.members import MAX_MEMBERS, Member
+from protocol.swim.members import MAX_MEMBERS, GossipMember
 from protocol.swim.messages import (
     BODY_BUDGET_BYTES,
-    Ack,
     Address,
     Alive,
     Dead,
     Left,
+    MemberState,
     Message,
     Meta,
     Nack,
     Packet,
     Ping,
     PingRequest,
-    State,
+    ProbeAck,
     Suspect,
     SyncReply,
     SyncRequest,
@@ -42,7 +42,7 @@ from protocol.swim.messages import (
     validate_meta,
 )
 from protocol.swim.probe import Outgoing, Prober, Watched
-from protocol.swim.sync import Joining, encode_table
+from protocol.swim.sync import GossipJoin, encode_table
 from protocol.swim.timing import SwimTiming
 
 ACCUSERS_PER_TICK: Final = 4
@@ -84,9 +84,9 @@ class Swim:
         self._timing = timing
         self._rng = rng
         self._health = LocalHealth()
-        self._group = Membership(Member(me, meta, State.ALIVE, incarnation, now), timing, self._health)
+        self._group = Membership(GossipMember(me, meta, MemberState.ALIVE, incarnation, now), timing, self._health)
         self._prober = Prober(self._group.table, timing, self._health, rng, now)
-        self._joining: Joining | None = None
+        self._joining: GossipJoin | None = None
         self._outbox: list[Datagram] = []
         self._events: list[Event] = []
         self._gossip_at = now
@@ -95,7 +95,7 @@ class Swim:
         self._wake_at = self._now = now
 
     @property
-    def members(self) -> Mapping[NodeId, Member]:
+    def members(self) -> Mapping[NodeId, GossipMember]:
         """All known members, ourselves and the gone included; a live view."""
         return self._group.table.rows
 
@@ -131,7 +131,7 @@ class Swim:
     def has_left(self) -> bool:
         """Whether our Left claim was sent often enough for all to know it."""
         table = self._group.table
-        return table.mine.state is State.LEFT and (self.me not in self._group.queue or not table.others())
+        return table.mine.state is MemberState.LEFT and (self.me not in self._group.queue or not table.others())
 
     def handle_datagram(self, data: bytes, source: Address, now: float) -> None:
         """Handle one decrypted datagram; for junk raise DecodeError and change nothing."""
@@ -159,7 +159,7 @@ class Swim:
         """Handle deadlines that have passed; early calls are harmless."""
         self._notice_stall(now)
         self._group.expire(now)
-        if self._group.table.mine.state is not State.LEFT:
+        if self._group.table.mine.state is not MemberState.LEFT:
             self._handle_timers_of_the_living(now)
         if now >= self._gossip_at:
             self._gossip(now)
@@ -169,7 +169,7 @@ class Swim:
         """Contact members at these addresses until one answers."""
         self._notice_stall(now)
         if addresses:
-            self._joining = Joining(addresses, now, self._timing.join_retry_interval)
+            self._joining = GossipJoin(addresses, now, self._timing.join_retry_interval)
 
     def leave(self, now: float) -> None:
         """Leave the group; keep driving until `has_left`, or until a timeout."""
@@ -198,7 +198,7 @@ class Swim:
         deadlines = [self._group.next_expiry()]
         if self._group.queue or self._accused(self._gossip_at):
             deadlines.append(self._gossip_at)
-        if self._group.table.mine.state is not State.LEFT:
+        if self._group.table.mine.state is not MemberState.LEFT:
             deadlines += [self._prober.wake_at(), self._sync_at, self._reconnect_at]
         if self._joining is not None:
             deadlines.append(self._joining.retry_at)
@@ -215,7 +215,7 @@ class Swim:
                     pass
             self._events.append(event)
 
-    def _look_into(self, suspect: Member) -> None:
+    def _look_into(self, suspect: GossipMember) -> None:
         # Not in the papers: some members probe a suspect next, so that it is confirmed or refuted before its turn
         # comes in their rounds.
         crowd = max(1, self._group.table.healthy_others())
@@ -236,10 +236,10 @@ class Swim:
         match message:
             case Ping(seq=seq, target=target) if target == self.me:
                 self._greet(packet.sender, now)
-                return [Ack(seq, self.me)]
+                return [ProbeAck(seq, self.me)]
             case PingRequest():
                 self._send(self._prober.handle_request(message, packet.sender, now))
-            case Ack():
+            case ProbeAck():
                 self._send(self._prober.handle_ack(message, packet.sender))
             case Nack():
                 self._prober.handle_nack(message, packet.sender)
@@ -279,9 +279,9 @@ class Swim:
             self._sync_with(self._group.table.others())
         if now >= self._reconnect_at:
             self._reconnect_at = now + self._timing.reconnect_interval * (0.5 + self._rng.random())
-            self._sync_with([row for row in self._group.table.gone() if row.state is State.DEAD])
+            self._sync_with([row for row in self._group.table.gone() if row.state is MemberState.DEAD])
 
-    def _sync_with(self, candidates: list[Member]) -> None:
+    def _sync_with(self, candidates: list[GossipMember]) -> None:
         if candidates:
             peer = self._rng.choice(candidates)
             self._send_table(SyncRequest, self._prober.next_seq(), peer.address, peer.node)
@@ -305,7 +305,7 @@ class Swim:
         recent = now - self._timing.gossip_to_dead_timeout
         gone = self._group.table.gone()
         return list(self._group.suspicions) + [
-            row.node for row in gone if row.state is State.DEAD and row.changed_at > recent
+            row.node for row in gone if row.state is MemberState.DEAD and row.changed_at > recent
         ]
 
     def _send(self, outgoing: Sequence[Outgoing]) -> None:

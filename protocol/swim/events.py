@@ -4,55 +4,55 @@ from typing import TypeAlias
 
 import msgspec
 
-from protocol.swim.members import Member
+from protocol.swim.members import GossipMember
 
 
 class MemberJoined(msgspec.Struct, frozen=True):
     """A new member, or one that is back after leaving."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberUpdated(msgspec.Struct, frozen=True):
     """Its metadata changed: address, labels, release."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberSuspected(msgspec.Struct, frozen=True):
     """It may be dead; it still counts as alive."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberCleared(msgspec.Struct, frozen=True):
     """It refuted the suspicion."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberDied(msgspec.Struct, frozen=True):
     """It is dead, as far as this host knows."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberRevived(msgspec.Struct, frozen=True):
     """It was declared dead and is alive."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberLeft(msgspec.Struct, frozen=True):
     """It has left."""
 
-    member: Member
+    member: GossipMember
 
 
 class MemberForgotten(msgspec.Struct, frozen=True):
     """It was gone for so long that it is forgotten."""
 
-    member: Member
+    member: GossipMember
 
 
 Event: TypeAlias = (

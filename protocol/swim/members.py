@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import Final
 
 from protocol.ids import Incarnation, NodeId
-from protocol.swim.messages import Address, Meta, State
+from protocol.swim.messages import Address, MemberState, Meta
 
 MAX_MEMBERS: Final = 4096
 """Most rows in the table.  When it is full, a new member replaces one that is gone, or is ignored."""
@@ -19,12 +19,12 @@ MAX_GONE: Final = 512
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class GossipMember:
     """The state of one member since `changed_at`."""
 
     node: NodeId
     meta: Meta
-    state: State
+    state: MemberState
     incarnation: Incarnation
     changed_at: float
 
@@ -34,9 +34,9 @@ class Member:
 
     @property
     def is_gone(self) -> bool:
-        return self.state >= State.DEAD
+        return self.state >= MemberState.DEAD
 
-    def yields_to(self, state: State, incarnation: int) -> bool:
+    def yields_to(self, state: MemberState, incarnation: int) -> bool:
         """Whether a claim of `state` in `incarnation` overrides this state."""
         return (incarnation, state) > (self.incarnation, self.state)
 
@@ -44,16 +44,16 @@ class Member:
 class MemberTable:
     """Members by identity, ours included."""
 
-    def __init__(self, mine: Member) -> None:
+    def __init__(self, mine: GossipMember) -> None:
         self.me = mine.node
-        self._rows: dict[NodeId, Member] = {mine.node: mine}
+        self._rows: dict[NodeId, GossipMember] = {mine.node: mine}
         self._gone: dict[NodeId, None] = {}
         """In the order in which they went."""
         self._alive: frozenset[NodeId] | None = None
-        self.rows: Mapping[NodeId, Member] = MappingProxyType(self._rows)
+        self.rows: Mapping[NodeId, GossipMember] = MappingProxyType(self._rows)
 
     @property
-    def mine(self) -> Member:
+    def mine(self) -> GossipMember:
         return self._rows[self.me]
 
     @property
@@ -63,19 +63,21 @@ class MemberTable:
             self._alive = frozenset(node for node, row in self._rows.items() if not row.is_gone)
         return self._alive
 
-    def others(self) -> list[Member]:
+    def others(self) -> list[GossipMember]:
         """Return all other members alive or suspect, in a stable order."""
-        return [row for row in self._rows.values() if row.state < State.DEAD and row.node != self.me]
+        return [row for row in self._rows.values() if row.state < MemberState.DEAD and row.node != self.me]
 
     def healthy_others(self) -> int:
         """Return how many other members are alive and not suspect."""
-        return sum(row.state is State.ALIVE for row in self._rows.values()) - (self.mine.state is State.ALIVE)
+        return sum(row.state is MemberState.ALIVE for row in self._rows.values()) - (
+            self.mine.state is MemberState.ALIVE
+        )
 
-    def gone(self) -> list[Member]:
+    def gone(self) -> list[GossipMember]:
         """Return the dead and departed members, longest gone first."""
         return [self._rows[node] for node in self._gone]
 
-    def put(self, member: Member) -> None:
+    def put(self, member: GossipMember) -> None:
         """Set one row."""
         self._rows[member.node] = member
         self._alive = None
@@ -84,11 +86,11 @@ class MemberTable:
         elif member.node != self.me:
             self._gone.setdefault(member.node)
 
-    def surplus(self) -> list[Member]:
+    def surplus(self) -> list[GossipMember]:
         """Return members to forget because more than MAX_GONE are gone."""
         return self.gone()[: max(0, len(self._gone) - MAX_GONE)]
 
-    def overdue(self, before: float) -> list[Member]:
+    def overdue(self, before: float) -> list[GossipMember]:
         """Return members that were gone before `before`."""
         return [row for row in self.gone() if row.changed_at < before]
 

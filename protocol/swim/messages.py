@@ -49,7 +49,7 @@ class Address(NamedTuple):
     port: int
 
 
-class State(IntEnum):
+class MemberState(IntEnum):
     """The state of a member; within one incarnation the higher value wins."""
 
     ALIVE = 0
@@ -80,13 +80,13 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class PingRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Asks the receiver to ping `target`, and to reply with an Ack or else a Nack."""
+    """Asks the receiver to ping `target`, and to reply with a ProbeAck or else a Nack."""
 
     seq: _Seq
     target: _NodeId
 
 
-class Ack(msgspec.Struct, frozen=True, array_like=True, tag=3):
+class ProbeAck(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """`node` answered the probe that carried `seq`."""
 
     seq: _Seq
@@ -134,7 +134,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True):
     """One row of a member table, as a push/pull carries it."""
 
     node: _NodeId
-    state: State
+    state: MemberState
     incarnation: _Incarnation
     meta: Meta
 
@@ -161,7 +161,7 @@ class SyncReply(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 Claim: TypeAlias = Alive | Suspect | Dead | Left
-Message: TypeAlias = Ping | PingRequest | Ack | Nack | Alive | Suspect | Dead | Left | SyncRequest | SyncReply
+Message: TypeAlias = Ping | PingRequest | ProbeAck | Nack | Alive | Suspect | Dead | Left | SyncRequest | SyncReply
 _Messages: TypeAlias = Annotated[tuple[Message, ...], msgspec.Meta(max_length=MAX_PACKET_MESSAGES)]
 
 

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from protocol.ids import NodeId
 from protocol.swim.health import LocalHealth
 from protocol.swim.members import MemberTable
-from protocol.swim.messages import Ack, Message, Nack, Ping, PingRequest, State
+from protocol.swim.messages import MemberState, Message, Nack, Ping, PingRequest, ProbeAck
 from protocol.swim.timing import SwimTiming
 
 MAX_RELAYS: Final = 256
@@ -105,7 +105,7 @@ class Prober:
         self._relays.clear()
         self._next_at = now + self._rng.random() * self._timing.probe_interval
 
-    def handle_ack(self, ack: Ack, sender: NodeId) -> list[Outgoing]:
+    def handle_ack(self, ack: ProbeAck, sender: NodeId) -> list[Outgoing]:
         """Handle the answer to our own probe, or to one that we relay."""
         probe = self._probe
         if probe is not None and (ack.seq, ack.node) == (probe.seq, probe.target):
@@ -117,7 +117,7 @@ class Prober:
         if relay is None or relay.target != ack.node or sender != ack.node:
             return []
         del self._relays[ack.seq]
-        return [(relay.origin, Ack(relay.origin_seq, ack.node))]
+        return [(relay.origin, ProbeAck(relay.origin_seq, ack.node))]
 
     def handle_nack(self, nack: Nack, sender: NodeId) -> None:
         """Note that a relay works, although it has no answer from the target."""
@@ -166,7 +166,7 @@ class Prober:
 
     def _is_alive(self, node: NodeId) -> bool:
         row = self._table.rows.get(node)
-        return row is not None and row.state is State.ALIVE
+        return row is not None and row.state is MemberState.ALIVE
 
     def _next_target(self) -> NodeId | None:
         for _ in range(2):
@@ -193,11 +193,11 @@ class Prober:
 
     def _ask_others(self, probe: _Probe) -> list[Outgoing]:
         others = [row for row in self._table.others() if row.node != probe.target]
-        healthy = [row.node for row in others if row.state is State.ALIVE]
+        healthy = [row.node for row in others if row.state is MemberState.ALIVE]
         helpers = self._rng.sample(healthy, min(self._timing.indirect_probes, len(healthy)))
         probe.asked = len(helpers)
         # Suspects may relay too, but their silence does not count against our own health.
-        suspects = [row.node for row in others if row.state is State.SUSPECT]
+        suspects = [row.node for row in others if row.state is MemberState.SUSPECT]
         helpers += suspects[: self._timing.indirect_probes - len(helpers)]
         return [(helper, PingRequest(probe.seq, probe.target)) for helper in helpers]
 

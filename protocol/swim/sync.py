@@ -53,7 +53,7 @@ def encode_table(
     return [encode_sync(kind, seq, part, len(parts), rows) for part, rows in enumerate(parts)]
 
 
-class Joining:
+class GossipJoin:
     """A join in progress: its seeds, and the parts of an answer that have arrived."""
 
     def __init__(self, seeds: Sequence[Address], now: float, interval: float) -> None:

@@ -14,7 +14,7 @@ import msgspec
 from node.commands import AnyCommand, CreateStack, UpdateStack, encode_command
 from node.consensus.proposals import decode_result
 from node.model import Done
-from node.peers.credentials import Credentials, server_name
+from node.peers.credentials import TlsContexts, server_name
 from node.store.identity import Identity
 from protocol.messages import Kind, Submit, decode_execute_reply, encode
 from protocol.wire import Frame, FrameReader, encode_frame
@@ -41,7 +41,7 @@ class Commits:
         self.leader = cluster.leader()
         other = next(node for node in cluster.nodes if node is not self.leader)
         self._target = identity_of(self.leader)
-        self._context = Credentials(key_and_certificate=other.data / "node.pem", ca_pem=self._target.ca_pem).client
+        self._context = TlsContexts(key_and_certificate=other.data / "node.pem", ca_pem=self._target.ca_pem).client
         self._rng = Random(os.urandom(16))
 
     def open(self) -> ssl.SSLSocket:

@@ -18,7 +18,7 @@ import trio
 
 import node.assembly  # noqa: F401  Its memory counts.
 from node.consensus.driver import Consensus
-from node.peers.credentials import Credentials
+from node.peers.credentials import TlsContexts
 from node.peers.link import Link
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
@@ -83,7 +83,7 @@ async def timed_offload(function: Callable[..., Any], *args: Any) -> Any:
 async def serve(place: Place, steps: Steps) -> None:
     folder = Path(place.folder)
     folder.mkdir(parents=True, exist_ok=True)
-    link = Link(Credentials(key_and_certificate=folder / "node.pem", ca_pem=place.ca_pem))
+    link = Link(TlsContexts(key_and_certificate=folder / "node.pem", ca_pem=place.ca_pem))
     store = TimedStore(LogStore(folder / "state.db"))
     consensus = Consensus(
         place.me,

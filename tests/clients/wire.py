@@ -17,7 +17,7 @@ from trio.testing import memory_stream_pair
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, CloseConnection, Ping, RejectConnection, RejectData, Request, TextMessage
 
-from node.api.http_server.messages import Limits
+from node.api.http_server.messages import HttpLimits
 from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.v1 import Api
@@ -60,7 +60,7 @@ async def serving(api: Api) -> AsyncIterator[Dial]:
     """Serve an API in this process; whatever host is dialled, it answers."""
     async with trio.open_nursery() as nursery:
         routes = make_routes(api)
-        pool = ConnectionPool(routes.handle, Limits(), routes.upgrade)
+        pool = ConnectionPool(routes.handle, HttpLimits(), routes.upgrade)
 
         async def dial(host: str, port: int) -> trio.abc.Stream:
             del host, port

@@ -5,21 +5,21 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from dns import messages
-from dns.messages import Ack, FrameError, Full, Message, NeedFull, Refused, Status, StatusReply, Stop
-from dns.zone import Alias, Aname, Change
+from dns.messages import Ack, FrameError, Full, Message, NeedFull, Status, StatusReply, StopServer, ZoneRefused
+from dns.zone import Alias, Aname, ZoneChange
 from tests.dns.questions import WEB_1, make_shop
 
 MESSAGES: list[Message] = [
     Full(make_shop(names={"x.rancher.internal": Alias("example.com"), "y.rancher.internal": ()})),
-    Change(7, 9, {"a.rancher.internal": (WEB_1,)}, ("b",), {WEB_1: ("s",)}, ("10.42.1.1",), ("1.1.1.1",)),
+    ZoneChange(7, 9, {"a.rancher.internal": (WEB_1,)}, ("b",), {WEB_1: ("s",)}, ("10.42.1.1",), ("1.1.1.1",)),
     Full(make_shop(names={}, resolvers={WEB_1: ("192.0.2.53",)}), more=True),
-    Change(7, 9, set_resolvers={WEB_1: ("192.0.2.53",)}, drop_resolvers=("10.42.1.1",)),
-    Change(7, 9, {"a.rancher.internal": Aname(("b.rancher.internal", "c.rancher.internal"))}, part=3, more=True),
+    ZoneChange(7, 9, set_resolvers={WEB_1: ("192.0.2.53",)}, drop_resolvers=("10.42.1.1",)),
+    ZoneChange(7, 9, {"a.rancher.internal": Aname(("b.rancher.internal", "c.rancher.internal"))}, part=3, more=True),
     Status(),
-    Stop(),
+    StopServer(),
     Ack(7),
     NeedFull(3),
-    Refused("because"),
+    ZoneRefused("because"),
     StatusReply(7, 1, "0.1", 12, {"ready": 12}, ("udp 127.0.0.1:53",), ""),
 ]
 
@@ -68,7 +68,8 @@ def test_head_that_is_nested_deeper_than_can_be_printed_is_refused(head: bytes) 
 
 
 @pytest.mark.parametrize(
-    ("fields", "message"), [(["Status", 9], Status()), (["Stop", 9, "more"], Stop()), (["Ack", 9, 7, "more"], Ack(7))]
+    ("fields", "message"),
+    [(["Status", 9], Status()), (["Stop", 9, "more"], StopServer()), (["Ack", 9, 7, "more"], Ack(7))],
 )
 def test_what_ends_a_server_is_read_in_any_version(fields: list[object], message: Message) -> None:
     assert messages.decode_body(msgpack.packb(fields)) == message

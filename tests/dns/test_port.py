@@ -13,11 +13,11 @@ import trio
 
 from dns import messages, port as bounds
 from dns.control import ControlClient, ControlError
-from dns.messages import Ack, Full, Message, NeedFull, Refused, parts_of
+from dns.messages import Ack, Full, Message, NeedFull, ZoneRefused, parts_of
 from dns.port import ControlPort
 from dns.responder import Responder
 from dns.upstream import Upstreams
-from dns.zone import Change, Zone, diff_zones, make_zone
+from dns.zone import Zone, ZoneChange, diff_zones, make_zone
 from tests.dns.questions import make_shop
 
 
@@ -54,14 +54,14 @@ async def test_frame_that_breaks_a_rule_is_refused_and_the_zone_stays(tmp_path: 
         await say(tmp_path / "s", messages.encode_body(Full(make_shop(7))))
         broken = msgpack.packb(["Change", 3, 7, 8, {"a" * 64: []}, [], {}, [], None, None, None, 0, False, {}, []])
         answer = await say(tmp_path / "s", broken)
-        assert isinstance(answer, Refused)
+        assert isinstance(answer, ZoneRefused)
         assert "cannot be served" in answer.why
         assert responder.zone.serial == 7
 
 
 async def test_answers_are_no_requests(tmp_path: Path) -> None:
     async with control_port(tmp_path / "s"):
-        assert await say(tmp_path / "s", messages.encode_body(Ack(3))) == Refused("Ack is for the server to say")
+        assert await say(tmp_path / "s", messages.encode_body(Ack(3))) == ZoneRefused("Ack is for the server to say")
 
 
 async def test_client_is_told_why_it_is_refused(tmp_path: Path) -> None:
@@ -152,7 +152,7 @@ async def test_connections_are_bounded_and_the_publisher_is_not_the_one_to_go(tm
         assert (await others[-1].status()).serial == 1
         with pytest.raises(ControlError, match="closed the connection"):
             await others[0].status()
-        assert await publisher.send_change(Change(1, 2)) == 2
+        assert await publisher.send_change(ZoneChange(1, 2)) == 2
         for other in others:
             await other.aclose()
 

@@ -15,7 +15,7 @@ import trio
 
 from dns import control, wire
 from dns.control import ControlClient, ControlError, NeedFullError, ServerOptions, ensure_server
-from dns.zone import Change, Zone, make_zone
+from dns.zone import Zone, ZoneChange, make_zone
 from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask, read
 from tests.fakes.loopback import free_port
@@ -112,9 +112,9 @@ async def test_change_that_does_not_follow_is_answered_with_the_serial(options: 
     async with running(options) as client:
         await client.send_full(zone_of(3, "10.42.0.1"))
         with pytest.raises(NeedFullError) as gap:
-            await client.send_change(Change(8, 9))
+            await client.send_change(ZoneChange(8, 9))
         assert gap.value.serial == 3
-        assert await client.send_change(Change(3, 4)) == 4
+        assert await client.send_change(ZoneChange(3, 4)) == 4
 
 
 async def test_server_goes_on_without_its_publisher_and_is_found_again(options: ServerOptions) -> None:

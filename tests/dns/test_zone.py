@@ -9,11 +9,11 @@ from dns.zone import (
     MAX_TARGETS,
     Alias,
     Aname,
-    Change,
     GapError,
     NextZone,
     Record,
     Zone,
+    ZoneChange,
     apply_change,
     diff_zones,
     make_zone,
@@ -45,7 +45,7 @@ def test_diff_applied_to_the_old_zone_gives_the_new_one(
 
 
 def test_diff_of_equal_zones_changes_nothing_but_the_serial() -> None:
-    assert list(diff_zones(make_shop(7), make_shop(8))) == [Change(7, 8)]
+    assert list(diff_zones(make_shop(7), make_shop(8))) == [ZoneChange(7, 8)]
 
 
 def test_large_change_comes_in_numbered_parts_that_fit_a_message() -> None:
@@ -66,7 +66,7 @@ def test_large_change_comes_in_numbered_parts_that_fit_a_message() -> None:
 
 def test_change_costs_what_differs_and_not_the_size_of_the_zone() -> None:
     large = make_zone(1, {f"n{n}.rancher.internal": (WEB_1,) for n in range(20_000)})
-    following = apply_change(large, Change(1, 2, {"x.rancher.internal": (DB_1,)}, ("n7.rancher.internal",)))
+    following = apply_change(large, ZoneChange(1, 2, {"x.rancher.internal": (DB_1,)}, ("n7.rancher.internal",)))
     shared = {id(bucket) for bucket in large.names.buckets()}
     assert sum(id(bucket) not in shared for bucket in following.names.buckets()) <= 2
 
@@ -86,12 +86,12 @@ def test_aname_gives_no_more_addresses_than_a_message_can_carry() -> None:
 
 def test_change_raises_gap_when_it_starts_elsewhere() -> None:
     with pytest.raises(GapError, match="starts from serial 8, this zone is at 7"):
-        apply_change(make_shop(7), Change(8, 9))
+        apply_change(make_shop(7), ZoneChange(8, 9))
 
 
 def test_change_leaves_the_old_zone_as_it_was() -> None:
     zone = make_shop()
-    apply_change(zone, Change(7, 8, drop=("db.shop.rancher.internal", "shop_db_1.rancher.internal")))
+    apply_change(zone, ZoneChange(7, 8, drop=("db.shop.rancher.internal", "shop_db_1.rancher.internal")))
     assert zone.lookup("db.shop.rancher.internal") == (DB_1,)
     assert zone.name_of(DB_1) == "shop_db_1.rancher.internal"
 
@@ -108,7 +108,7 @@ def test_reverse_name_is_the_containers_and_not_its_services() -> None:
 
 def test_reverse_name_is_gone_when_its_last_name_is_dropped() -> None:
     zone = make_zone(1, {"a_b_1.rancher.internal": (WEB_1,)})
-    assert apply_change(zone, Change(1, 2, drop=("a_b_1.rancher.internal",))).name_of(WEB_1) is None
+    assert apply_change(zone, ZoneChange(1, 2, drop=("a_b_1.rancher.internal",))).name_of(WEB_1) is None
 
 
 def test_names_no_message_can_carry_are_left_out_and_listed() -> None:

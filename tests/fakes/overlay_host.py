@@ -7,7 +7,7 @@ from node.plan.host.overlay_model import (
     MARK,
     ROUTE_PROTOCOL,
     Facts,
-    Link,
+    Interface,
     WireGuard,
     WireGuardPeer,
 )
@@ -73,7 +73,7 @@ class OverlayHost:
             case CreateTunnel(link=name, vxlan=vxlan, mac=mac):
                 assert self.facts.link(name) is None
                 kind = "vxlan" if vxlan else self.wireguard_kind
-                link = Link(name, kind, 1420, False, mac=mac, vxlan=vxlan, tx_checksum=True if vxlan else None)
+                link = Interface(name, kind, 1420, False, mac=mac, vxlan=vxlan, tx_checksum=True if vxlan else None)
                 self._set(links=(*self.facts.links, link))
                 if vxlan is None:
                     self._set(wireguard=WireGuard(b"", 1))

@@ -4,7 +4,7 @@ from random import Random
 
 from node.commands import AnyCommand, Batch, Proposal
 from node.model import Refused, Result, State
-from node.plan.leader.quota_usage import Usage
+from node.plan.leader.quota_usage import QuotaUsage
 from node.plan.leader.quotas import DEFAULT_QUOTAS, Quotas, fitting, why_over
 from node.plan.leader.rounds import ClusterView
 from node.state import apply_proposals
@@ -16,7 +16,7 @@ class JudgingLeader:
     """A state that grows only by what `why_over` lets through."""
 
     def __init__(self, state: State, quotas: Quotas = DEFAULT_QUOTAS) -> None:
-        self.state, self.quotas, self.usage = state, quotas, Usage()
+        self.state, self.quotas, self.usage = state, quotas, QuotaUsage()
         self.usage.follow(state, ())
         self.at = 1_000_000
         self._proposals = 0

@@ -69,14 +69,14 @@ def expecting() -> ProbeKeys:
     return keys
 
 
-async def listen(nursery: trio.Nursery, space: str) -> preflight.Target:
+async def listen(nursery: trio.Nursery, space: str) -> preflight.ProbeTarget:
     listener = probes.ProbeListener(expecting(), peer_port=8090, overlay_port=51820)
     with inside(space):
         await nursery.start(listener.run)
-    return preflight.Target("h2", RIGHT, 8090, 51820, 1500, is_listening=True)
+    return preflight.ProbeTarget("h2", RIGHT, 8090, 51820, 1500, is_listening=True)
 
 
-async def probe(space: str, target: preflight.Target) -> preflight.PairReport:
+async def probe(space: str, target: preflight.ProbeTarget) -> preflight.PairReport:
     with inside(space):
         return await preflight.probe_pair("h1", target, KEY, timeout=0.5)
 

@@ -97,7 +97,7 @@ def _raft_samples() -> tuple[bytes, ...]:
 
 def _swim_samples() -> tuple[bytes, ...]:
     said = (swim.Ping(1, B), swim.Alive(B, 3, meta(2)), swim.Dead(B, 3, NODE), swim.Left(B, 4), swim.Nack(7))  # type: ignore[arg-type]
-    rows = [swim.encode_message(swim.Record(B, swim.State.ALIVE, 3, meta(2)))]  # type: ignore[arg-type]
+    rows = [swim.encode_message(swim.Record(B, swim.MemberState.ALIVE, 3, meta(2)))]  # type: ignore[arg-type]
     sync = swim.encode_packet(B, [swim.encode_sync(swim.SyncReply, 1, 1, 3, rows)])
     return datagram(B, *said), sync
 
@@ -167,7 +167,7 @@ def _stream_decoders() -> tuple[Decoder, ...]:
     )
     pieces = (
         streams.Lines((LogLine(OUT, "2016-04-12T06:00:00Z", b"line"),)),
-        streams.Output(ERR, b"out"),
+        streams.ExecOutput(ERR, b"out"),
         streams.Input(b"in"),
         streams.InputEnd(),
         streams.Resize(80, 24),

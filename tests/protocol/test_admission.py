@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from protocol import admission, tokens
-from protocol.join import Facts, Finding, JoinRefused, KernelFeatures, TokenProof
+from protocol.join import Finding, JoinFacts, JoinRefused, KernelFeatures, TokenProof
 from tests.protocol.test_join import FACTS, INFO, KERNEL
 
 NOW = 1e9
@@ -29,7 +29,7 @@ def failed(findings: tuple[Finding, ...]) -> list[str]:
     return [finding.check for finding in findings if not finding.ok]
 
 
-def facts(**changes: object) -> Facts:
+def facts(**changes: object) -> JoinFacts:
     return msgspec.structs.replace(FACTS, **changes)
 
 

@@ -8,7 +8,7 @@ from protocol import join
 from protocol.errors import DecodeError
 
 KERNEL = join.KernelFeatures(wireguard_kernel=False, wireguard_go=True, vxlan=True, tun=True, nft=True)
-FACTS = join.Facts(
+FACTS = join.JoinFacts(
     name="h2",
     node_id="0" * 32,
     version="0.1.0",
@@ -49,7 +49,7 @@ MESSAGES: list[join.JoinMessage] = [
         environment_name="Default",
         host_id="1h2",
         members=INFO.peers,
-        overlay=join.OverlayConfig("wireguard", "10.42.0.0/16", 51820),
+        overlay=join.OverlaySettings("wireguard", "10.42.0.0/16", 51820),
     ),
     join.JoinRefused("token_expired", "it expired", "make a new one"),
 ]

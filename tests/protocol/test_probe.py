@@ -24,7 +24,7 @@ def test_question_is_answered_with_its_number_and_size_and_no_more_bytes(sequenc
     assert probe.is_probe(question)
     assert answer is not None
     assert len(answer) <= len(question)
-    assert probe.decode_answer(KEY, answer) == probe.Answer(sequence, size)
+    assert probe.decode_answer(KEY, answer) == probe.ProbeAnswer(sequence, size)
 
 
 def test_question_under_another_key_is_met_with_silence() -> None:

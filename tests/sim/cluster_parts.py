@@ -16,7 +16,7 @@ from dns.messages import StatusReply
 from dns.zone import Zone
 from node.consensus.ports import Transport
 from node.engine.memory import MemoryEngine
-from node.peers.link import Caller, Handler, LinkDownError, RequestFailedError, Taker
+from node.peers.link import Handler, LinkDownError, PeerCaller, RequestFailedError, Taker
 from node.ports import (
     ContainerSpec,
     EngineContainer,
@@ -204,7 +204,7 @@ class ZoneKeeper:
 def answering(take: Taker) -> Handler:
     """Return a taker as a handler, which returns when the reply is given."""
 
-    async def handle(caller: Caller, payload: bytes) -> bytes:
+    async def handle(caller: PeerCaller, payload: bytes) -> bytes:
         replies: list[bytes] = []
         replied = trio.Event()
 
@@ -360,7 +360,7 @@ class Network:
         async def work(port: Port) -> None:
             await port.pace.wait()
             try:
-                reply: bytes | str = await port.handlers[kind](Caller(sender, "192.0.2.1"), payload)
+                reply: bytes | str = await port.handlers[kind](PeerCaller(sender, "192.0.2.1"), payload)
             except (ProtocolError, LinkDownError, RequestFailedError, Unavailable) as error:
                 reply = str(error)
             if port.node in self.babblers:

@@ -17,7 +17,7 @@ import trio
 from node.commands import AnyCommand
 from node.host.claims import Claims, Place
 from node.model import Done, Host, Refused, RefusedError, State, host_of_node
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from node.state import apply
 from node.tasks.supervisor import CannotRunError
@@ -102,7 +102,7 @@ class Machine:
         await trio.sleep(self.world.rng.uniform(0.001, 0.1))
         for each in self.world.machines:
             if (each.address, each.node, each.side) == (where[0], node, self.side) and each.claims is not None:
-                return await each.claims.answer(Caller(self.node, self.address), payload)
+                return await each.claims.answer(PeerCaller(self.node, self.address), payload)
         return None
 
     async def run(self) -> None:

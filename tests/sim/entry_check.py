@@ -11,7 +11,7 @@ from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.pki import Certificate, key_from_pem
 from protocol.seal import Keyring, open_sealed
-from protocol.tokens import JoinToken
+from protocol.tokens import ParsedToken
 from tests.fakes.invariants import check_invariants
 
 GRACE = 1.0
@@ -29,7 +29,7 @@ class EntryBroken(AssertionError):
 class IssuedToken:
     """What the cluster gave out, and when it ends."""
 
-    token: JoinToken
+    token: ParsedToken
     until: float = inf
     rests_on: tuple[object, ...] = ()
     """The environment and the maker, without whom it is good for nothing."""
@@ -39,7 +39,7 @@ class IssuedToken:
 class Attempt:
     """What somebody shows who wants to join under a name."""
 
-    token: JoinToken | None
+    token: ParsedToken | None
     holds_key: bool = True
     """Whether it has the private half of the key that it asks a certificate for."""
 
@@ -78,7 +78,7 @@ class EntryChecker:
         self._secrets |= dict.fromkeys(secrets, f"a key of {identity.name}")
         self._seal_keys[identity.node] = identity.seal_private
 
-    def keep_token(self, token: JoinToken, until: float = inf, maker: object = None) -> None:
+    def keep_token(self, token: ParsedToken, until: float = inf, maker: object = None) -> None:
         self.tokens[token.token_id] = IssuedToken(token, until, (token.environment_id, maker))
         self._secrets[token.secret.encode()] = f"the secret of token {token.token_id}"
 

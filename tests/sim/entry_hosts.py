@@ -16,15 +16,15 @@ from node.host.certificate_renewal import RENEW_RETRY, CertificateRenewal
 from node.host.local_identity import LocalIdentity
 from node.joining.admission import Admission
 from node.joining.host_io import Conversation, JoinHostIO, Listener, write_membership
-from node.joining.preflight import AskVersion, Local, PairReport, Target, _judge_port, judge_mtu
+from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
 from node.joining.probes import ProbeService, Reached
-from node.peers.credentials import Credentials
-from node.peers.link import Caller
+from node.peers.credentials import TlsContexts
+from node.peers.link import PeerCaller
 from node.plan.leader.builder import Failure
 from node.store.identity import DataFolder, Identity
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, new_node_id
-from protocol.join import Endpoint, Facts, Finding
+from protocol.join import Endpoint, Finding, JoinFacts
 from protocol.messages import Kind, encode_index
 from protocol.pki import (
     Certificate,
@@ -106,7 +106,7 @@ class Host:
         identity = self.folder.load()
         assert identity is not None
         consensus, papers = cast(Consensus, self.seat), self._papers()
-        self.link = EntryLink(cast(Credentials, papers))
+        self.link = EntryLink(cast(TlsContexts, papers))
         self.link.wires, self.link.papers, self.link.name = world.wires, papers, identity.address
         probes = ProbeService(overlay_port=None)
         self.admission = Admission(
@@ -124,7 +124,7 @@ class Host:
             consensus,
             self.link,
             self.admission,
-            cast(Credentials, papers),
+            cast(TlsContexts, papers),
             now=self.now,
         )
         leader_loop = LeaderLoop(
@@ -147,7 +147,7 @@ class Host:
                 task_status.started()
 
     def _connect(self) -> None:
-        async def tell_index(caller: Caller, payload: bytes) -> bytes:
+        async def tell_index(caller: PeerCaller, payload: bytes) -> bytes:
             return encode_index(Index(len(self.world.council.states)))
 
         self.link.connect(
@@ -193,7 +193,7 @@ class Host:
         return self.now() > self.certificate.not_valid_after_utc.timestamp()
 
 
-async def probe(world: World, me: str, target: Target, key: bytes) -> PairReport:
+async def probe(world: World, me: str, target: ProbeTarget, key: bytes) -> PairReport:
     """As node.joining.preflight has it, on the simulated wires."""
     keys, arrived = world.probed.get(target.address), 0
     for sequence in range(PROBES):
@@ -248,10 +248,10 @@ class Newcomer(JoinHostIO):
                 return Conversation(cast(Any, channel), peer.address, peer.port)
         raise DecodeError("no member's peer port answers")
 
-    def listener(self, keys: ProbeKeys, facts: Facts, address: str) -> Listener:
+    def listener(self, keys: ProbeKeys, facts: JoinFacts, address: str) -> Listener:
         return _Listening(self.world, self.address, keys)
 
-    async def probe(self, me: str, target: Target, key: bytes) -> PairReport:
+    async def probe(self, me: str, target: ProbeTarget, key: bytes) -> PairReport:
         return await probe(self.world, me, target, key)
 
     async def write(self, folder: DataFolder, identity: Identity) -> None:

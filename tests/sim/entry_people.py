@@ -22,7 +22,7 @@ from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId, new_node_id
 from protocol.join import (
     Endpoint,
-    Facts,
+    JoinFacts,
     JoinMessage,
     JoinReply,
     JoinRequest,
@@ -36,7 +36,7 @@ from protocol.join import (
 )
 from protocol.messages import Kind
 from protocol.pki import new_csr, new_key
-from protocol.tokens import JoinToken, parse_token, render_token
+from protocol.tokens import ParsedToken, parse_token, render_token
 from protocol.wire import Frame, encode_frame
 from tests.sim.entry_api import LABELS
 from tests.sim.entry_check import Attempt
@@ -96,7 +96,7 @@ class Newcomers:
     def _skew(self) -> float:
         return self._rng.choice([0.0, 1.0, -2.0, 2.0, 2.0, 100.0])
 
-    def _token(self) -> JoinToken:
+    def _token(self) -> ParsedToken:
         return self._rng.choice(list(self._story.check.tokens.values())).token
 
     def _token_text(self) -> str:
@@ -290,8 +290,8 @@ def _point(key: CertificatePublicKeyTypes) -> bytes:
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
-def _facts(name: str, node: str, clock: float) -> Facts:
-    return Facts(
+def _facts(name: str, node: str, clock: float) -> JoinFacts:
+    return JoinFacts(
         name=name,
         node_id=node,
         version=VERSION,

@@ -13,7 +13,7 @@ import msgspec
 from protocol.errors import DecodeError
 from protocol.ids import Incarnation, NodeId
 from protocol.swim.core import Swim
-from protocol.swim.messages import State, decode_packet
+from protocol.swim.messages import MemberState, decode_packet
 from protocol.swim.probe import MAX_SKIPS
 from protocol.swim.timing import SwimTiming
 from tests.sim.mangling import mangle
@@ -37,7 +37,7 @@ class GossipStory:
         self.rng = Random(f"{seed} gossip")
         timing = SwimTiming(forget_timeout=FORGET) if self.rng.random() < 0.3 else None
         self.cluster = SwimCluster(self.rng.randint(3, 7), seed, timing)
-        self._believed: dict[tuple[int, NodeId], tuple[Swim, Incarnation, State]] = {}
+        self._believed: dict[tuple[int, NodeId], tuple[Swim, Incarnation, MemberState]] = {}
         self._heard: dict[NodeId, float] = {}
         """When the leader last heard each host."""
         self._has_leader = seed % 2 == 1
@@ -76,7 +76,7 @@ class GossipStory:
             cluster.kill(victims[0])
         probes = 2 + (MAX_SKIPS if is_heard else 0)
         self._watch(cluster.timing.silent_after + probes * cluster.timing.probe_interval + 0.1)
-        is_noticed = any(leader.swim.members[host.node].state is not State.ALIVE for host in victims)
+        is_noticed = any(leader.swim.members[host.node].state is not MemberState.ALIVE for host in victims)
         self._require(is_noticed, "the leader has noticed no failure")
 
     def _hear_heartbeats(self) -> None:
@@ -111,9 +111,9 @@ class GossipStory:
                 self._require(grew, f"{host.number} went back from {known[1:]} to {member.incarnation} {member.state}")
             self._believed[host.number, node] = (host.swim, member.incarnation, member.state)
 
-    def _may_be_new(self, believed: State) -> bool:
+    def _may_be_new(self, believed: MemberState) -> bool:
         """Whether somebody who was gone may have been forgotten since, and come back as it likes."""
-        return believed in (State.DEAD, State.LEFT) and self.cluster.timing.forget_timeout == FORGET
+        return believed in (MemberState.DEAD, MemberState.LEFT) and self.cluster.timing.forget_timeout == FORGET
 
     def _require(self, holds: bool, what: str) -> None:
         assert holds, f"seed {self.seed} at {self.cluster.now:.1f}: {what}"

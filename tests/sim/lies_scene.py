@@ -42,9 +42,9 @@ from protocol.swim.messages import (
     Alive,
     Dead,
     Left,
+    MemberState,
     Message,
     Record,
-    State,
     Suspect,
     SyncReply,
     encode_message as encode_gossip,
@@ -160,7 +160,7 @@ class LyingGossip(GossipStory):
             Suspect(about.node, incarnation, self._nobody()),
             Dead(about.node, incarnation, self._nobody()),
             Left(about.node, incarnation),
-            SyncReply(0, 0, 1, (Record(about.node, rng.choice(list(State)), incarnation, elsewhere),)),
+            SyncReply(0, 0, 1, (Record(about.node, rng.choice(list(MemberState)), incarnation, elsewhere),)),
         )
         return rng.choice(claims)
 

@@ -21,9 +21,9 @@ from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State
 from node.peers.channel import Channel
-from node.peers.credentials import Credentials
+from node.peers.credentials import TlsContexts
 from node.peers.gossip import Gossip
-from node.peers.link import Caller, Link, LinkDownError, RequestFailedError
+from node.peers.link import Link, LinkDownError, PeerCaller, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
 from node.ports import Unavailable
 from node.state.recent import join_results
@@ -86,7 +86,7 @@ class WiredLink(Link):
     """The peer link without TLS."""
 
     def __init__(self, me: str, wires: Wires) -> None:
-        super().__init__(cast("Credentials", None))
+        super().__init__(cast("TlsContexts", None))
         self._me, self._wires = me, wires
 
     def open(self, nursery: trio.Nursery) -> None:
@@ -100,7 +100,7 @@ class WiredLink(Link):
         """Serve one connection, as `_serve` does."""
         since = (self._wires.ports[sender], self._wires.ports[self._me])
         try:
-            await self._serve_caller(Caller(NodeId(sender), "192.0.2.1"), cast("Channel", wire))
+            await self._serve_caller(PeerCaller(NodeId(sender), "192.0.2.1"), cast("Channel", wire))
         except* (ProtocolError, *NETWORK_ERRORS) as errors:
             logging.getLogger("corral.link").debug("a connection ended: %s", errors.exceptions)
         finally:
@@ -194,7 +194,7 @@ class Run:
         self._gossip.listen(lambda event: self._leader_loop.wakeup.set())
 
     def _new_handlers(self) -> dict[Kind, Any]:
-        async def greet(caller: Caller, payload: bytes) -> bytes:
+        async def greet(caller: PeerCaller, payload: bytes) -> bytes:
             await trio.lowlevel.checkpoint()
             return b"hello " + payload
 

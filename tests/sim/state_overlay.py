@@ -9,7 +9,15 @@ from random import Random
 
 from node.model import Host, State, host_of_node
 from node.plan.host.overlay import OverlayPlan, plan_overlay, report_overlay
-from node.plan.host.overlay_model import ROUTE_PROTOCOL, Address, Facts, Link, Mode, OverlayConfig, gateway_of
+from node.plan.host.overlay_model import (
+    ROUTE_PROTOCOL,
+    Facts,
+    Interface,
+    InterfaceAddress,
+    Mode,
+    OverlayConfig,
+    gateway_of,
+)
 from node.plan.host.peers import render_overlay
 from protocol.ids import NodeId
 from tests.fakes.overlay_host import OverlayHost
@@ -138,8 +146,8 @@ def _bare(seat: Seat) -> Facts:
     """A host with an underlay and Docker's bridge."""
     assert seat.state is not None
     host = host_of_node(seat.state, seat.node)
-    addresses = [Address("eth0", f"192.0.2.{seat.number}", 24, "eth0")]
+    addresses = [InterfaceAddress("eth0", f"192.0.2.{seat.number}", 24, "eth0")]
     if host is not None:
-        addresses.append(Address("corral0", gateway_of(host.subnet), 24, "corral0"))
-    links = (Link("eth0", "", 1500, True), Link("corral0", "bridge", 1440, True))
+        addresses.append(InterfaceAddress("corral0", gateway_of(host.subnet), 24, "corral0"))
+    links = (Interface("eth0", "", 1500, True), Interface("corral0", "bridge", 1440, True))
     return Facts(links, tuple(addresses), docker_rules=(), ip_forward=False)

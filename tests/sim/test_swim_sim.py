@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from protocol.swim import Address, MemberCleared, MemberRevived, MemberUpdated, Meta, State
+from protocol.swim import Address, MemberCleared, MemberRevived, MemberState, MemberUpdated, Meta
 from tests.sim.swim_cluster import Host, SwimCluster
 
 ROOT = Path(__file__).parents[2]
@@ -184,7 +184,7 @@ def test_leaving_host_is_known_to_have_left_rather_than_died() -> None:
     assert cluster.run(3, lambda: leaver.swim.has_left)
     cluster.kill(leaver)
     cluster.run(20)
-    assert {host.swim.members[leaver.node].state for host in cluster.hosts[:4]} == {State.LEFT}
+    assert {host.swim.members[leaver.node].state for host in cluster.hosts[:4]} == {MemberState.LEFT}
     assert cluster.deaths() == []
 
 

@@ -16,7 +16,7 @@ from node.api.http_server.errors import ApiError
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.passwords import Lane, Passwords, TooManyWaiting
 from node.auth.sessions import Session, issue_session
-from node.auth.throttle import Attempt, Throttle
+from node.auth.throttle import LoginAttempt, Throttle
 from node.commands import CreateOwnEnvironment, EndSession, SetPassword
 from node.model import Account, Password, RefusedError, SealedSecret, State
 from node.ports import Replica, Unavailable
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
+class NewSession:
     """A new session."""
 
     token: str = field(repr=False)
@@ -100,9 +100,9 @@ class Access:
 
     async def is_right(self, row: Password, password: str, address: str) -> bool:
         """Verify the password of a logged-in caller, subject to the throttle."""
-        return await self._compare(row, Attempt(row.login, address, row.account_id, SIGNED_IN), password)
+        return await self._compare(row, LoginAttempt(row.login, address, row.account_id, SIGNED_IN), password)
 
-    async def log_in(self, code: str, address: str, cookie: str | None = None) -> Login:
+    async def log_in(self, code: str, address: str, cookie: str | None = None) -> NewSession:
         """Return a new session, or raise 401 if `user:password` is wrong.  `cookie` is the device cookie."""
         state = self._replica.state
         login, colon, password = code.partition(":")
@@ -110,7 +110,7 @@ class Access:
             raise ApiError("Unauthorized", "expected code as `user:password`")
         row = _password_of(state, login)
         device = None if row is None else self._device_of(row, cookie)
-        attempt = Attempt(login, address, row.account_id if row else None, device.nonce if device else None)
+        attempt = LoginAttempt(login, address, row.account_id if row else None, device.nonce if device else None)
         is_right = await self._compare(row, attempt, password)
         account = None if row is None else find_account(state, row.account_id)
         can_act = account is not None and account.state == "active" and account.kind in ("admin", "user")
@@ -127,13 +127,13 @@ class Access:
             now_ms=self._now_ms(),
         )
         device = device or Device(account.id, f"{self._rng.getrandbits(NONCE_BITS):016x}")
-        return Login(token, account, sign_device(self.keys, device))
+        return NewSession(token, account, sign_device(self.keys, device))
 
     def _device_of(self, row: Password, cookie: str | None) -> Device | None:
         device = read_device(self.keys, cookie)
         return device if device is not None and device.account_id == row.account_id else None
 
-    async def _compare(self, row: Password | None, attempt: Attempt, password: str) -> bool:
+    async def _compare(self, row: Password | None, attempt: LoginAttempt, password: str) -> bool:
         if (wait := self._throttle.start(attempt, self._clock())) > 0:
             raise _too_many("too many wrong passwords", wait)
         lane: Lane = "known" if self._throttle.knows(attempt) else "strangers"

@@ -67,7 +67,7 @@ class ComparesSecrets(Protocol):
         """Return None if no host can tell now."""
 
 
-class JoinSecrets(Protocol):
+class OpensJoinSecrets(Protocol):
     """The secrets of join tokens, which only some hosts can open."""
 
     def latest(self, token: JoinToken) -> str | None: ...
@@ -111,7 +111,7 @@ class Here(msgspec.Struct, frozen=True):
     quota_alarms: Callable[[], Sequence[QuotaAlarm]] = tuple
     """Environments that have nearly reached their quota of the state."""
     lookups: AsksNames | None = None
-    join_secrets: JoinSecrets | None = None
+    join_secrets: OpensJoinSecrets | None = None
     lost: Callable[[], Collection[NodeId]] = frozenset
     """The members whose hosts do not answer."""
     logs: ReadsLogs | None = None

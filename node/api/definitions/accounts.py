@@ -17,7 +17,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.projects import PROJECT
 from node.api.http_server.errors import ApiError
 from node.commands import (
@@ -127,7 +127,7 @@ ACCOUNT = Definition(
         "kind": define("string", "cuN", max_length=255, default="user"),
     },
     links=(
-        Link(
+        Relationship(
             "credentials",
             "password",
             lambda call, row: [one for one in rows_of("passwords")(call) if one.account_id == row.id],
@@ -231,7 +231,7 @@ PASSWORD = Definition(
         "publicValue": define("string", "cN", max_length=4096),
         "secretValue": define("password", "cN", max_length=4096, is_once=True),
     },
-    links=(Link("account", "account", lambda call, row: find_account(call.state, row.account_id)),),
+    links=(Relationship("account", "account", lambda call, row: find_account(call.state, row.account_id)),),
     actions=(
         Action("update", _ACTIVE | _INACTIVE, output="credential", command=_update_password),
         Action("activate", _INACTIVE, output="credential", command=_set_password_state("active")),

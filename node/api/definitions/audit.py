@@ -3,7 +3,7 @@
 from node.api.calls.call import Call
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.definitions.common import account_of, find_in
-from node.api.definitions.definition import Definition, Link, Values, define
+from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.model import AuditRow
 from node.state.audit import LOGIN
 from node.state.members import ACCOUNT_TYPE, find_account
@@ -73,8 +73,8 @@ AUDIT_LOG = Definition(
         "responseObject": define("string", is_filter=False),
     },
     links=(
-        Link("account", "project", account_of),
-        Link(
+        Relationship("account", "project", account_of),
+        Relationship(
             "authenticatedAsAccount",
             "account",
             lambda call, row: None if row.account_id is None else find_account(call.state, row.account_id),

@@ -2,7 +2,7 @@
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.definition import Action, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.derived.index import Index
 from node.api.http_server.errors import ApiError
 from node.commands import MoveContainer
@@ -43,13 +43,13 @@ BALANCE = Definition(
     values=_values,
     is_fleeting=True,
 )
-BALANCE_OF_PROJECT = Link(
+BALANCE_OF_PROJECT = Relationship(
     "moves",
     "balance",
     lambda call, row: call.index.found(_moves, row.id, None),
     prepare=lambda call, row: call.index.work_out(_moves, row.id, None),
 )
-BALANCE_OF_SERVICE = Link(
+BALANCE_OF_SERVICE = Relationship(
     "moves",
     "balance",
     lambda call, row: call.index.found(_moves, row.environment_id, row.id),

@@ -17,7 +17,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
 from node.api.derived.processes import start_states
 from node.api.http_server.errors import ApiError
@@ -149,7 +149,7 @@ CERTIFICATE = Definition(
         "name": define("string", "cuNRU", max_length=255),
         "subjectAlternativeNames": define("array[string]"),
     },
-    links=(Link("account", "project", account_of),),
+    links=(Relationship("account", "project", account_of),),
     actions=(
         Action("update", start_states("certificate", "update"), output="certificate", command=_update),
         Action("remove", start_states("certificate", "remove"), output="certificate", command=_remove),

@@ -21,7 +21,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values
 from node.api.definitions.logs import CONTAINER_LOG_ACTION, LOG_FILE
 from node.api.definitions.lookups import LOOKUP
@@ -168,18 +168,18 @@ _COMMON = {
     "serviceId": define("reference[service]", "N"),
 }
 _LINKS = (
-    Link("account", "project", account_of),
-    Link("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
-    Link("hosts", "host", _host, many=True),
-    Link("instanceLabels", "label", _labels, many=True),
-    Link("instanceLinks", "instanceLink", none_yet, many=True),
-    Link("mounts", "mount", lambda call, row: mounts_of(row), many=True),
-    Link("ports", "port", lambda call, row: ports_of(row), many=True),
-    Link("serviceEvents", "serviceEvent", none_yet, many=True),
-    Link("serviceExposeMaps", "serviceExposeMap", _maps, many=True),
-    Link("services", "service", _services, many=True),
-    Link("targetInstanceLinks", "instanceLink", none_yet, many=True),
-    Link("volumes", "volume", _volumes, many=True),
+    Relationship("account", "project", account_of),
+    Relationship("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
+    Relationship("hosts", "host", _host, many=True),
+    Relationship("instanceLabels", "label", _labels, many=True),
+    Relationship("instanceLinks", "instanceLink", none_yet, many=True),
+    Relationship("mounts", "mount", lambda call, row: mounts_of(row), many=True),
+    Relationship("ports", "port", lambda call, row: ports_of(row), many=True),
+    Relationship("serviceEvents", "serviceEvent", none_yet, many=True),
+    Relationship("serviceExposeMaps", "serviceExposeMap", _maps, many=True),
+    Relationship("services", "service", _services, many=True),
+    Relationship("targetInstanceLinks", "instanceLink", none_yet, many=True),
+    Relationship("volumes", "volume", _volumes, many=True),
     *CONTAINER_LINKS,
 )
 _ACTIONS = (

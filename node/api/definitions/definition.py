@@ -72,7 +72,7 @@ def define(type_: str, flags: str = "", **more: Any) -> Field:
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class Relationship:
     """A relationship; `follow` returns the linked row (None: no link) or, if `many`, the linked rows, with pauses."""
 
     name: str
@@ -149,7 +149,7 @@ class Definition:
     fields: Mapping[str, Field]
     prefix: str | None = None
     """Begins the ids of its rows: `1s` for service 3, `1s3`."""
-    links: tuple[Link, ...] = ()
+    links: tuple[Relationship, ...] = ()
     files: tuple[File, ...] = ()
     actions: tuple[Action, ...] = ()
     acl: Mapping[Role, str] = field(default_factory=dict)

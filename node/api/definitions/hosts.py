@@ -15,7 +15,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.hardware import info_of
 from node.api.definitions.networking import labels_named, machine_of
@@ -23,7 +23,7 @@ from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.derived.drains import drain_values
 from node.api.derived.reach import is_reachable, tell_absence, tell_isolation
-from node.api.derived.rows import Address, host_address
+from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, tell_engine
@@ -38,7 +38,7 @@ def _containers(call: Call, row: Host) -> Sequence[Container]:
     return call.index.containers_of_host.get(row.id, ())
 
 
-def _addresses(call: Call, row: Host) -> list[Address]:
+def _addresses(call: Call, row: Host) -> list[IpAddressRow]:
     address = host_address(row)
     return [] if address is None else [address]
 
@@ -133,17 +133,17 @@ HOST = Definition(
         "publicEndpoints": define("array[publicEndpoint]", "N"),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("containerEvents", "containerEvent", none_yet, many=True),
-        Link("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
-        Link(
+        Relationship("account", "project", account_of),
+        Relationship("containerEvents", "containerEvent", none_yet, many=True),
+        Relationship("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
+        Relationship(
             "hostLabels", "label", lambda call, row: labels_named(call, row.environment_id, row.all_labels), many=True
         ),
-        Link("instances", "instance", _containers, many=True),
-        Link("ipAddresses", "ipAddress", _addresses, many=True),
-        Link("physicalHost", "physicalHost", lambda call, row: machine_of(row)),
-        Link("serviceEvents", "serviceEvent", none_yet, many=True),
-        Link("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),
+        Relationship("instances", "instance", _containers, many=True),
+        Relationship("ipAddresses", "ipAddress", _addresses, many=True),
+        Relationship("physicalHost", "physicalHost", lambda call, row: machine_of(row)),
+        Relationship("serviceEvents", "serviceEvent", none_yet, many=True),
+        Relationship("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),
         *HOST_LINKS,
     ),
     actions=(

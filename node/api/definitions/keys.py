@@ -21,7 +21,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.api.join_script.script import pasted_line
@@ -33,7 +33,7 @@ from node.model import ApiKey, JoinToken, host_of_node
 from node.plan.tokens import Maker, new_token_uuid, why_over
 from node.ports import Unavailable
 from node.sealing import token_purpose
-from protocol.tokens import DIGEST_BYTES, JoinToken as TokenText, new_join_token, render_token, token_secret_hash
+from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_token, token_secret_hash
 
 KEY_TIMEOUT = 1.0
 """Seconds that a new token waits for the key of a new environment."""
@@ -95,7 +95,7 @@ def _token_values(call: Call, row: JoinToken) -> Values:
     shown = {}
     if secret is not None and row.state == "active" and why is None:
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
-        shown = _shown(call, TokenText(environment, digest[:DIGEST_BYTES], row.token_id, secret))
+        shown = _shown(call, ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret))
     return {**values, "expires": row.expires, "description": why and f"refused: it {why}", **shown}
 
 
@@ -103,7 +103,7 @@ def ca_digest(call: Call) -> bytes:
     return hashlib.sha256(call.state.cluster.ca).digest()
 
 
-def _shown(call: Call, token: TokenText) -> Values:
+def _shown(call: Call, token: ParsedToken) -> Values:
     """Return what a new host is given."""
     text, url = render_token(token), url_for_hosts(call)
     return {"token": text, "command": pasted_line(url, text), "registrationUrl": f"{url}/v1/scripts/{text}"}
@@ -188,7 +188,7 @@ API_KEY = Definition(
         "publicValue": define("string", "N", max_length=4096),
         "secretValue": define("password", "N", max_length=4096, is_once=True),
     },
-    links=(Link("account", "project", account_of),),
+    links=(Relationship("account", "project", account_of),),
     actions=(
         Action("update", _ACTIVE | _INACTIVE, output="credential", command=_update_key),
         Action(
@@ -228,7 +228,7 @@ REGISTRATION_TOKEN = Definition(
         "registrationUrl": define("string", is_private=True, is_filter=False),
         "token": define("string", is_private=True, is_filter=False),
     },
-    links=(Link("account", "project", account_of),),
+    links=(Relationship("account", "project", account_of),),
     actions=(
         Action("activate", _INACTIVE, output="credential", command=_set_token("active")),
         Action("deactivate", _ACTIVE, output="credential", command=_set_token("inactive")),

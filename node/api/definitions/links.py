@@ -17,7 +17,7 @@ from node.api.definitions.common import (
     none_yet,
     refused,
 )
-from node.api.definitions.definition import Definition, Input, Link, Values, define
+from node.api.definitions.definition import Definition, Input, Relationship, Values, define
 from node.api.derived.index import Index
 from node.api.derived.rows import AT_ONCE, uuid_of
 from node.api.http_server.errors import ApiError
@@ -140,10 +140,10 @@ SERVICE_CONSUME_MAP = Definition(
         "serviceId": define("reference[service]", "N", max_length=255),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("consumedService", "service", lambda call, row: row.consumed),
-        Link("instanceLinks", "instanceLink", none_yet, many=True),
-        Link("service", "service", lambda call, row: row.service),
+        Relationship("account", "project", account_of),
+        Relationship("consumedService", "service", lambda call, row: row.consumed),
+        Relationship("instanceLinks", "instanceLink", none_yet, many=True),
+        Relationship("service", "service", lambda call, row: row.service),
     ),
     actions=refused("serviceConsumeMap", _MAPS, "create", "remove", "update"),
     acl={"admin": "r", "project": "r"},

@@ -14,7 +14,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import CONTAINER_STATES, SERVICE_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, define
-from node.api.definitions.streams import Access, claims_of, has_process
+from node.api.definitions.streams import SocketAccess, claims_of, has_process
 from node.api.derived.logs import Frame, LogFrame, LogWish, Subject, encode_frames, parse_moment, to_claim
 from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import Response
@@ -78,21 +78,21 @@ def _wish(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogWish:
     )
 
 
-def _container_logs(call: Call, row: Container, data: Input) -> Access:
+def _container_logs(call: Call, row: Container, data: Input) -> SocketAccess:
     wish = _wish("container", row, data)
     since = None if wish.later_than is None else (wish.later_than + 1) // 1_000_000
     opened = {"Container": row.seen.external_id, "Lines": wish.lines, "Follow": wish.follow, "Since": since}
-    return Access("logs/", {**claims_of(call, row), LOGS: opened, WISH: to_claim(wish)}, longest="after")
+    return SocketAccess("logs/", {**claims_of(call, row), LOGS: opened, WISH: to_claim(wish)}, longest="after")
 
 
-def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], Access]:
-    def access(call: Call, row: Service | Stack, data: Input) -> Access:
-        return Access("logs/", {LOGS: None, WISH: to_claim(_wish(kind, row, data))}, longest="after")
+def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], SocketAccess]:
+    def access(call: Call, row: Service | Stack, data: Input) -> SocketAccess:
+        return SocketAccess("logs/", {LOGS: None, WISH: to_claim(_wish(kind, row, data))}, longest="after")
 
     return access
 
 
-def _action(states: Sequence[str], access: Callable[[Call, Any, Input], Access], **more: Any) -> Action:
+def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAccess], **more: Any) -> Action:
     offered = frozenset(states) - {"requested", "removed", "purging", "purged"}
     return Action("logs", offered, input="containerLogs", output="hostAccess", access=access, **more)
 

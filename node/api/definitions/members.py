@@ -6,7 +6,7 @@ from typing import Any
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import DEFAULT_STATES, common_fields, common_values, find_in, rows_of
-from node.api.definitions.definition import Definition, Link, Values, define
+from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.http_server.errors import ApiError
 from node.commands import Member
 from node.model import ProjectMember
@@ -67,7 +67,7 @@ PROJECT_MEMBER = Definition(
         "projectId": define("reference[project]", max_length=255),
         "role": define("enum", "cN", max_length=255, options=_ROLES, default="member"),
     },
-    links=(Link("project", "project", lambda call, row: call.state.environments.get(row.environment_id)),),
+    links=(Relationship("project", "project", lambda call, row: call.state.environments.get(row.environment_id)),),
     acl={"admin": "r", "project": "r", "user": "r"},
     rows=rows_of("members"),
     is_written_back=True,

@@ -16,12 +16,12 @@ from node.api.definitions.common import (
     refused,
     rows_of,
 )
-from node.api.definitions.definition import Definition, Link, Values, define
+from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.definitions.storage import find_place
 from node.api.derived.container_states import container_state
 from node.api.derived.rows import (
-    Address,
     HostPart,
+    IpAddressRow,
     Label,
     Network,
     Port,
@@ -67,11 +67,11 @@ def _port_values(call: Call, row: Port) -> Values:
     }
 
 
-def _private(call: Call, row: Port) -> Address | None:
+def _private(call: Call, row: Port) -> IpAddressRow | None:
     return container_address(row.container)
 
 
-def _public(call: Call, row: Port) -> Address | None:
+def _public(call: Call, row: Port) -> IpAddressRow | None:
     host = call.state.hosts.get(row.container.host_id or 0)
     return None if host is None else host_address(host)
 
@@ -97,10 +97,10 @@ PORT = Definition(
         "publicPort": define("int", "uN", max_length=255),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("instance", "instance", lambda call, row: row.container),
-        Link("privateIpAddress", "ipAddress", _private),
-        Link("publicIpAddress", "ipAddress", _public),
+        Relationship("account", "project", account_of),
+        Relationship("instance", "instance", lambda call, row: row.container),
+        Relationship("privateIpAddress", "ipAddress", _private),
+        Relationship("publicIpAddress", "ipAddress", _public),
     ),
     actions=refused("port", _PORTS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
@@ -112,13 +112,13 @@ PORT = Definition(
 )
 
 
-def _address_state(row: Address) -> str:
+def _address_state(row: IpAddressRow) -> str:
     if isinstance(row.owner, Container) and container_state(row.owner) in ("removing", "removed"):
         return container_state(row.owner)
     return "active" if row.removed is None else "removed"
 
 
-def _address_values(call: Call, row: Address) -> Values:
+def _address_values(call: Call, row: IpAddressRow) -> Values:
     values = common_values(row, kind="ipAddress", owner=row.environment_id, state=_address_state(row))
     network = _network(call, row)
     return {
@@ -128,12 +128,12 @@ def _address_values(call: Call, row: Address) -> Values:
     }
 
 
-def _network(call: Call, row: Address) -> Network | None:
+def _network(call: Call, row: IpAddressRow) -> Network | None:
     environment = call.state.environments.get(row.environment_id)
     return network_of(environment) if environment is not None and isinstance(row.owner, Container) else None
 
 
-def _find_address(call: Call, text: str) -> Address | None:
+def _find_address(call: Call, text: str) -> IpAddressRow | None:
     number = parse_id(text) or 0
     if number % 2:
         container = call.state.containers.get(number // 2)
@@ -142,11 +142,11 @@ def _find_address(call: Call, text: str) -> Address | None:
     return None if host is None else host_address(host)
 
 
-def _private_ports(call: Call, row: Address) -> list[Port]:
+def _private_ports(call: Call, row: IpAddressRow) -> list[Port]:
     return ports_of(row.owner) if isinstance(row.owner, Container) else []
 
 
-def _public_ports(call: Call, row: Address) -> Iterator[Port]:
+def _public_ports(call: Call, row: IpAddressRow) -> Iterator[Port]:
     containers = call.index.containers_of_host.get(row.owner.id, ()) if isinstance(row.owner, Host) else ()
     return (port for container in containers for port in ports_of(container))
 
@@ -161,11 +161,11 @@ IP_ADDRESS = Definition(
         "networkId": define("reference[network]", "N", max_length=255),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("hosts", "host", lambda call, row: [row.owner] if isinstance(row.owner, Host) else [], many=True),
-        Link("network", "network", _network),
-        Link("privatePorts", "port", _private_ports, many=True),
-        Link("publicPorts", "port", _public_ports, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("hosts", "host", lambda call, row: [row.owner] if isinstance(row.owner, Host) else [], many=True),
+        Relationship("network", "network", _network),
+        Relationship("privatePorts", "port", _private_ports, many=True),
+        Relationship("publicPorts", "port", _public_ports, many=True),
     ),
     actions=(
         *refused("ipAddress", _ADDRESSES, *DEFAULT_PROCESSES, "disassociate"),
@@ -191,7 +191,7 @@ def _find_network(call: Call, text: str) -> Network | None:
     return None if environment is None else network_of(environment)
 
 
-def _addresses_in(call: Call, row: Network) -> Iterator[Address]:
+def _addresses_in(call: Call, row: Network) -> Iterator[IpAddressRow]:
     return addresses_of((), call.index.owned("containers", row.id))
 
 
@@ -201,8 +201,8 @@ NETWORK = Definition(
     plural="networks",
     fields=common_fields(DEFAULT_STATES),
     links=(
-        Link("account", "project", account_of),
-        Link("ipAddresses", "ipAddress", _addresses_in, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("ipAddresses", "ipAddress", _addresses_in, many=True),
     ),
     actions=refused("network", _NETWORKS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
@@ -239,9 +239,9 @@ LABEL = Definition(
         "value": define("string", "N", max_length=4096),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("hosts", "host", lambda call, row: row.hosts, many=True),
-        Link("instances", "instance", lambda call, row: row.containers, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("hosts", "host", lambda call, row: row.hosts, many=True),
+        Relationship("instances", "instance", lambda call, row: row.containers, many=True),
     ),
     actions=refused("label", _LABELS, "create", "remove"),
     acl={"admin": "r", "project": "r"},
@@ -283,8 +283,8 @@ PHYSICAL_HOST = Definition(
         "externalId": define("string", "N", max_length=128),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("hosts", "host", lambda call, row: [row.host], many=True),
+        Relationship("account", "project", account_of),
+        Relationship("hosts", "host", lambda call, row: [row.host], many=True),
     ),
     actions=refused("physicalHost", _MACHINES, "bootstrap", "create", "error", "remove", "update"),
     acl={"admin": "r", "project": "r"},

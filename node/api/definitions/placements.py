@@ -2,7 +2,7 @@
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.definition import Definition, Link, Values, define
+from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.derived.index import Index
 from node.plan.leader.builder import Steps
 from node.plan.leader.explaining import MAX_EXPLAINED, Candidate, Explanation, Placed, explain
@@ -66,7 +66,7 @@ SERVICE_PLACEMENT = Definition(
     values=_values,
     is_fleeting=True,
 )
-PLACEMENT_LINK = Link(
+PLACEMENT_LINK = Relationship(
     "placement",
     "servicePlacement",
     lambda call, row: call.index.found(_explanation, row.id),

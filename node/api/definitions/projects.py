@@ -15,13 +15,22 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.links import maps_of
 from node.api.definitions.members import members_of
 from node.api.definitions.networking import all_labels, machine_of
 from node.api.definitions.storage import all_images, pool_of
 from node.api.definitions.streams import PROJECT_LINKS
-from node.api.derived.rows import Address, Derived, HostPart, addresses_of, all_volumes, mounts_of, network_of, ports_of
+from node.api.derived.rows import (
+    Derived,
+    HostPart,
+    IpAddressRow,
+    addresses_of,
+    all_volumes,
+    mounts_of,
+    network_of,
+    ports_of,
+)
 from node.api.http_server.turns import filter_rows
 from node.commands import (
     ChangeMember,
@@ -52,7 +61,7 @@ def _derived(rows: Callable[[Call], Iterable[Derived | None]]) -> Follow:
     return lambda call, row: filter_rows(rows(call), lambda one: one.environment_id == row.id)
 
 
-def _addresses(call: Call, row: Environment) -> Iterator[Address]:
+def _addresses(call: Call, row: Environment) -> Iterator[IpAddressRow]:
     return addresses_of(call.index.owned("hosts", row.id), call.index.owned("containers", row.id))
 
 
@@ -175,26 +184,26 @@ PROJECT = Definition(
     plural="projects",
     fields=_FIELDS,
     links=(
-        *(Link(name, type_, none_yet, many=True) for name, type_ in _EMPTY_LINKS),
-        Link("auditLogs", "auditLog", owned("audit_log"), many=True),
-        Link("certificates", "certificate", owned("certificates"), many=True),
-        Link("environments", "environment", owned("stacks"), many=True),
-        Link("hosts", "host", owned("hosts"), many=True),
-        Link("images", "image", _derived(all_images), many=True),
-        Link("instances", "instance", owned("containers"), many=True),
-        Link("ipAddresses", "ipAddress", _addresses, many=True),
-        Link("labels", "label", _derived(all_labels), many=True),
-        Link("mounts", "mount", _parts(mounts_of), many=True),
-        Link("networks", "network", lambda call, row: [network_of(row)], many=True),
-        Link("physicalHosts", "physicalHost", _of_hosts(machine_of), many=True),
-        Link("ports", "port", _parts(ports_of), many=True),
-        Link("projectMembers", "projectMember", owned("members"), many=True),
-        Link("serviceConsumeMaps", "serviceConsumeMap", _consumed, many=True),
-        Link("serviceExposeMaps", "serviceExposeMap", _exposed, many=True),
-        Link("secrets", "secret", owned("secrets"), many=True),
-        Link("services", "service", owned("services"), many=True),
-        Link("storagePools", "storagePool", _of_hosts(pool_of), many=True),
-        Link("volumes", "volume", _derived(lambda call: all_volumes(call.index)), many=True),
+        *(Relationship(name, type_, none_yet, many=True) for name, type_ in _EMPTY_LINKS),
+        Relationship("auditLogs", "auditLog", owned("audit_log"), many=True),
+        Relationship("certificates", "certificate", owned("certificates"), many=True),
+        Relationship("environments", "environment", owned("stacks"), many=True),
+        Relationship("hosts", "host", owned("hosts"), many=True),
+        Relationship("images", "image", _derived(all_images), many=True),
+        Relationship("instances", "instance", owned("containers"), many=True),
+        Relationship("ipAddresses", "ipAddress", _addresses, many=True),
+        Relationship("labels", "label", _derived(all_labels), many=True),
+        Relationship("mounts", "mount", _parts(mounts_of), many=True),
+        Relationship("networks", "network", lambda call, row: [network_of(row)], many=True),
+        Relationship("physicalHosts", "physicalHost", _of_hosts(machine_of), many=True),
+        Relationship("ports", "port", _parts(ports_of), many=True),
+        Relationship("projectMembers", "projectMember", owned("members"), many=True),
+        Relationship("serviceConsumeMaps", "serviceConsumeMap", _consumed, many=True),
+        Relationship("serviceExposeMaps", "serviceExposeMap", _exposed, many=True),
+        Relationship("secrets", "secret", owned("secrets"), many=True),
+        Relationship("services", "service", owned("services"), many=True),
+        Relationship("storagePools", "storagePool", _of_hosts(pool_of), many=True),
+        Relationship("volumes", "volume", _derived(lambda call: all_volumes(call.index)), many=True),
         BALANCE_OF_PROJECT,
         *PROJECT_LINKS,
     ),

@@ -12,7 +12,7 @@ from node.api.definitions.common import (
     refused,
     rows_of,
 )
-from node.api.definitions.definition import Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
 from node.commands import CreatePullTask
 from node.model import HostPull, PullTask
@@ -71,7 +71,7 @@ PULL_TASK = Definition(
         "mode": define("enum", "cR", default="all", options=("all", "cached"), is_filter=False),
         "status": define("map[string]"),
     },
-    links=(Link("account", "project", account_of),),
+    links=(Relationship("account", "project", account_of),),
     actions=refused("genericObject", _WHY, *DEFAULT_PROCESSES),
     acl={"admin": "cr", "project": "cr"},
     rows=rows_of("pull_tasks"),

@@ -19,7 +19,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.storage import all_images
 from node.api.derived.processes import start_states
@@ -92,9 +92,9 @@ REGISTRY = Definition(
         "serverAddress": define("string", "cR", min_length=1, is_filter=False),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("credentials", "registryCredential", _credentials_of, many=True, reference="registryId"),
-        Link("images", "image", _images_of, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("credentials", "registryCredential", _credentials_of, many=True, reference="registryId"),
+        Relationship("images", "image", _images_of, many=True),
     ),
     actions=(
         Action("update", start_states("registry", "update"), output="storagePool", command=_update_registry),
@@ -193,9 +193,9 @@ REGISTRY_CREDENTIAL = Definition(
         "secretValue": define("password", "cuN", max_length=4096),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("instances", "instance", _instances_of, many=True),
-        Link("registry", "registry", lambda call, row: call.state.registries.get(row.registry_id)),
+        Relationship("account", "project", account_of),
+        Relationship("instances", "instance", _instances_of, many=True),
+        Relationship("registry", "registry", lambda call, row: call.state.registries.get(row.registry_id)),
     ),
     actions=(
         Action("update", start_states("registryCredential", "update"), output="credential", command=_update_credential),

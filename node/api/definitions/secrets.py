@@ -17,7 +17,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.rights import may_rule_hosts
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
@@ -120,7 +120,7 @@ SECRET = Definition(
         "value": define("password", "cuNR", max_length=_MAX_BASE64, is_filter=False, description="base64; never shown"),
         "version": define("int", description="raised by each new value"),
     },
-    links=(Link("account", "project", account_of),),
+    links=(Relationship("account", "project", account_of),),
     actions=(
         Action("update", _ACTIVE, output="secret", command=_update),
         Action("remove", _ACTIVE, output="secret", command=_remove),

@@ -24,7 +24,7 @@ from node.api.definitions.common import (
     may_see_owned,
     rows_of,
 )
-from node.api.definitions.definition import Action, Creation, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of
 from node.api.definitions.links import add_link, consumed_services, consuming_services, remove_link, set_links
@@ -130,7 +130,7 @@ def _handled(name: str, input: str, command: Callable[[Call, Service, Input], An
 
 
 _OF_OWN_CONTAINERS = (
-    Link("launchVersions", "launchVersion", lambda call, row: versions_of(row), many=True),
+    Relationship("launchVersions", "launchVersion", lambda call, row: versions_of(row), many=True),
     PLACEMENT_LINK,
     BALANCE_OF_SERVICE,
     *SERVICE_LINKS,
@@ -170,12 +170,12 @@ SERVICE = Definition(
         "vip": define("string", "cN", max_length=255, later=_VIPS),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("consumedbyservices", "service", consuming_services, many=True),
-        Link("consumedservices", "service", consumed_services, many=True),
-        Link("environment", "environment", lambda call, row: call.state.stacks.get(row.stack_id)),
-        Link("instances", "instance", containers_of, many=True),
-        Link("serviceExposeMaps", "serviceExposeMap", containers_of, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("consumedbyservices", "service", consuming_services, many=True),
+        Relationship("consumedservices", "service", consumed_services, many=True),
+        Relationship("environment", "environment", lambda call, row: call.state.stacks.get(row.stack_id)),
+        Relationship("instances", "instance", containers_of, many=True),
+        Relationship("serviceExposeMaps", "serviceExposeMap", containers_of, many=True),
         *_OF_OWN_CONTAINERS,
     ),
     files=(LOG_FILE,),
@@ -290,9 +290,9 @@ SERVICE_EXPOSE_MAP = Definition(
         "serviceId": define("reference[service]", "N", max_length=255),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("instance", "instance", lambda call, row: row),
-        Link("service", "service", _service_of),
+        Relationship("account", "project", account_of),
+        Relationship("instance", "instance", lambda call, row: row),
+        Relationship("service", "service", _service_of),
     ),
     acl={"admin": "r", "project": "r"},
     rows=mapped_containers,

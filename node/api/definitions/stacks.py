@@ -16,7 +16,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.composing import COMPOSE_ARCHIVE, EXPORT_CONFIG
-from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.logs import LOG_FILE, STACK_LOG_ACTION
 from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
@@ -147,8 +147,8 @@ STACK = Definition(
     plural="environments",
     fields=_FIELDS,
     links=(
-        Link("account", "project", account_of),
-        Link("services", "service", _services, many=True, reference="environmentId"),
+        Relationship("account", "project", account_of),
+        Relationship("services", "service", _services, many=True, reference="environmentId"),
     ),
     files=(COMPOSE_ARCHIVE, LOG_FILE),
     actions=(

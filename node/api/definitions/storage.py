@@ -14,7 +14,7 @@ from node.api.definitions.common import (
     refused,
     rows_of,
 )
-from node.api.definitions.definition import Definition, Link, Values, define
+from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.derived.rows import (
     PLACES,
     HostPart,
@@ -100,10 +100,10 @@ VOLUME = Definition(
         "uri": define("string", "N", max_length=512),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("instance", "instance", _instance_of_volume),
-        Link("mounts", "mount", lambda call, row: row.mounts, many=True),
-        Link("storagePools", "storagePool", _pools_of_volume, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("instance", "instance", _instance_of_volume),
+        Relationship("mounts", "mount", lambda call, row: row.mounts, many=True),
+        Relationship("storagePools", "storagePool", _pools_of_volume, many=True),
     ),
     actions=refused("volume", _BY_CONTAINERS, *DEFAULT_PROCESSES, "allocate", "deallocate"),
     acl={"admin": "r", "project": "r"},
@@ -155,9 +155,9 @@ MOUNT = Definition(
         "volumeId": define("reference[volume]", "N", max_length=255),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("instance", "instance", lambda call, row: row.container),
-        Link(
+        Relationship("account", "project", account_of),
+        Relationship("instance", "instance", lambda call, row: row.container),
+        Relationship(
             "volume",
             "volume",
             lambda call, row: find_volume(call.index, row.volume_id),
@@ -208,10 +208,10 @@ STORAGE_POOL = Definition(
         "externalId": define("string", "N", max_length=128),
     },
     links=(
-        Link("account", "project", account_of),
-        Link("hosts", "host", lambda call, row: [row.host], many=True),
-        Link("images", "image", _images_on, many=True),
-        Link("volumes", "volume", _volumes_on, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("hosts", "host", lambda call, row: [row.host], many=True),
+        Relationship("images", "image", _images_on, many=True),
+        Relationship("volumes", "volume", _volumes_on, many=True),
     ),
     actions=refused("storagePool", _POOLS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
@@ -253,9 +253,9 @@ IMAGE = Definition(
     plural="images",
     fields=common_fields(DEFAULT_STATES),
     links=(
-        Link("account", "project", account_of),
-        Link("instances", "instance", _containers_of_image, many=True),
-        Link("storagePools", "storagePool", _pools_of_image, many=True),
+        Relationship("account", "project", account_of),
+        Relationship("instances", "instance", _containers_of_image, many=True),
+        Relationship("storagePools", "storagePool", _pools_of_image, many=True),
     ),
     actions=refused("image", _IMAGES, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},

@@ -11,7 +11,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.privileges import check_shell
-from node.api.definitions.definition import Action, Definition, Input, Link, Values, define
+from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.http_server.errors import ApiError
 from node.auth import tickets
 from node.auth.access import Caller, still
@@ -53,7 +53,7 @@ CONTAINER_PROXY = Definition(
 )
 
 
-class Access(msgspec.Struct, frozen=True):
+class SocketAccess(msgspec.Struct, frozen=True):
     """The URL to connect to, and the claims of the ticket."""
 
     path: str
@@ -64,7 +64,7 @@ class Access(msgspec.Struct, frozen=True):
     id: None = None
 
 
-def _access_values(call: Call, row: Access) -> Values:
+def _access_values(call: Call, row: SocketAccess) -> Values:
     if call.keys is None:
         raise ApiError("Service Unavailable", "this node gives no tickets")
     holder = {"caller": msgspec.to_builtins(call.caller), "environmentId": call.scope}
@@ -106,7 +106,7 @@ def claims_of(call: Call, row: Container) -> dict[str, Any]:
     return {"containerId": row.id, "environmentId": row.environment_id, "hostUuid": host.uuid if host else None}
 
 
-def _exec(call: Call, row: Container, data: Input) -> Access:
+def _exec(call: Call, row: Container, data: Input) -> SocketAccess:
     if not data["command"]:
         raise ApiError("MinLengthExceeded", "a command has at least one word", field="command")
     check_shell(call, row.launch)
@@ -121,15 +121,15 @@ def _exec(call: Call, row: Container, data: Input) -> Access:
         "Cmd": data["command"],
         "Container": row.seen.external_id,
     }
-    return Access("exec/", {**claims_of(call, row), EXEC: opened})
+    return SocketAccess("exec/", {**claims_of(call, row), EXEC: opened})
 
 
-def _proxy(call: Call, row: Container, data: Input) -> Access:
+def _proxy(call: Call, row: Container, data: Input) -> SocketAccess:
     port = 80 if data.get("port") is None else data["port"]
     if not 1 <= port <= 65535:
         raise ApiError("MaxLimitExceeded", f"{port} is no port: expected 1 to 65535", field="port")
     opened = {"Container": row.seen.external_id, "address": f"{row.address}:{port}", "port": port, "scheme": "http"}
-    return Access("container-proxy", {**claims_of(call, row), PROXY: opened}, is_socket=False)
+    return SocketAccess("container-proxy", {**claims_of(call, row), PROXY: opened}, is_socket=False)
 
 
 def has_process(call: Call, row: Container) -> bool:
@@ -192,9 +192,9 @@ def _why_forbidden(call: Call, row: Host) -> str | None:
     return why_no_docker(call.state, call.caller, row)
 
 
-def _docker(call: Call, row: Host, data: Input) -> Access:
+def _docker(call: Call, row: Host, data: Input) -> SocketAccess:
     opened = {"hostId": row.id, "caller": msgspec.to_builtins(call.caller)}
-    return Access("dockersocket/", {"hostUuid": row.uuid, DOCKER: opened})
+    return SocketAccess("dockersocket/", {"hostUuid": row.uuid, DOCKER: opened})
 
 
 HOST_STREAMS = (
@@ -209,12 +209,14 @@ HOST_STREAMS = (
 )
 
 
-def _stats(path: str, kind: str, what: str) -> Callable[[Call, Any], Access | None]:
+def _stats(path: str, kind: str, what: str) -> Callable[[Call, Any], SocketAccess | None]:
     """Return a `follow` function for stats; which containers or hosts they cover is determined while connected."""
 
-    def follow(call: Call, row: Any) -> Access | None:
+    def follow(call: Call, row: Any) -> SocketAccess | None:
         end = row.seen.external_id or "" if isinstance(row, Container) else ""
-        return Access(f"{path}{end}", {STATS: {"kind": kind, "id": row.id, "of": what}}) if _is_there(row) else None
+        return (
+            SocketAccess(f"{path}{end}", {STATS: {"kind": kind, "id": row.id, "of": what}}) if _is_there(row) else None
+        )
 
     return follow
 
@@ -223,9 +225,10 @@ def _is_there(row: Any) -> bool:
     return getattr(row, "removed", None) is None
 
 
-def _links(kind: str, **paths: tuple[str, str]) -> tuple[Link, ...]:
+def _links(kind: str, **paths: tuple[str, str]) -> tuple[Relationship, ...]:
     return tuple(
-        Link(name, "statsAccess", _stats(path, kind, what), exists=_is_there) for name, (path, what) in paths.items()
+        Relationship(name, "statsAccess", _stats(path, kind, what), exists=_is_there)
+        for name, (path, what) in paths.items()
     )
 
 

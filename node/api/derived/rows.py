@@ -48,7 +48,7 @@ class Port(Derived, frozen=True, gc=False, kw_only=True):
     binding: PortBinding
 
 
-class Address(Derived, frozen=True, gc=False, kw_only=True):
+class IpAddressRow(Derived, frozen=True, gc=False, kw_only=True):
     """The address of a host, or of a container in the overlay."""
 
     owner: Host | Container
@@ -218,22 +218,22 @@ def mount_state(mount: Mount) -> str:
     return "active" if state in ON_HOST else "requested"
 
 
-def host_address(host: Host) -> Address | None:
+def host_address(host: Host) -> IpAddressRow | None:
     """Return a host's address."""
     if not host.address:
         return None
     return _address(host.id * 2, host, host.environment_id, f"ipAddress/{host.uuid}")
 
 
-def container_address(row: Container) -> Address | None:
+def container_address(row: Container) -> IpAddressRow | None:
     """Return a container's address in the overlay."""
     if row.address is None:
         return None
     return _address(row.id * 2 + 1, row, row.environment_id, f"ipAddress/{row.uuid}")
 
 
-def _address(number: int, owner: Host | Container, environment_id: int, key: str) -> Address:
-    return Address(
+def _address(number: int, owner: Host | Container, environment_id: int, key: str) -> IpAddressRow:
+    return IpAddressRow(
         id=number,
         environment_id=environment_id,
         created=owner.created,
@@ -243,7 +243,7 @@ def _address(number: int, owner: Host | Container, environment_id: int, key: str
     )
 
 
-def addresses_of(hosts: Iterable[Host], containers: Iterable[Container]) -> Iterator[Address]:
+def addresses_of(hosts: Iterable[Host], containers: Iterable[Container]) -> Iterator[IpAddressRow]:
     """Yield the addresses of hosts and containers, ordered by id."""
     of_hosts = (address for host in hosts if (address := host_address(host)) is not None)
     of_containers = (address for row in containers if (address := container_address(row)) is not None)

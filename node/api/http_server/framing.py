@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 import msgspec
 
-from node.api.http_server.messages import Limits
+from node.api.http_server.messages import HttpLimits
 
 MAX_FIELDS = 128
 """Header fields of one request."""
@@ -121,10 +121,10 @@ def render_head(status: int, fields: Iterable[tuple[str, str]] = ()) -> bytes:
     return text.encode("latin-1") + b"\r\n\r\n"
 
 
-class Inbox:
+class ReadBuffer:
     """The unread input of a connection."""
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: HttpLimits) -> None:
         self._limits = limits
         self._data = bytearray()
         self._searched = 0
@@ -180,7 +180,7 @@ class Inbox:
 class Body:
     """The body of a request; `take` returns the next part."""
 
-    def __init__(self, length: int | None, limits: Limits) -> None:
+    def __init__(self, length: int | None, limits: HttpLimits) -> None:
         self._limits = limits
         self._left = length or 0
         """Missing bytes, of the body or of the current chunk."""
@@ -193,7 +193,7 @@ class Body:
     def is_whole(self) -> bool:
         return self._state == "end" or (self._state == "body" and not self._left)
 
-    def take(self, inbox: Inbox) -> bytes:
+    def take(self, inbox: ReadBuffer) -> bytes:
         """Return all available parts of the body."""
         if self._state == "body":
             piece = inbox.take(self._left)
@@ -204,7 +204,7 @@ class Body:
             pieces.append(piece_or_none)
         return b"".join(pieces)
 
-    def _take_chunk(self, inbox: Inbox) -> bytes | None:
+    def _take_chunk(self, inbox: ReadBuffer) -> bytes | None:
         """Process one step; return None at the end, or if more input is necessary."""
         if self._state == "chunk":
             piece = inbox.take(self._left)

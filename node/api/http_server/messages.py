@@ -16,7 +16,7 @@ _TOKEN = re.compile(r"(/scripts/)[^/]+", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class HttpLimits:
     """The limits of a server; requests that exceed them are refused or cut off."""
 
     head_bytes: int = 32 * KIB

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from ipaddress import ip_address
 from typing import Protocol
 
-from node.api.http_server.messages import Limits
+from node.api.http_server.messages import HttpLimits
 
 
 class Wait(Enum):
@@ -24,7 +24,7 @@ class Wait(Enum):
     BODY = auto()
 
 
-class Connection(Protocol):
+class PlaceHolder(Protocol):
     """The part of a connection that this module needs."""
 
     @property
@@ -38,14 +38,14 @@ class Connection(Protocol):
 class Places:
     """The connections of a listener, the most recently answered last."""
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: HttpLimits) -> None:
         self._limits = limits
-        self._taken: dict[Connection, str] = {}
+        self._taken: dict[PlaceHolder, str] = {}
         """Each connection, with its client's network."""
         self._clients: Counter[str] = Counter()
         self._networks: Counter[str] = Counter()
 
-    def __iter__(self) -> Iterator[Connection]:
+    def __iter__(self) -> Iterator[PlaceHolder]:
         return iter(tuple(self._taken))
 
     def has_room(self, client: str) -> bool:
@@ -58,16 +58,16 @@ class Places:
             return self._make_room(lambda _, its: its == network, *Wait)
         return len(self._taken) < self._limits.connections or self._make_room(lambda *_: True, *Wait)
 
-    def _make_room(self, may_end: Callable[[Connection, str], bool], *waits: Wait) -> bool:
+    def _make_room(self, may_end: Callable[[PlaceHolder, str], bool], *waits: Wait) -> bool:
         return any(one.give_way(wait) for wait in waits for one, its in self._taken.items() if may_end(one, its))
 
-    def touch(self, connection: Connection) -> None:
+    def touch(self, connection: PlaceHolder) -> None:
         """Record that a connection was answered now."""
         if (network := self._taken.pop(connection, None)) is not None:
             self._taken[connection] = network
 
     @contextmanager
-    def member(self, connection: Connection) -> Iterator[None]:
+    def member(self, connection: PlaceHolder) -> Iterator[None]:
         """Count a connection inside the block."""
         network = self._taken[connection] = network_of(connection.client)
         self._clients[connection.client] += 1
@@ -77,7 +77,7 @@ class Places:
         finally:
             self.leave(connection)
 
-    def leave(self, connection: Connection) -> None:
+    def leave(self, connection: PlaceHolder) -> None:
         """Stop counting a connection; harmless if it is not counted."""
         if (network := self._taken.pop(connection, None)) is not None:
             count_down(self._clients, connection.client)

@@ -19,8 +19,8 @@ import msgspec
 import trio
 
 from node.api.http_server.errors import http_error
-from node.api.http_server.framing import Body, Head, Inbox, InvalidFraming, render_head
-from node.api.http_server.messages import Gate, Handler, Limits, Request, Response, Tunnel, Tunneller
+from node.api.http_server.framing import Body, Head, InvalidFraming, ReadBuffer, render_head
+from node.api.http_server.messages import Gate, Handler, HttpLimits, Request, Response, Tunnel, Tunneller
 from node.api.http_server.places import Places, Wait, count_down
 from node.api.http_server.tls import Contexts, TlsStream, begins_tls
 from node.api.http_server.websocket import (
@@ -60,7 +60,7 @@ async def serve(
     *,
     upgrader: Upgrader | None = None,
     tunneller: Tunneller | None = None,
-    limits: Limits | None = None,
+    limits: HttpLimits | None = None,
     contexts: Contexts | None = None,
     gate: Gate | None = None,
     stop: trio.Event | None = None,
@@ -72,7 +72,7 @@ async def serve(
     sees each request first, and may take over its connection.  With `contexts`, TCP connections may use TLS.  The
     listeners are always closed.  Cancelling ends everything at once.
     """
-    bounds = limits or Limits()
+    bounds = limits or HttpLimits()
     pools = [ConnectionPool(handler, bounds, upgrader, tunneller, contexts=contexts, gate=gate) for _ in listeners]
     async with trio.open_nursery() as connections:
         try:
@@ -123,7 +123,7 @@ class ConnectionPool:
     def __init__(
         self,
         handler: Handler,
-        limits: Limits,
+        limits: HttpLimits,
         upgrader: Upgrader | None = None,
         tunneller: Tunneller | None = None,
         *,
@@ -213,7 +213,7 @@ class _Connection:
         self._stream = stream
         self._pool = pool
         self._limits = pool.limits
-        self._inbox = Inbox(pool.limits)
+        self._inbox = ReadBuffer(pool.limits)
         self.client, self._is_local = _peer(stream)
         self._waits: tuple[Wait, trio.CancelScope] | None = None
         self._first = True

@@ -48,7 +48,7 @@ _MARKER = re.compile(r"m([0-9]{1,9})\Z")
 
 
 @dataclass(frozen=True, slots=True)
-class Filter:
+class QueryFilter:
     """A condition of a query."""
 
     field: str
@@ -91,7 +91,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
 
 
 async def _choose(
-    call: Call, definition: Definition, rows: Iterable[Any], filters: Sequence[Filter], most: int | None
+    call: Call, definition: Definition, rows: Iterable[Any], filters: Sequence[QueryFilter], most: int | None
 ) -> list[Any]:
     """Return the rows that the caller may see and the filters select, at most `most`."""
     chosen: list[Any] = []
@@ -145,7 +145,7 @@ def _filterable(definition: Definition) -> list[str]:
     return sorted(name for name, spec in definition.fields.items() if modifiers_of(spec))
 
 
-def parse_filters(definition: Definition, params: Params) -> list[Filter]:
+def parse_filters(definition: Definition, params: Params) -> list[QueryFilter]:
     """Return the conditions of a query; ignore parameters that are not fields or modifiers of the type."""
     found = []
     for key, value in params:
@@ -154,7 +154,7 @@ def parse_filters(definition: Definition, params: Params) -> list[Filter]:
             name, modifier = key, "eq"
         spec = definition.fields.get(name)
         if spec is not None and modifier in modifiers_of(spec):
-            found.append(Filter(name, modifier, value))
+            found.append(QueryFilter(name, modifier, value))
     if len(found) > MAX_FILTERS:
         raise ApiError("MaxLimitExceeded", f"a query has at most {MAX_FILTERS} filters")
     if (long := next((item.field for item in found if len(item.value) > MAX_VALUE), None)) is not None:
@@ -168,7 +168,7 @@ def _values(call: Call, asked: Definition, row: Any) -> Values:
     return {**definition.values(call, row), "id": id_of(definition, row)}
 
 
-async def _matches(call: Call, definition: Definition, row: Any, filters: Sequence[Filter]) -> bool:
+async def _matches(call: Call, definition: Definition, row: Any, filters: Sequence[QueryFilter]) -> bool:
     values = _values(call, definition, row)
     for item in filters:
         value = values.get(item.field)
@@ -179,7 +179,7 @@ async def _matches(call: Call, definition: Definition, row: Any, filters: Sequen
     return True
 
 
-def _holds(condition: Filter, spec: Field, value: Any) -> bool:
+def _holds(condition: QueryFilter, spec: Field, value: Any) -> bool:
     have = comparable(spec, condition.field, value)
     if condition.modifier in ("null", "notnull"):
         return (have is None) == (condition.modifier == "null")
@@ -350,7 +350,7 @@ def _pagination(limit: int, *, first: str | None = None, previous: str | None = 
     return {"first": first, "previous": previous, "next": next_, "limit": limit, "total": None, "partial": False}
 
 
-def _filters_shape(definition: Definition, filters: Sequence[Filter]) -> Json:
+def _filters_shape(definition: Definition, filters: Sequence[QueryFilter]) -> Json:
     shape: Json = dict.fromkeys(_filterable(definition))
     for item in filters:
         shape[item.field] = [*(shape[item.field] or []), {"value": item.value, "modifier": item.modifier}]

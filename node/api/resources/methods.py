@@ -40,7 +40,7 @@ _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
 """Commands that set a name which must be unique in the whole cluster, with what they name."""
 
 
-class Change(msgspec.Struct, frozen=True):
+class Submission(msgspec.Struct, frozen=True):
     """A command to submit, and how to answer after it took effect."""
 
     command: AnyCommand | Deferred
@@ -121,16 +121,16 @@ def _headers_of(file: File) -> tuple[tuple[str, str], ...]:
     return (("Content-Type", file.media_type), ("Content-Disposition", disposition), ("Cache-Control", "private"))
 
 
-def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> Change:
+def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> Submission:
     """POST /TYPE."""
     require(call, definition, "c", "POST")
     if definition.create is None:
         not_allowed("POST", definition)
     creation: Creation = definition.create(call, read_input(definition, data, "create", as_role(call, definition)))
-    return Change(creation.command, definition, None, 201, creation.reveal, creation.identity)
+    return Submission(creation.command, definition, None, 201, creation.reveal, creation.identity)
 
 
-def plan_create_child(call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]) -> Change:
+def plan_create_child(call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]) -> Submission:
     """POST /TYPE/ID/LINK: create a child that refers to the parent."""
     row = find_row(call, definition, text)
     link = link_named(definition, name)
@@ -141,7 +141,7 @@ def plan_create_child(call: Call, definition: Definition, text: str, name: str, 
     return plan_create(call, BY_ID[link.type], {**data, link.reference: str(render(call, definition, row)["id"])})
 
 
-def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str, Any]) -> Change | Json:
+def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str, Any]) -> Submission | Json:
     """PUT /TYPE/ID; without changes, answer at once."""
     require(call, definition, "u", "PUT")
     row = find_row(call, definition, text)
@@ -152,10 +152,10 @@ def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str
     wanted = read_input(definition, data, "update", as_role(call, definition))
     if not wanted:
         return render(call, definition, row)
-    return Change(definition.update(call, row, wanted), definition, row, 200, {})
+    return Submission(definition.update(call, row, wanted), definition, row, 200, {})
 
 
-def plan_delete(call: Call, definition: Definition, text: str) -> Change | Json:
+def plan_delete(call: Call, definition: Definition, text: str) -> Submission | Json:
     """DELETE /TYPE/ID; if the resource is being removed already, return it as it is."""
     require(call, definition, "d", "DELETE")
     row = find_row(call, definition, text)
@@ -170,12 +170,12 @@ def plan_delete(call: Call, definition: Definition, text: str) -> Change | Json:
         allowed = ", ".join(sorted(definition.delete_states))
         detail = f"this {definition.id} is {resource['state']}; it can be deleted when it is {allowed}"
         raise ApiError("Method not allowed", detail)
-    return Change(definition.delete(call, row), definition, row, 200, {})
+    return Submission(definition.delete(call, row), definition, row, 200, {})
 
 
 def plan_action(
     call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]
-) -> Change | Operation | Json:
+) -> Submission | Operation | Json:
     """POST /TYPE/ID?action=NAME."""
     require(call, definition, "r", "GET")
     row = find_row(call, definition, text)
@@ -193,7 +193,7 @@ def plan_action(
         raise ApiError("Conflict", detail)
     wanted = _action_input(call, definition, action, data)
     if action.command is not None:
-        return Change(action.command(call, row, wanted), definition, row, action.status, {})
+        return Submission(action.command(call, row, wanted), definition, row, action.status, {})
     if action.access is not None:
         return render(call, BY_ID[action.output or ""], action.access(call, row, wanted))
     return Operation(action, wanted, definition, row)
@@ -244,7 +244,7 @@ def explain_refusal(call: Call, command: Any, refused: RefusedError) -> RefusedE
     return RefusedError(refused.code, f"the cluster has another {what} of this name: choose another one", refused.field)
 
 
-def render_changed(call: Call, change: Change, made_id: int) -> Json:
+def render_changed(call: Call, change: Submission, made_id: int) -> Json:
     """Return the resource after a change; if it is gone for good, its last form."""
     find = change.definition.find
     assert find is not None

@@ -15,7 +15,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.calls.times import format_time
 from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_row, listed_types
-from node.api.definitions.definition import Action, Definition, Link, Role, Values
+from node.api.definitions.definition import Action, Definition, Relationship, Role, Values
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.rights import ADMIN_ROLES, letters_of, may_act
 from node.api.http_server.errors import ApiError
@@ -167,7 +167,7 @@ def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
 
 
 @cache
-def _visible_links(definition: Definition, role: Role, is_ruling: bool) -> tuple[tuple[Link, str], ...]:
+def _visible_links(definition: Definition, role: Role, is_ruling: bool) -> tuple[tuple[Relationship, str], ...]:
     """Return the links to types that the caller can see, with the last part of their URLs."""
     named = sorted(definition.links, key=lambda link: link.name)
     kinds = ((link, BY_ID[link.type]) for link in named)
@@ -234,7 +234,7 @@ def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Ac
     ]
 
 
-def link_named(definition: Definition, name: str) -> Link | None:
+def link_named(definition: Definition, name: str) -> Relationship | None:
     """Return the link with this name, ignoring case."""
     return next((link for link in definition.links if link.name.lower() == name.lower()), None)
 
@@ -246,7 +246,7 @@ def is_shown(call: Call, definition: Definition, row: Any) -> bool:
     return is_listed and definition.may_see(call, row)
 
 
-def is_includeable(call: Call, link: Link) -> bool:
+def is_includeable(call: Call, link: Relationship) -> bool:
     """Whether `include=` may name the link: it must lead to resources that do not depend on the caller."""
     target = BY_ID[link.type]
     return is_visible(call, target) and not target.is_fleeting
@@ -347,7 +347,7 @@ async def embed(call: Call, definition: Definition, row: Any, names: Iterable[st
     return embedded
 
 
-async def follow(call: Call, link: Link, row: Any) -> Any:
+async def follow(call: Call, link: Relationship, row: Any) -> Any:
     """Return the target of a link, after computing it with pauses."""
     if link.prepare is not None:
         await finish(link.prepare(call, row))

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.api.audit.entries import Asked
-from node.api.calls.access import Access, Login, code_of, login_of
+from node.api.calls.access import Access, NewSession, code_of, login_of
 from node.api.calls.browser import SESSION_COOKIE, cookie_header, cookie_of, is_browser
 from node.api.calls.call import Urls
 from node.api.calls.context import session_cookie
@@ -55,7 +55,7 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
     }
 
 
-def _device_cookie(request: Request, urls: Urls, login: Login) -> Headers:
+def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
     """Return the header that sets the device cookie after a login."""
     if not is_browser(request):
         return ()

@@ -40,7 +40,7 @@ RIGHTS: frozenset[Table] = frozenset({"accounts", "api_keys", "environments", "m
 """Tables that determine who may see what: after a change in them, all subscribers are checked."""
 
 
-class Frame(str):
+class EventText(str):
     """An event's text.  Unlike a plain str, it can be tracked until the last backlog has dropped it."""
 
 
@@ -50,9 +50,9 @@ class Held:
     def __init__(self) -> None:
         self.bytes = 0
 
-    def frame(self, text: str) -> Frame:
+    def frame(self, text: str) -> EventText:
         """Count an event for as long as it exists."""
-        frame = Frame(text)
+        frame = EventText(text)
         self._add(len(frame))
         weakref.finalize(frame, self._add, -len(frame)).atexit = False
         return frame

@@ -35,7 +35,7 @@ class InvalidHead(Exception):
     """The container's answer is not valid HTTP."""
 
 
-class Answer(msgspec.Struct, frozen=True):
+class AnswerHead(msgspec.Struct, frozen=True):
     """The rewritten head of an answer, and the data that followed it."""
 
     status: int
@@ -65,7 +65,7 @@ def render_request(request: Request, target: str) -> bytes:
     return "".join(f"{line}\r\n" for line in lines).encode("latin-1") + b"\r\n" + request.body
 
 
-def take_answer(data: bytes) -> Answer | None:
+def take_answer(data: bytes) -> AnswerHead | None:
     """Return the head at the start of `data`, or None if it is incomplete; InvalidHead if it is invalid.
 
     Each header is parsed and written again, so that all clients see the same headers.
@@ -78,7 +78,7 @@ def take_answer(data: bytes) -> Answer | None:
             raise InvalidHead("it does not speak HTTP there")
         number = int(status[1])
         if number >= 200 or number == 101:  # Interim answers are not passed on.
-            return Answer(number, _render_answer(number, first, lines), rest)
+            return AnswerHead(number, _render_answer(number, first, lines), rest)
     if len(data) > MAX_HEAD_BYTES:
         raise InvalidHead("the head of its answer is too long")
     return None

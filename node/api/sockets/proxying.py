@@ -16,7 +16,7 @@ import trio
 from node.api.definitions.streams import PROXY, why_lost
 from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import Request, Response, Tunnel
-from node.api.sockets.http_heads import Answer, InvalidHead, render_request, take_answer
+from node.api.sockets.http_heads import AnswerHead, InvalidHead, render_request, take_answer
 from node.api.sockets.merged_logs import Opens, Watched
 from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
@@ -24,7 +24,7 @@ from node.auth.ring import ClusterKeys
 from node.error_groups import first_error
 from node.model import Container
 from node.peers.stream_ends import StreamClosed, StreamEnd
-from node.peers.stream_messages import Ended, Input, Output, ReachPort
+from node.peers.stream_messages import Ended, ExecOutput, Input, ReachPort
 from node.peers.streams import StreamFailed
 
 PATH = "/v1/container-proxy"
@@ -114,18 +114,18 @@ async def _pass(stream: StreamEnd, data: bytes, client: _Client) -> str:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_send, stream, data)
         answer = await _receive_head(stream)
-        if isinstance(answer, Answer):
+        if isinstance(answer, AnswerHead):
             await client.write(answer.head + answer.rest)
             nursery.start_soon(client.pass_on, stream if answer.status == 101 else None, nursery.cancel_scope)
-            while isinstance(message := await _next(stream), Output):
+            while isinstance(message := await _next(stream), ExecOutput):
                 await client.write(message.data)
         nursery.cancel_scope.cancel()
     return answer if isinstance(answer, str) else ""
 
 
-async def _receive_head(stream: StreamEnd) -> Answer | str:
+async def _receive_head(stream: StreamEnd) -> AnswerHead | str:
     held = b""
-    while isinstance(message := await _next(stream), Output):
+    while isinstance(message := await _next(stream), ExecOutput):
         held += message.data
         try:
             if (answer := take_answer(held)) is not None:
@@ -135,10 +135,10 @@ async def _receive_head(stream: StreamEnd) -> Answer | str:
     return (message.error if isinstance(message, Ended) else "") or "it ended the connection without an answer"
 
 
-async def _next(stream: StreamEnd) -> Output | Ended | None:
+async def _next(stream: StreamEnd) -> ExecOutput | Ended | None:
     with trio.move_on_after(SILENCE):
         message = await stream.receive()
-        return message if isinstance(message, Output | Ended) else None
+        return message if isinstance(message, ExecOutput | Ended) else None
     return Ended(error=f"it said nothing for {SILENCE:g} s")
 
 

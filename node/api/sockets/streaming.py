@@ -32,10 +32,10 @@ from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
     Ended,
+    ExecOutput,
     Input,
     InputEnd,
     Lines,
-    Output,
     ReachDocker,
     ReadLog,
     ReadStats,
@@ -319,7 +319,7 @@ def _text_of(line: LogLine) -> str:
 async def _send_output(socket: Socket, stream: StreamEnd, *, has_control: bool) -> Ended:
     while (message := await stream.receive()) is not None:
         match message:
-            case Output(kind=kind, data=data):
+            case ExecOutput(kind=kind, data=data):
                 text = base64.b64encode(data).decode()
                 await socket.send_text(f"{kind:02d} {text}" if has_control else text)
             case Ended(exit_code=code):

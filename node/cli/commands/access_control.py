@@ -5,24 +5,24 @@ from typing import Any
 import click
 
 from node.cli.errors import CliError
-from node.cli.lazy import Group
+from node.cli.lazy import CliGroup
 from node.cli.options import one_options, reach_options
 from node.cli.output import clean, paint
 from node.cli.passwords import STDIN_HELP, read_login, read_password
-from node.cli.session import CLUSTER, Session, open_alarms, pass_session
+from node.cli.session import CLUSTER, ApiSession, open_alarms, pass_session
 
 Json = dict[str, Any]
 LOCAL = "/v1/localauthconfig"
 
 
 @click.group(
-    "access-control", cls=Group, examples=("node access-control status", "node access-control enable --login root")
+    "access-control", cls=CliGroup, examples=("node access-control status", "node access-control enable --login root")
 )
 def command() -> None:
     """Show access control, and turn it on or off."""
 
 
-def _login_state(session: Session) -> Json:
+def _login_state(session: ApiSession) -> Json:
     return dict((session.client.get("/v1/token").get("data") or [{}])[0])
 
 
@@ -30,7 +30,7 @@ def _login_state(session: Session) -> Json:
 @one_options()
 @reach_options()
 @pass_session
-def status(session: Session) -> None:
+def status(session: ApiSession) -> None:
     """Show whether the API needs a key, and whether people can log in."""
     found = _login_state(session)
     shown = {
@@ -65,7 +65,7 @@ def _render(shown: Json, *, colour: bool) -> str:
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @reach_options()
 @pass_session
-def enable(session: Session, provider: str, login: str | None, name: str | None, password_stdin: bool) -> None:
+def enable(session: ApiSession, provider: str, login: str | None, name: str | None, password_stdin: bool) -> None:
     """Create the first administrator, and require a key or a login for the API.
 
     `local` is optional: the cluster itself has the accounts.  There is no other provider yet.
@@ -85,7 +85,7 @@ def enable(session: Session, provider: str, login: str | None, name: str | None,
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @reach_options()
 @pass_session
-def disable(session: Session, yes: bool) -> None:
+def disable(session: ApiSession, yes: bool) -> None:
     """Let anyone who can reach the API administer the cluster; accounts and keys are kept."""
     if session.client.get(CLUSTER).get("accessControl") == "open":
         click.echo("access control is off already")

@@ -6,12 +6,12 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Group
-from node.cli.names import Candidate, pick
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.passwords import STDIN_HELP, read_login, read_password
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 ACCOUNTS, PASSWORDS = "/v1/accounts", "/v1/passwords"
@@ -19,25 +19,25 @@ _PEOPLE = frozenset({"admin", "user"})
 _GONE = frozenset({"removed", "purged"})
 
 
-@click.group("account", cls=Group, examples=("node account create alice", "node account ls"))
+@click.group("account", cls=CliGroup, examples=("node account create alice", "node account ls"))
 def command() -> None:
     """List, create, deactivate and remove accounts, and set passwords."""
 
 
-def _passwords(session: Session) -> list[Json]:
+def _passwords(session: ApiSession) -> list[Json]:
     return [row for row in session.client.list(PASSWORDS) if row.get("state") not in _GONE]
 
 
-def _rows(session: Session) -> list[Json]:
+def _rows(session: ApiSession) -> list[Json]:
     """Return the accounts of people with their logins, without internal accounts."""
     logins = {row["accountId"]: row["publicValue"] for row in _passwords(session)}
     rows = [row for row in session.client.list(ACCOUNTS) if row.get("state") not in _GONE and row["kind"] in _PEOPLE]
     return [{**row, "login": logins.get(row["id"])} for row in rows]
 
 
-def _find(session: Session, text: str) -> Candidate:
+def _find(session: ApiSession, text: str) -> NamedRow:
     rows = [
-        Candidate(row, tuple(dict.fromkeys(str(each) for each in (row["login"], row.get("name"), row["id"]) if each)))
+        NamedRow(row, tuple(dict.fromkeys(str(each) for each in (row["login"], row.get("name"), row["id"]) if each)))
         for row in _rows(session)
     ]
     return pick(rows, text, "account")
@@ -47,7 +47,7 @@ def _find(session: Session, text: str) -> Candidate:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List accounts with their logins."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -71,7 +71,7 @@ def ls(session: Session) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def create(session: Session, login: str, name: str | None, admin: bool, password_stdin: bool) -> None:
+def create(session: ApiSession, login: str, name: str | None, admin: bool, password_stdin: bool) -> None:
     """Create an account with this login."""
     login = read_login(login)
     if any(str(row["publicValue"]).lower() == login.lower() for row in _passwords(session)):
@@ -92,7 +92,7 @@ def create(session: Session, login: str, name: str | None, admin: bool, password
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, account: str) -> None:
+def inspect(session: ApiSession, account: str) -> None:
     """Print all fields of an account, as JSON."""
     session.printer.one(_find(session, account).row)
 
@@ -102,7 +102,7 @@ def inspect(session: Session, account: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def activate(session: Session, account: str) -> None:
+def activate(session: ApiSession, account: str) -> None:
     """Activate an account again."""
     _turn(session, account, "activate", "active")
 
@@ -112,12 +112,12 @@ def activate(session: Session, account: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def deactivate(session: Session, account: str) -> None:
+def deactivate(session: ApiSession, account: str) -> None:
     """Lock an account with its sessions and keys, until you activate it again."""
     _turn(session, account, "deactivate", "inactive")
 
 
-def _turn(session: Session, account: str, action: str, state: str) -> None:
+def _turn(session: ApiSession, account: str, action: str, state: str) -> None:
     found = _find(session, account)
     if found.row["state"] == state:
         session.note(f"{clean(found.names[0])} is {state}: nothing to do")
@@ -133,7 +133,7 @@ def _turn(session: Session, account: str, action: str, state: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, account: str, yes: bool) -> None:
+def rm(session: ApiSession, account: str, yes: bool) -> None:
     """Remove an account with its password, keys, sessions and memberships."""
     found = _find(session, account)
     session.confirm(f"Remove account {clean(found.names[0])} ({found.id})?", yes=yes)
@@ -152,12 +152,12 @@ def rm(session: Session, account: str, yes: bool) -> None:
 )
 @reach_options()
 @pass_session
-def passwd(session: Session, login: str, password_stdin: bool) -> None:
+def passwd(session: ApiSession, login: str, password_stdin: bool) -> None:
     """Set the password of LOGIN, which ends its sessions.
 
     To change your own password you need the old one; administrators can set the others without it.
     """
-    rows = [Candidate(row, (str(row["publicValue"]),)) for row in _passwords(session)]
+    rows = [NamedRow(row, (str(row["publicValue"]),)) for row in _passwords(session)]
     row = pick(rows, login, "account").row
     name, old = clean(str(row["publicValue"])), ""
     if _is_own(session, row):
@@ -169,7 +169,7 @@ def passwd(session: Session, login: str, password_stdin: bool) -> None:
     click.echo(f"changed the password of {name}")
 
 
-def _is_own(session: Session, row: Json) -> bool:
+def _is_own(session: ApiSession, row: Json) -> bool:
     if session.target.session is None:
         return False
     return any(each.get("externalId") == row["accountId"] for each in session.client.list("/v1/identities"))

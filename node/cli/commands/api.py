@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import click
 
 from node.cli.errors import CliError
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     import httpx
@@ -23,7 +23,7 @@ _TOKEN = re.compile(r"((?:[?&]token=|/scripts/)(?!transform\b))[^&/?#]+")
 
 @click.command(
     "api",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node api GET /v1/projects",
         """node api POST services/1s7?action=activate""",
@@ -37,7 +37,7 @@ _TOKEN = re.compile(r"((?:[?&]token=|/scripts/)(?!transform\b))[^&/?#]+")
 @click.option("--verbose", is_flag=True, help="Print what is sent to standard error, without secrets.")
 @reach_options()
 @pass_session
-def command(session: Session, method: str, path: str, body: str | None, with_head: bool, verbose: bool) -> None:
+def command(session: ApiSession, method: str, path: str, body: str | None, with_head: bool, verbose: bool) -> None:
     """Send METHOD PATH and print the answer; exits 1 for an error's.
 
     A PATH that begins with / is absolute; any other is relative to the environment.

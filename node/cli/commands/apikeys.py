@@ -6,16 +6,16 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
-from node.cli.lazy import Group
-from node.cli.names import Candidate, pick
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 
 
-@click.group("apikey", cls=Group, examples=("node apikey create ci --env dev", "node apikey ls"))
+@click.group("apikey", cls=CliGroup, examples=("node apikey create ci --env dev", "node apikey ls"))
 def command() -> None:
     """Create, list and remove API keys."""
 
@@ -27,7 +27,7 @@ def command() -> None:
 @one_options()
 @reach_options()
 @pass_session
-def create(session: Session, name: str, admin: bool, description: str | None) -> None:
+def create(session: ApiSession, name: str, admin: bool, description: str | None) -> None:
     """Create an API key for the environment; its secret is shown only once."""
     body = {"name": name} | ({"description": description} if description else {})
     made = session.client.post("/v1/apikeys" if admin else session.path("apikey"), body)
@@ -41,7 +41,7 @@ def create(session: Session, name: str, admin: bool, description: str | None) ->
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session, admin: bool) -> None:
+def ls(session: ApiSession, admin: bool) -> None:
     """List the API keys of the environment."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -54,7 +54,7 @@ def ls(session: Session, admin: bool) -> None:
     session.printer.rows(columns, _rows(session, admin=admin))
 
 
-def _rows(session: Session, *, admin: bool) -> list[Json]:
+def _rows(session: ApiSession, *, admin: bool) -> list[Json]:
     if not admin:
         return session.list("apikey")
     return [row for row in session.client.list("/v1/apikeys") if row["state"] != "removed"]
@@ -67,10 +67,10 @@ def _rows(session: Session, *, admin: bool) -> list[Json]:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, key: str, admin: bool, yes: bool) -> None:
+def rm(session: ApiSession, key: str, admin: bool, yes: bool) -> None:
     """Remove an API key; it stops working at once."""
     rows = [
-        Candidate(row, (str(row.get("name") or row["id"]), str(row["publicValue"])))
+        NamedRow(row, (str(row.get("name") or row["id"]), str(row["publicValue"])))
         for row in _rows(session, admin=admin)
     ]
     found = pick(rows, key, "apikey", "" if admin else session.where)

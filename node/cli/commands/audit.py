@@ -11,11 +11,11 @@ import click
 from node.cli.commands.events import find_type
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.names import NoSuch
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column, clean, parse_span
-from node.cli.session import PLURALS, Session, pass_session
+from node.cli.session import PLURALS, ApiSession, pass_session
 
 Json = dict[str, Any]
 
@@ -26,7 +26,7 @@ _ID = re.compile(r"1[a-z]+[0-9]+|1s!.+")
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class AuditQuery:
     """What of the log was asked for."""
 
     since: str | None
@@ -59,7 +59,7 @@ class Wanted:
         return rows
 
 
-def find_resource(session: Session, text: str) -> str:
+def find_resource(session: ApiSession, text: str) -> str:
     """Return the id or the type that is meant; CliError if nothing has that name."""
     if _ID.fullmatch(text):
         return text
@@ -111,7 +111,7 @@ COLUMNS = [
 
 @click.command(
     "audit",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node audit --since 24h --user alice",
         "node audit --resource web/nginx --json",
@@ -140,7 +140,7 @@ COLUMNS = [
 @reach_options()
 @pass_session
 def command(
-    session: Session,
+    session: ApiSession,
     *,
     since: str | None,
     user: str | None,
@@ -153,14 +153,14 @@ def command(
 
     Administrators see the log of the whole cluster, or with --env only that of one environment.
     """
-    wanted = Wanted(since, user, None if resource is None else find_resource(session, resource), failed)
+    wanted = AuditQuery(since, user, None if resource is None else find_resource(session, resource), failed)
     scope = "/v1" if session.target.environment is None else session.scope
     path, params = f"{scope}/auditlogs", wanted.params(time.time())
     newest = session.client.get(path, sort="id", order="desc", limit=str(lines), **params)["data"]
     rows = wanted.exactly(newest[::-1])
     if not follow:
         session.printer.rows(COLUMNS, rows)
-        if not rows and wanted != Wanted(None, None, None, failed=False):
+        if not rows and wanted != AuditQuery(None, None, None, failed=False):
             session.note("the log has no such change")
         return
     known = {"id_gt": newest[0]["id"]} if newest else {}

@@ -9,17 +9,17 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Group
+from node.cli.lazy import CliGroup
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, clean, render_span
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _PAIR = "--cert www.pem --key www.key"
 
 
-@click.group("certificate", cls=Group, examples=(f"node certificate add www {_PAIR}", "node certificate ls"))
+@click.group("certificate", cls=CliGroup, examples=(f"node certificate add www {_PAIR}", "node certificate ls"))
 def command() -> None:
     """Add, list and remove certificates."""
 
@@ -36,7 +36,7 @@ def command() -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def add(session: Session, name: str, cert: Path, key: Path, chain: Path | None, replace: bool) -> None:
+def add(session: ApiSession, name: str, cert: Path, key: Path, chain: Path | None, replace: bool) -> None:
     """Store a certificate and its key as NAME."""
     body = {"name": name, "cert": _read(cert), "key": _read(key), "certChain": _read(chain) if chain else None}
     if replace:
@@ -69,7 +69,7 @@ def _names(row: Json) -> str:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List certificates with their names and when they expire."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -95,7 +95,7 @@ def _rest(row: Json) -> str:
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, certificate: str) -> None:
+def inspect(session: ApiSession, certificate: str) -> None:
     """Print all fields of a certificate, as JSON; its key is never shown."""
     session.printer.one(session.find("certificate", certificate).row)
 
@@ -106,7 +106,7 @@ def inspect(session: Session, certificate: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, certificate: str, yes: bool) -> None:
+def rm(session: ApiSession, certificate: str, yes: bool) -> None:
     """Remove a certificate and its key."""
     found = session.find("certificate", certificate)
     session.confirm(f"Remove certificate {clean(found.names[0])} ({found.id}) and its key?", yes=yes)

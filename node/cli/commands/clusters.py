@@ -5,17 +5,17 @@ from typing import Any
 import click
 
 from node.cli.completing import complete_names
-from node.cli.lazy import Group
+from node.cli.lazy import CliGroup
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, clean, paint, render_table
-from node.cli.session import CLUSTER, Session, open_alarms, pass_session
+from node.cli.session import CLUSTER, ApiSession, open_alarms, pass_session
 
 VOTE_LABEL = "corral.vote"
 TRANSFER_TIMEOUT = 15.0
 Json = dict[str, Any]
 
 
-@click.group("cluster", cls=Group, examples=("node cluster status", "node cluster transfer-leader h2"))
+@click.group("cluster", cls=CliGroup, examples=("node cluster status", "node cluster transfer-leader h2"))
 def command() -> None:
     """Show leader and voters, transfer leadership, choose voters."""
 
@@ -24,7 +24,7 @@ def command() -> None:
 @one_options()
 @reach_options()
 @pass_session
-def status(session: Session) -> None:
+def status(session: ApiSession) -> None:
     """Show term, leader, voters, learners, who lags, the latest snapshot, and what is wrong.
 
     Only the leader knows how far behind each member is; other nodes do not show it.
@@ -38,7 +38,7 @@ def status(session: Session) -> None:
 @click.argument("host", required=False, shell_complete=complete_names("host"))
 @reach_options()
 @pass_session
-def transfer_leader(session: Session, host: str | None) -> None:
+def transfer_leader(session: ApiSession, host: str | None) -> None:
     """Transfer leadership to HOST, or to the best other voter; writes wait a moment, none is lost."""
     body = {} if host is None else {"hostId": session.find("host", host).id}
     session.client.post(f"{CLUSTER}/?action=transferleader", body, timeout=TRANSFER_TIMEOUT)
@@ -50,7 +50,7 @@ def transfer_leader(session: Session, host: str | None) -> None:
 @click.argument("host", shell_complete=complete_names("host"))
 @reach_options()
 @pass_session
-def promote(session: Session, host: str) -> None:
+def promote(session: ApiSession, host: str) -> None:
     """Prefer HOST as a voter: it gets a vote before others, in place of another if there are enough.
 
     `node host label HOST corral.vote-` lets the cluster choose again.
@@ -62,7 +62,7 @@ def promote(session: Session, host: str) -> None:
 @click.argument("host", shell_complete=complete_names("host"))
 @reach_options()
 @pass_session
-def demote(session: Session, host: str) -> None:
+def demote(session: ApiSession, host: str) -> None:
     """Take the vote of HOST away as soon as another host can take it.
 
     `node host label HOST corral.vote-` lets the cluster choose again.
@@ -70,7 +70,7 @@ def demote(session: Session, host: str) -> None:
     _set_vote(session, host, "no", "does not vote once another host can")
 
 
-def _set_vote(session: Session, host: str, vote: str, done: str) -> None:
+def _set_vote(session: ApiSession, host: str, vote: str, done: str) -> None:
     found = session.find("host", host)
     labels = {**(found.row.get("labels") or {}), VOTE_LABEL: vote}
     session.client.put(session.path("host", found.id), {"labels": labels})

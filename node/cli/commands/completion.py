@@ -4,7 +4,7 @@ import click
 from click.shell_completion import get_completion_class
 
 from node.cli.errors import CliError, program
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 
 _WHERE = {
     "bash": "~/.bashrc: source <(node completion bash)",
@@ -13,7 +13,9 @@ _WHERE = {
 }
 
 
-@click.command("completion", cls=Command, examples=("source <(node completion bash)", "node completion fish | source"))
+@click.command(
+    "completion", cls=CliCommand, examples=("source <(node completion bash)", "node completion fish | source")
+)
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 @click.pass_context
 def command(ctx: click.Context, shell: str) -> None:

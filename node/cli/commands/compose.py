@@ -16,12 +16,12 @@ from node.cli.compose.plan import Planned, UpOptions, find_differences, find_orp
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import FAILED, USAGE, CliError
-from node.cli.finding import Named
+from node.cli.finding import Selection
 from node.cli.inputs import check_name
-from node.cli.lazy import Command, Group
+from node.cli.lazy import CliCommand, CliGroup
 from node.cli.names import GONE, candidates_of
 from node.cli.options import list_options, progress_options, reach_options
-from node.cli.session import Session, is_coloured, pass_session
+from node.cli.session import ApiSession, is_coloured, pass_session
 from node.compose.keys import NO_BUILD
 from node.compose.syntax import render_yaml
 from node.compose.write import resolved
@@ -84,7 +84,7 @@ _detach = click.option(
 
 @click.group(
     "compose",
-    cls=Group,
+    cls=CliGroup,
     hints=HINTS,
     examples=(
         "node compose up -d",
@@ -113,7 +113,7 @@ def command(ctx: click.Context, /, **options: Any) -> None:
     ctx.obj = FileOptions(**options)
 
 
-def _open(session: Session, named: Sequence[str], *, warns: bool = False) -> Deployment:
+def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False) -> Deployment:
     """Read the files and look the stack up; only commands that use the settings of services print warnings."""
     options: FileOptions = click.get_current_context().obj
     report = Report(session, verbose=options.verbose)
@@ -142,10 +142,10 @@ def _finish(work: Deployment, names: Sequence[str], *, follows: bool = False) ->
 def _print_logs(work: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False) -> None:
     services = candidates_of(row for row in work.stack.rows(names) if row["kind"] == "service")
     body = {"follow": follow, "lines": lines}
-    print_logs(work.stack.session, Named((), tuple(services)), body, prefixed=True, timestamps=timestamps)
+    print_logs(work.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
 
 
-def _print_plan(session: Session, plan: Sequence[Planned], nothing: str) -> None:
+def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> None:
     if session.settings.json:
         click.echo(plan_json(plan))
         return
@@ -178,7 +178,7 @@ def _print_plan(session: Session, plan: Sequence[Planned], nothing: str) -> None
 @_lacking("--build", why=NO_BUILD)
 @_shared
 @pass_session
-def up(session: Session, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
+def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
     """Create and start services, and follow their logs.
 
     Services that exist get new containers only with --upgrade.  The old ones are kept until --confirm-upgrade, so that
@@ -200,7 +200,7 @@ def up(session: Session, /, services: tuple[str, ...], detach: bool, only_plan: 
 @_services
 @_shared
 @pass_session
-def create(session: Session, services: tuple[str, ...]) -> None:
+def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
     work, options = _open(session, services, warns=True), UpOptions(start=False)
     work.up([each for each in work.plan(services, options) if "update" not in each.steps], options)
@@ -212,7 +212,7 @@ def create(session: Session, services: tuple[str, ...]) -> None:
 @_detach
 @_shared
 @pass_session
-def start(session: Session, services: tuple[str, ...], detach: bool) -> None:
+def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
     """Start services that exist, and follow their logs."""
     work = _open(session, services)
     work.start(choose_services(work.project, services, with_needed=True))
@@ -225,7 +225,7 @@ def start(session: Session, services: tuple[str, ...], detach: bool) -> None:
 @_lacking("--volumes", "-v", why="volumes stay; `rm` removes services, and `docker volume rm` on its host a volume")
 @_shared
 @pass_session
-def stop(session: Session, services: tuple[str, ...], timeout: int | None) -> None:
+def stop(session: ApiSession, services: tuple[str, ...], timeout: int | None) -> None:
     """Stop services, and keep their containers."""
     work = _open(session, services)
     if timeout is not None:
@@ -235,7 +235,7 @@ def stop(session: Session, services: tuple[str, ...], timeout: int | None) -> No
 
 
 command.add_command(
-    Command(
+    CliCommand(
         "down",
         callback=stop.callback,
         params=stop.params,
@@ -250,7 +250,7 @@ command.add_command(
 @_pace(1, 1000)
 @_shared
 @pass_session
-def restart(session: Session, services: tuple[str, ...], batch_size: int, interval: int) -> None:
+def restart(session: ApiSession, services: tuple[str, ...], batch_size: int, interval: int) -> None:
     """Restart the containers of services, batch by batch."""
     work = _open(session, services)
     work.restart(names := choose_services(work.project, services), batch_size, interval)
@@ -261,7 +261,7 @@ def restart(session: Session, services: tuple[str, ...], batch_size: int, interv
 @click.argument("scales", nargs=-1, required=True, metavar="SERVICE=N...")
 @_shared
 @pass_session
-def scale(session: Session, scales: tuple[str, ...]) -> None:
+def scale(session: ApiSession, scales: tuple[str, ...]) -> None:
     """Set the number of containers of services."""
     given = {}
     for text in scales:
@@ -279,7 +279,7 @@ def scale(session: Session, scales: tuple[str, ...]) -> None:
 @click.option("--force", "-f", "--yes", "-y", is_flag=True, help="Do not ask; scripts need it to remove all services.")
 @_shared
 @pass_session
-def rm(session: Session, services: tuple[str, ...], force: bool) -> None:
+def rm(session: ApiSession, services: tuple[str, ...], force: bool) -> None:
     """Remove services; stack, volumes and secrets stay."""
     work = _open(session, services)
     names = work.existing(choose_services(work.project, services))
@@ -294,7 +294,7 @@ def rm(session: Session, services: tuple[str, ...], force: bool) -> None:
 @click.option("--cached", "-c", is_flag=True, help="Only on hosts that have some version of the image.")
 @_shared
 @pass_session
-def pull(session: Session, services: tuple[str, ...], cached: bool) -> None:
+def pull(session: ApiSession, services: tuple[str, ...], cached: bool) -> None:
     """Pull the images of services on their hosts."""
     work = _open(session, services)
     work.pull(names := choose_services(work.project, services), cached=cached)
@@ -316,7 +316,7 @@ def pull(session: Session, services: tuple[str, ...], cached: bool) -> None:
 @click.option("--cleanup", "-c", is_flag=True, help="Wait, and then remove OLD.")
 @_shared
 @pass_session
-def upgrade(session: Session, /, old: str, new: str, **given: Any) -> None:
+def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     """Have service NEW take over from OLD, batch by batch.
 
     Of OLD the files need only the name.  To give a service itself new containers, use `up --upgrade`.
@@ -347,7 +347,7 @@ def upgrade(session: Session, /, old: str, new: str, **given: Any) -> None:
 @click.option("--timestamps", "-t", is_flag=True, help="Show the time of each line.")
 @reach_options(env=False)
 @pass_session
-def logs(session: Session, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool) -> None:
+def logs(session: ApiSession, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool) -> None:
     """Print the logs of services, from all hosts."""
     work = _open(session, services)
     _print_logs(
@@ -360,7 +360,7 @@ def logs(session: Session, services: tuple[str, ...], follow: bool, lines: int, 
 @list_options()
 @reach_options(env=False)
 @pass_session
-def ps(session: Session, services: tuple[str, ...]) -> None:
+def ps(session: ApiSession, services: tuple[str, ...]) -> None:
     """List the containers of services."""
     work = _open(session, services)
     work.stack.refresh(with_containers=True)
@@ -375,7 +375,7 @@ def ps(session: Session, services: tuple[str, ...]) -> None:
 @click.option("--quiet", "-q", is_flag=True, help="Only check the files.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @pass_session
-def config(session: Session, only_names: bool, quiet: bool, as_json: bool) -> None:
+def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) -> None:
     """Check the files, and print what they come to.
 
     It needs no cluster, so variables that only the stack has are not set.  Values of secrets are not printed.
@@ -399,7 +399,7 @@ def config(session: Session, only_names: bool, quiet: bool, as_json: bool) -> No
 @_services
 @_shared
 @pass_session
-def diff(session: Session, services: tuple[str, ...]) -> None:
+def diff(session: ApiSession, services: tuple[str, ...]) -> None:
     """Compare the stack with the files, field by field.
 
     Exits with 0 if nothing differs, with 1 if something does, and with 2 if they cannot be compared.

@@ -10,11 +10,11 @@ from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
 from node.cli.errors import CliError, typed
 from node.cli.inputs import check_name, launch_config, launch_options, read_restart
-from node.cli.lazy import Group
-from node.cli.names import AWAY, LEAVING, Candidate, service_candidates
+from node.cli.lazy import CliGroup
+from node.cli.names import AWAY, LEAVING, NamedRow, service_candidates
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, message_of
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
 
 Json = dict[str, Any]
@@ -37,7 +37,9 @@ HINTS = {
 }
 
 
-@click.group("container", cls=Group, hints=HINTS, examples=("node container ls", "node container restart web_nginx_1"))
+@click.group(
+    "container", cls=CliGroup, hints=HINTS, examples=("node container ls", "node container restart web_nginx_1")
+)
 def command() -> None:
     """List, create, start, stop and remove containers."""
 
@@ -50,7 +52,7 @@ def command() -> None:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session, service: str | None) -> None:
+def ls(session: ApiSession, service: str | None) -> None:
     """List the containers of the environment, also those that do not run."""
     rows = session.list("container")
     if service is not None:
@@ -61,7 +63,7 @@ def ls(session: Session, service: str | None) -> None:
     print_containers(session, rows)
 
 
-def print_containers(session: Session, rows: Sequence[Json]) -> None:
+def print_containers(session: ApiSession, rows: Sequence[Json]) -> None:
     """Print a list of containers with their hosts."""
     hosts = {row["id"]: row for row in session.list("host")}
     columns = [
@@ -108,7 +110,7 @@ def _tell_away(host: Json | None) -> str | None:
 @reach_options(env=False)
 @pass_session
 def create(
-    session: Session, /, name: str, image: str, host: str | None, restart: str | None, no_start: bool, **launch: Any
+    session: ApiSession, /, name: str, image: str, host: str | None, restart: str | None, no_start: bool, **launch: Any
 ) -> None:
     """Create a container from IMAGE that belongs to no service."""
     body = {"name": check_name(name, "container"), "startOnCreate": not no_start, **launch_config(image, **launch)}
@@ -122,7 +124,7 @@ def create(
     session.printer.one(made, f"{made['id']}  {name}")
 
 
-def _check_unused(session: Session, name: str) -> None:
+def _check_unused(session: ApiSession, name: str) -> None:
     """Refuse a second container of a name, as Docker does.  The API allows it, for Rancher's clients."""
     alike = [row for row in session.list("container") if str(row.get("name")).lower() == name.lower()]
     if found := [row["id"] for row in alike if row.get("state") not in LEAVING]:
@@ -140,7 +142,7 @@ def _check_unused(session: Session, name: str) -> None:
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, container: str) -> None:
+def inspect(session: ApiSession, container: str) -> None:
     """Print all fields of a container, as JSON."""
     session.printer.one(session.find("container", container).row)
 
@@ -149,7 +151,7 @@ def _label(row: Json, name: str) -> object:
     return (row.get("labels") or {}).get(name)
 
 
-def _service_of(session: Session, container: Candidate) -> str | None:
+def _service_of(session: ApiSession, container: NamedRow) -> str | None:
     """Return the full name of the active service that keeps this container running."""
     labels = container.row.get("labels") or {}
     if SERVICE_LABEL not in labels:
@@ -159,7 +161,7 @@ def _service_of(session: Session, container: Candidate) -> str | None:
     return next((each.names[0] for each in found if each.row["state"] == "active"), None)
 
 
-def _act(session: Session, containers: Sequence[str], action: str, done: str) -> Sequence[Candidate]:
+def _act(session: ApiSession, containers: Sequence[str], action: str, done: str) -> Sequence[NamedRow]:
     found = session.find_all("container", containers)
     for each in found:
         # Like Docker, `restart` also starts what does not run.
@@ -179,7 +181,7 @@ def _act(session: Session, containers: Sequence[str], action: str, done: str) ->
 @wait_options()
 @reach_options()
 @pass_session
-def start(session: Session, containers: tuple[str, ...]) -> None:
+def start(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Start containers that were stopped."""
     _act(session, containers, "start", "started")
 
@@ -189,7 +191,7 @@ def start(session: Session, containers: tuple[str, ...]) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def stop(session: Session, containers: tuple[str, ...]) -> None:
+def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Stop containers that belong to no service; a service starts its own again."""
     for each in _act(session, containers, "stop", "stopped"):
         if (service := _service_of(session, each)) is not None:
@@ -204,7 +206,7 @@ def stop(session: Session, containers: tuple[str, ...]) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def restart(session: Session, containers: tuple[str, ...]) -> None:
+def restart(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Stop and start containers; those that do not run are started."""
     _act(session, containers, "restart", "restarted")
 
@@ -215,7 +217,7 @@ def restart(session: Session, containers: tuple[str, ...]) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, containers: tuple[str, ...], yes: bool) -> None:
+def rm(session: ApiSession, containers: tuple[str, ...], yes: bool) -> None:
     """Stop and remove containers; a service replaces its own."""
     found = session.find_all("container", containers)
     # One that was stopped before and is named in full can hardly be a mistake.

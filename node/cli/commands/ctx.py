@@ -10,16 +10,18 @@ from node.cli import contexts
 from node.cli.completing import complete_names
 from node.cli.contexts import Context, Saved
 from node.cli.errors import CliError, say, typed
-from node.cli.lazy import Group
+from node.cli.lazy import CliGroup
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column
 from node.cli.reach import parse_url
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 _LOCAL = "the node of this host"
 
 
-@click.group("ctx", cls=Group, examples=("node ctx add lab --url http://h1:8080 --access-key KEY", "node ctx use lab"))
+@click.group(
+    "ctx", cls=CliGroup, examples=("node ctx add lab --url http://h1:8080 --access-key KEY", "node ctx use lab")
+)
 def command() -> None:
     """Save and choose contexts: clusters and the keys for them."""
 
@@ -44,7 +46,7 @@ def _find(saved: Saved, name: str) -> Context:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List saved contexts; * marks the chosen one.  Secrets are not shown."""
     saved = session.saved
     rows = [
@@ -138,7 +140,7 @@ def use(name: str | None, is_none: bool) -> None:
 @command.command("show", examples=("node ctx show", "node ctx show --url h2"))
 @reach_options()
 @pass_session
-def show(session: Session) -> None:
+def show(session: ApiSession) -> None:
     """Show which API commands would talk to, and what chose it."""
     target = session.target
     key = f", key {target.access_key}" if target.access_key else ""

@@ -17,23 +17,23 @@ from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.cli.completing import complete_names
 from node.cli.errors import FAILED, CliError
 from node.cli.finding import check_offers, find_running
-from node.cli.lazy import Command, Group
+from node.cli.lazy import CliCommand, CliGroup
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.host.resolvers import ResolvConf, parse_resolv_conf
 
 Json = dict[str, Any]
 TYPES = ("A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "SRV", "TXT")
 
 
-@click.group("dns", cls=Group, examples=("node dns lookup nginx --from web_box_1", "node dns lookup --help"))
+@click.group("dns", cls=CliGroup, examples=("node dns lookup nginx --from web_box_1", "node dns lookup --help"))
 def command() -> None:
     """Look up names as containers do."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class DnsAnswer:
     """What one server said to one question."""
 
     name: str
@@ -59,7 +59,7 @@ class Answer:
 
 @command.command(
     "lookup",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node dns lookup nginx --from web_box_1",
         "node dns lookup example.com --from web_box_1 --type AAAA",
@@ -80,7 +80,7 @@ class Answer:
 @list_options()
 @reach_options()
 @pass_session
-def lookup(session: Session, name: str, container: str, qtype: str | None, messages: bool) -> int:
+def lookup(session: ApiSession, name: str, container: str, qtype: str | None, messages: bool) -> int:
     """Look up NAME as a container does: with its resolv.conf, from its network.
 
     Exits with 1 if no server knows the name.
@@ -96,7 +96,7 @@ def lookup(session: Session, name: str, container: str, qtype: str | None, messa
     return 0 if answers and answers[-1].message is not None and answers[-1].message.rr else FAILED
 
 
-def _host_of(session: Session, row: Json) -> str:
+def _host_of(session: ApiSession, row: Json) -> str:
     host = session.client.get(session.path("host", row["hostId"]))
     return str(host.get("name") or host["id"])
 
@@ -113,13 +113,13 @@ def expand_name(name: str, conf: ResolvConf) -> Iterator[str]:
 class _Asker:
     """Sends questions through the container's host."""
 
-    def __init__(self, session: Session, container_id: str, host: str) -> None:
+    def __init__(self, session: ApiSession, container_id: str, host: str) -> None:
         self._session = session
         self._container_id = container_id
         self._host = host
         self.resolv_conf = ""
 
-    def look_up(self, name: str, qtype: str | None) -> list[Answer]:
+    def look_up(self, name: str, qtype: str | None) -> list[DnsAnswer]:
         """Ask until a server knows the name, or none answers."""
         # Only our DNS server knows this name: this shows whether it answers, and what is in the resolv.conf.
         first = self._ask(Zone().nameserver, "A")
@@ -129,7 +129,7 @@ class _Asker:
             qtype = qtype or "PTR"
         except ValueError:
             names = [*expand_name(name, parse_resolv_conf(self.resolv_conf))]
-        answers: list[Answer] = []
+        answers: list[DnsAnswer] = []
         for each in names:
             answers += self._ask(each, qtype or "A", is_ours=is_ours)
             last = answers[-1].message if answers else None
@@ -137,7 +137,7 @@ class _Asker:
                 break
         return answers
 
-    def _ask(self, name: str, qtype: str, *, is_ours: bool = True) -> list[Answer]:
+    def _ask(self, name: str, qtype: str, *, is_ours: bool = True) -> list[DnsAnswer]:
         try:
             query = bytes(DNSRecord.question(name, qtype.upper()).pack())
         except (DNSError, UnicodeError) as error:
@@ -146,7 +146,7 @@ class _Asker:
         self.resolv_conf = str(told["resolvConf"])
         return [self._read(name, each, told["forwardsTo"], is_ours=is_ours) for each in told["tries"]]
 
-    def _read(self, name: str, tried: Json, forwards_to: Sequence[str], *, is_ours: bool) -> Answer:
+    def _read(self, name: str, tried: Json, forwards_to: Sequence[str], *, is_ours: bool) -> DnsAnswer:
         message, source = None, str(tried["error"] or "")
         if tried["answer"]:
             try:
@@ -154,7 +154,7 @@ class _Asker:
                 source = self._source(str(tried["server"]), message, forwards_to, is_ours=is_ours)
             except DNSError as error:
                 source = f"its answer cannot be read: {error}"
-        return Answer(name, str(tried["server"]), float(tried["milliseconds"]), message, source)
+        return DnsAnswer(name, str(tried["server"]), float(tried["milliseconds"]), message, source)
 
     def _source(self, server: str, message: DNSRecord, forwards_to: Sequence[str], *, is_ours: bool) -> str:
         if server != NAMESERVER_ADDRESS:
@@ -170,7 +170,7 @@ def _is_ours(message: DNSRecord) -> bool:
     return bool(message.header.aa) and [str(record.rdata) for record in message.rr] == [NAMESERVER_ADDRESS]
 
 
-def _show(session: Session, answers: Sequence[Answer]) -> None:
+def _show(session: ApiSession, answers: Sequence[DnsAnswer]) -> None:
     columns = [
         Column("QUESTION", lambda row: row["name"], is_whole=True),
         Column("ANSWER", lambda row: row["result"], is_whole=True),
@@ -181,7 +181,7 @@ def _show(session: Session, answers: Sequence[Answer]) -> None:
     session.printer.rows(columns, [_as_json(each) for each in answers])
 
 
-def _as_json(answer: Answer) -> Json:
+def _as_json(answer: DnsAnswer) -> Json:
     records = [] if answer.message is None else answer.message.rr
     return {
         "id": answer.name,

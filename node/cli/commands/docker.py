@@ -22,10 +22,10 @@ import click
 from node.cli.completing import complete_names
 from node.cli.ending import clean_ending
 from node.cli.errors import CliError, Interrupted
-from node.cli.lazy import CONTEXT_SETTINGS, Command
+from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import AWAY
 from node.cli.options import reach_options
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
@@ -38,7 +38,7 @@ _ELSEWHERE = frozenset({"DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH
 
 @click.command(
     "docker",
-    cls=Command,
+    cls=CliCommand,
     context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
     examples=("node docker h2 ps", "node docker h2 run --rm -it alpine:3 sh", "node docker h2"),
 )
@@ -46,7 +46,7 @@ _ELSEWHERE = frozenset({"DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH
 @click.argument("words", metavar="[DOCKER ARGUMENTS]...", nargs=-1, type=click.UNPROCESSED)
 @reach_options()
 @pass_session
-def command(session: Session, host: str, words: tuple[str, ...]) -> int:
+def command(session: ApiSession, host: str, words: tuple[str, ...]) -> int:
     """Run this machine's `docker` on a host's Docker, and exit with its code.
 
     Without arguments it prints a DOCKER_HOST for other programs, which works until Ctrl-C.
@@ -86,14 +86,14 @@ def _run(words: list[str], place: Path) -> int:
     return code if code >= 0 else 128 - code
 
 
-def _ask(session: Session, path: str) -> "dict[str, str]":
+def _ask(session: ApiSession, path: str) -> "dict[str, str]":
     """Return a ticket for one connection."""
     access: dict[str, str] = session.client.post(f"{path}/?action=dockersocket")
     return access
 
 
 @contextlib.contextmanager
-def _listening(session: Session, path: str) -> Iterator[Path]:
+def _listening(session: ApiSession, path: str) -> Iterator[Path]:
     """Serve a socket in a folder of its own, which goes with the block."""
     with tempfile.TemporaryDirectory(prefix="corral-docker-") as folder:
         place = Path(folder) / "docker.sock"
@@ -104,7 +104,7 @@ def _listening(session: Session, path: str) -> Iterator[Path]:
             yield place
 
 
-def _accept(session: Session, path: str, listener: socket.socket) -> None:
+def _accept(session: ApiSession, path: str, listener: socket.socket) -> None:
     from node.cli.sockets import connect_with
 
     places = threading.Semaphore(MAX_CONNECTIONS)

@@ -5,20 +5,20 @@ from typing import Any
 import click
 
 from node.cli.errors import FAILED
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column
-from node.cli.session import CLUSTER, Session, pass_session
+from node.cli.session import CLUSTER, ApiSession, pass_session
 
 DOCTOR_TIMEOUT = 120.0
 Json = dict[str, Any]
 
 
-@click.command("doctor", cls=Command, examples=("node doctor", "node doctor --url http://h2:8080 --json"))
+@click.command("doctor", cls=CliCommand, examples=("node doctor", "node doctor --url http://h2:8080 --json"))
 @one_options()
 @reach_options()
 @pass_session
-def command(session: Session) -> None:
+def command(session: ApiSession) -> None:
     """Check this node and its connections to the other hosts; exits 1 if anything fails."""
     report = session.client.post(f"{CLUSTER}/?action=doctor", timeout=DOCTOR_TIMEOUT)
     findings: list[Json] = report.get("findings") or []

@@ -9,11 +9,11 @@ import click
 from node.cli.completing import complete_names
 from node.cli.confirming import count
 from node.cli.errors import Interrupted, NotConverged
-from node.cli.lazy import Command
-from node.cli.names import Candidate
+from node.cli.lazy import CliCommand
+from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean, parse_span
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
 
 Json = dict[str, Any]
@@ -53,8 +53,8 @@ def tell_progress(name: str, row: Json, total: int) -> str:
 
 
 def wait_for_drains(
-    session: Session,
-    found: Sequence[Candidate],
+    session: ApiSession,
+    found: Sequence[NamedRow],
     deadline: float | None,
     *,
     clock: Callable[[], float] = time.monotonic,
@@ -96,7 +96,7 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
     return None if value is None else 0.0 if value in ("0", "0s") else parse_span(value)
 
 
-@click.command("drain", cls=Command, examples=("node host drain h2", "node host drain h2 --deadline 10m"))
+@click.command("drain", cls=CliCommand, examples=("node host drain h2", "node host drain h2 --deadline 10m"))
 @click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
 @click.option(
     "--deadline",
@@ -107,7 +107,7 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
 @wait_options()
 @reach_options()
 @pass_session
-def drain(session: Session, hosts: Sequence[str], deadline: float | None) -> None:
+def drain(session: ApiSession, hosts: Sequence[str], deadline: float | None) -> None:
     """Move the containers of hosts elsewhere, for example before a restart; `host activate` takes it back.
 
     Each service starts a new container on another host before the old one stops.  What cannot move keeps running, and
@@ -127,7 +127,7 @@ def drain(session: Session, hosts: Sequence[str], deadline: float | None) -> Non
         session.printer.one(row, f"drained {each.names[0]}")
 
 
-def _tell_rest(session: Session, name: str, row: Json) -> None:
+def _tell_rest(session: ApiSession, name: str, row: Json) -> None:
     """Name what is still on a drained host."""
     rest = drain_of(row)["containers"]
     for progress, one, several in (("staying", "still runs", "still run"), ("stopped", "stopped", "stopped")):

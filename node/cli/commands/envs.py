@@ -9,11 +9,11 @@ import click
 from node.cli import contexts
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Group
-from node.cli.names import GONE, Candidate, candidates_of, pick
+from node.cli.lazy import CliGroup
+from node.cli.names import GONE, NamedRow, candidates_of, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 ROLES = ("owner", "member", "restricted", "readonly")
@@ -22,12 +22,12 @@ ACCOUNT_TYPE = "rancher_id"
 _ACCOUNT_ID = re.compile(r"1a[1-9][0-9]{0,18}\Z")
 
 
-@click.group("env", cls=Group, examples=("node env ls", "node env use test"))
+@click.group("env", cls=CliGroup, examples=("node env ls", "node env use test"))
 def command() -> None:
     """List, create, choose and remove environments, and manage their members."""
 
 
-def _find(session: Session, text: str) -> Candidate:
+def _find(session: ApiSession, text: str) -> NamedRow:
     return pick(candidates_of(session.environments), text, "environment")
 
 
@@ -35,7 +35,7 @@ def _find(session: Session, text: str) -> Candidate:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List environments; * marks the one that commands work in."""
     rows = session.environments
     current = session.environment["id"] if rows else None
@@ -54,7 +54,7 @@ def ls(session: Session) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def create(session: Session, name: str, description: str | None) -> None:
+def create(session: ApiSession, name: str, description: str | None) -> None:
     """Create an environment; hosts join it with its own tokens."""
     if not name.strip() or len(name) > 255:
         raise click.UsageError("an environment needs a name, of 255 characters at most")
@@ -68,7 +68,7 @@ def create(session: Session, name: str, description: str | None) -> None:
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, environment_name: str) -> None:
+def inspect(session: ApiSession, environment_name: str) -> None:
     """Print all fields of an environment, as JSON."""
     session.printer.one(_find(session, environment_name).row)
 
@@ -79,7 +79,7 @@ def inspect(session: Session, environment_name: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rename(session: Session, environment_name: str, new_name: str) -> None:
+def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
     """Give an environment another name."""
     found = _find(session, environment_name)
     changed = session.client.put(f"/v1/projects/{found.id}", {"name": new_name})
@@ -90,7 +90,7 @@ def rename(session: Session, environment_name: str, new_name: str) -> None:
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @reach_options()
 @pass_session
-def use(session: Session, environment_name: str) -> None:
+def use(session: ApiSession, environment_name: str) -> None:
     """Choose the environment that commands work in from now on."""
     found = _find(session, environment_name)
     name, target = found.names[0], session.target
@@ -112,7 +112,7 @@ def use(session: Session, environment_name: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, environment_name: str, yes: bool) -> None:
+def rm(session: ApiSession, environment_name: str, yes: bool) -> None:
     """Remove an environment with its stacks, services and containers."""
     found = _find(session, environment_name)
     session.confirm(f"Remove environment {found.names[0]} and all that runs in it?", yes=yes)
@@ -120,7 +120,7 @@ def rm(session: Session, environment_name: str, yes: bool) -> None:
     session.printer.one(found.row, f"removed {found.names[0]}")
 
 
-def _member_rows(session: Session, environment_id: str) -> list[Json]:
+def _member_rows(session: ApiSession, environment_id: str) -> list[Json]:
     rows = session.client.list(f"/v1/projects/{environment_id}/projectmembers")
     return [
         {**row, "login": _login_of(session, row["externalIdType"], row["externalId"])}
@@ -129,7 +129,7 @@ def _member_rows(session: Session, environment_id: str) -> list[Json]:
     ]
 
 
-def _login_of(session: Session, kind: str, external_id: str) -> str | None:
+def _login_of(session: ApiSession, kind: str, external_id: str) -> str | None:
     """Return a member's login; the account may be gone."""
     from node.cli.client import ApiFailure
 
@@ -141,7 +141,7 @@ def _login_of(session: Session, kind: str, external_id: str) -> str | None:
         return None
 
 
-def _find_identity(session: Session, text: str) -> Json:
+def _find_identity(session: ApiSession, text: str) -> Json:
     """Return the account that is meant, by its whole login or id."""
     if _ACCOUNT_ID.match(text):
         return session.client.get(f"/v1/identities/{ACCOUNT_TYPE}:{text}")
@@ -151,7 +151,7 @@ def _find_identity(session: Session, text: str) -> Json:
     return found[0]
 
 
-def _change_member(session: Session, environment_id: str, who: Json, role: str | None) -> None:
+def _change_member(session: ApiSession, environment_id: str, who: Json, role: str | None) -> None:
     """Change one member; others may be changed at the same moment."""
     body = {"externalId": who["externalId"], "externalIdType": who["externalIdType"], "role": role}
     session.client.post(f"/v1/projects/{environment_id}/?action=changemember", body)
@@ -162,7 +162,7 @@ def _change_member(session: Session, environment_id: str, who: Json, role: str |
 @list_options()
 @reach_options()
 @pass_session
-def members(session: Session, environment_name: str) -> None:
+def members(session: ApiSession, environment_name: str) -> None:
     """List the members of an environment and their roles."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -180,7 +180,7 @@ def members(session: Session, environment_name: str) -> None:
 @click.option("--role", type=click.Choice(ROLES), default="member", show_default=True, help="What they may do there.")
 @reach_options()
 @pass_session
-def add_member(session: Session, environment_name: str, login: str, role: str) -> None:
+def add_member(session: ApiSession, environment_name: str, login: str, role: str) -> None:
     """Add an account to an environment, or change its role."""
     found, who = _find(session, environment_name), _find_identity(session, login)
     _change_member(session, found.id, who, role)
@@ -192,7 +192,7 @@ def add_member(session: Session, environment_name: str, login: str, role: str) -
 @click.argument("login", metavar="LOGIN|ID", shell_complete=complete_names("account"))
 @reach_options()
 @pass_session
-def rm_member(session: Session, environment_name: str, login: str) -> None:
+def rm_member(session: ApiSession, environment_name: str, login: str) -> None:
     """Remove an account from an environment."""
     found, who = _find(session, environment_name), _find_identity(session, login)
     _change_member(session, found.id, who, None)

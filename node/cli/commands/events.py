@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from node.cli.errors import CliError, Interrupted
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.names import NoSuch
 from node.cli.options import reach_options
 from node.cli.output import clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
@@ -33,7 +33,7 @@ TYPES = {"stack": "environment", "env": "project"}
 
 @click.command(
     "events",
-    cls=Command,
+    cls=CliCommand,
     examples=("node events", "node events --type container", "node events --type service --type host --json"),
 )
 @click.option(
@@ -42,7 +42,7 @@ TYPES = {"stack": "environment", "env": "project"}
 @click.option("--json", "as_json", is_flag=True, help="Print each event as one line of JSON.")
 @reach_options()
 @pass_session
-def command(session: Session, types: tuple[str, ...], as_json: bool) -> None:
+def command(session: ApiSession, types: tuple[str, ...], as_json: bool) -> None:
     """Print what changes from now on in the environment, until Ctrl-C.
 
     Quick changes of one resource may be merged into one line.  If the node restarts, the command reconnects.
@@ -57,7 +57,7 @@ def command(session: Session, types: tuple[str, ...], as_json: bool) -> None:
         raise Interrupted("stopped watching") from None
 
 
-def find_type(session: Session, text: str) -> str:
+def find_type(session: ApiSession, text: str) -> str:
     """Return the name that the API has for a type of resources, in lower case; NoSuch if there is none."""
     rows = session.client.list(f"{session.scope}/schemas")
     known = {str(row[name]).lower(): str(row["id"]).lower() for row in rows for name in ("pluralName", "id")}
@@ -69,7 +69,7 @@ def find_type(session: Session, text: str) -> str:
     raise NoSuch(f"no type of resources is called {clean(text[:100])!r}", None, hint)
 
 
-def _events(session: Session, path: str) -> Iterator[Json]:
+def _events(session: ApiSession, path: str) -> Iterator[Json]:
     """Yield the changes, and reconnect if necessary; CliError if that fails."""
     from node.cli.sockets import SocketEnded, connect
 
@@ -90,7 +90,7 @@ def _events(session: Session, path: str) -> Iterator[Json]:
         session.note("connected again; changes in between were missed")
 
 
-def _connect_again(session: Session, path: str) -> "ClientSocket":
+def _connect_again(session: ApiSession, path: str) -> "ClientSocket":
     """Wait for a node that restarts; stop if it refuses the connection."""
     from node.cli.sockets import SocketRefused, connect
 

@@ -20,9 +20,9 @@ from node.cli.completing import complete_names
 from node.cli.ending import clean_ending
 from node.cli.errors import CliError, Interrupted, typed, where_to_look
 from node.cli.finding import check_offers, find_running
-from node.cli.lazy import CONTEXT_SETTINGS, Command
+from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.options import reach_options
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
@@ -32,7 +32,7 @@ INPUT_BYTES = 16 * 1024
 
 @click.command(
     "exec",
-    cls=Command,
+    cls=CliCommand,
     context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
     examples=("node exec box cat /etc/hosts", "node exec -it web/nginx sh", "node exec -i box tee /data < data"),
 )
@@ -42,7 +42,7 @@ INPUT_BYTES = 16 * 1024
 @click.argument("words", metavar="COMMAND...", nargs=-1, required=True, type=click.UNPROCESSED)
 @reach_options()
 @pass_session
-def command(session: Session, container: str, words: tuple[str, ...], interactive: bool, has_tty: bool) -> int:
+def command(session: ApiSession, container: str, words: tuple[str, ...], interactive: bool, has_tty: bool) -> int:
     """Run COMMAND in a running container and exit with its code; for a service, in one of its containers.
 
     Put options before the name; everything after it belongs to the command.

@@ -7,10 +7,10 @@ import click
 from node.cli.completing import complete_names
 from node.cli.confirming import count
 from node.cli.errors import CliError
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, clean, message_of, render_table
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import is_global
 
 Json = dict[str, Any]
@@ -18,14 +18,14 @@ Json = dict[str, Any]
 
 @click.command(
     "explain",
-    cls=Command,
+    cls=CliCommand,
     examples=("node service explain web/nginx", "node service explain web/nginx --format '{{.nextHostId}}'"),
 )
 @click.argument("service", shell_complete=complete_names("service"))
 @one_options()
 @reach_options()
 @pass_session
-def explain(session: Session, service: str) -> None:
+def explain(session: ApiSession, service: str) -> None:
     """Say where the containers of a service are and why, and where one more would go.
 
     The reasons hold now: they may have been others when a container was placed.  Of two hosts that fit, the first

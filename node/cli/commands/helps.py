@@ -3,7 +3,7 @@
 import click
 
 from node.cli.errors import typed
-from node.cli.lazy import Command, LazyGroup
+from node.cli.lazy import CliCommand, LazyGroup
 
 TOPICS = {
     "exit-codes": """\
@@ -27,7 +27,7 @@ Options come before variables, variables before the chosen context, and the cont
 }
 
 
-@click.command("help", cls=Command, examples=("node help service create", "node help exit-codes"))
+@click.command("help", cls=CliCommand, examples=("node help service create", "node help exit-codes"))
 @click.argument("words", nargs=-1, metavar="[COMMAND... | exit-codes | environment]")
 @click.pass_context
 def command(ctx: click.Context, words: tuple[str, ...]) -> None:

@@ -8,11 +8,11 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted
-from node.cli.lazy import Command
-from node.cli.names import Candidate, NoSuch, pick
+from node.cli.lazy import CliCommand
+from node.cli.names import NamedRow, NoSuch, pick
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column, clean, parse_span, render_moment, render_span
-from node.cli.session import NAMED, Session, pass_session
+from node.cli.session import NAMED, ApiSession, pass_session
 
 Json = dict[str, Any]
 
@@ -52,7 +52,7 @@ COLUMNS = [
 
 @click.command(
     "history",
-    cls=Command,
+    cls=CliCommand,
     examples=("node history web/nginx", "node history h2 --since 24h", "node history web_nginx_2 -f"),
 )
 @click.argument("name", required=False, shell_complete=complete_names("service", "stack", "container", "host"))
@@ -64,7 +64,7 @@ COLUMNS = [
 @list_options()
 @reach_options()
 @pass_session
-def command(session: Session, name: str | None, *, since: str | None, lines: int, follow: bool) -> None:
+def command(session: ApiSession, name: str | None, *, since: str | None, lines: int, follow: bool) -> None:
     """Print what happened, who or what caused it, why, and how it ended: the newest last.
 
     NAME is a service, stack, container or host, also one that was removed in the last two weeks; without it, everything
@@ -98,9 +98,9 @@ def _line(row: Json) -> str:
     return clean("  ".join(str(column.value(row) or "-") for column in COLUMNS))
 
 
-def _find(session: Session, text: str) -> str:
+def _find(session: ApiSession, text: str) -> str:
     """Return the id of what is meant by the beginning of a name; CliError if there is nothing like it."""
-    found: dict[str, Candidate] = {}
+    found: dict[str, NamedRow] = {}
     hints = []
     for noun in NAMED:
         try:

@@ -9,11 +9,11 @@ import click
 from node.cli.commands.drains import drain
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Group
+from node.cli.lazy import CliGroup
 from node.cli.names import AWAY, candidates_of
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import UNKNOWN, Column, age_column, message_of, pluck, render_sizes
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
 
 Json = dict[str, Any]
@@ -31,7 +31,7 @@ HINTS = {
 }
 
 
-@click.group("host", cls=Group, hints=HINTS, examples=("node host ls", "node host label h1 zone=a"))
+@click.group("host", cls=CliGroup, hints=HINTS, examples=("node host ls", "node host label h1 zone=a"))
 def command() -> None:
     """List, label, drain, deactivate and remove hosts."""
 
@@ -119,7 +119,7 @@ def _reserved_of(row: Json) -> str:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List the hosts of the environment, and how busy they are: what is used / what there is."""
     rows = session.list("host", include="instances")
     columns = [
@@ -147,9 +147,9 @@ def ls(session: Session) -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print each measurement as one line of JSON.")
 @reach_options()
 @pass_session
-def stats(session: Session, hosts: tuple[str, ...], is_once: bool, as_json: bool) -> None:
+def stats(session: ApiSession, hosts: tuple[str, ...], is_once: bool, as_json: bool) -> None:
     """Show what hosts use, until Ctrl-C; without names, all hosts of the environment."""
-    from node.cli.commands.stats import Watch
+    from node.cli.commands.stats import StatsWatch
 
     found = session.find_all("host", hosts) if hosts else candidates_of(session.list("host"))
     up = [each for each in found if _state_of(each.row) != "reconnecting"]
@@ -158,7 +158,7 @@ def stats(session: Session, hosts: tuple[str, ...], is_once: bool, as_json: bool
             session.note(f"{each.names[0]} is out of reach")
     if not up:
         raise CliError("no host can be reached", None, "see `node host ls`")
-    watch = Watch(session, "host", {each.id: each.names[0] for each in up})
+    watch = StatsWatch(session, "host", {each.id: each.names[0] for each in up})
     watch.run(up, is_once=is_once, as_json=as_json, link="hostStats")
 
 
@@ -167,7 +167,7 @@ def stats(session: Session, hosts: tuple[str, ...], is_once: bool, as_json: bool
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, host: str) -> None:
+def inspect(session: ApiSession, host: str) -> None:
     """Print all fields of a host, as JSON."""
     session.printer.one(session.find("host", host).row)
 
@@ -192,7 +192,7 @@ def change_labels(labels: dict[str, str], changes: Sequence[str]) -> dict[str, s
 @wait_options()
 @reach_options()
 @pass_session
-def label(session: Session, host: str, changes: tuple[str, ...]) -> None:
+def label(session: ApiSession, host: str, changes: tuple[str, ...]) -> None:
     """Set labels of a host with KEY=VALUE, take them away with KEY-."""
     found = session.find("host", host)
     labels = change_labels(found.row.get("labels") or {}, changes)
@@ -200,7 +200,7 @@ def label(session: Session, host: str, changes: tuple[str, ...]) -> None:
     session.printer.one(changed, f"{found.names[0]}  {_labels_of(changed) or '(no labels)'}")
 
 
-def _act(session: Session, hosts: Sequence[str], action: str, done: str) -> None:
+def _act(session: ApiSession, hosts: Sequence[str], action: str, done: str) -> None:
     found = session.find_all("host", hosts)
     for each in found:
         if action in (each.row.get("actions") or {}):
@@ -217,7 +217,7 @@ def _act(session: Session, hosts: Sequence[str], action: str, done: str) -> None
 @wait_options()
 @reach_options()
 @pass_session
-def deactivate(session: Session, hosts: tuple[str, ...]) -> None:
+def deactivate(session: ApiSession, hosts: tuple[str, ...]) -> None:
     """Place no new containers on hosts; existing ones keep running."""
     _act(session, hosts, "deactivate", "deactivated")
 
@@ -230,7 +230,7 @@ command.add_command(drain)
 @wait_options()
 @reach_options()
 @pass_session
-def activate(session: Session, hosts: tuple[str, ...]) -> None:
+def activate(session: ApiSession, hosts: tuple[str, ...]) -> None:
     """Allow new containers on hosts again."""
     _act(session, hosts, "activate", "activated")
 
@@ -242,7 +242,7 @@ def activate(session: Session, hosts: tuple[str, ...]) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, host: str, force: bool, yes: bool) -> None:
+def rm(session: ApiSession, host: str, force: bool, yes: bool) -> None:
     """Remove a host that will not come back; otherwise run `node leave` on the host itself."""
     found = session.find("host", host)
     name = found.names[0]

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from node.cli.errors import CliError, program
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.config import DATA_DIR
 
 UNIT = Path("/etc/systemd/system/corral.service")
@@ -17,7 +17,7 @@ SYSTEMD = Path("/run/systemd/system")
 """Exists only if systemd runs (sd_booted(3))."""
 
 
-@click.command("install", cls=Command, examples=("node install", "node install --print"))
+@click.command("install", cls=CliCommand, examples=("node install", "node install --print"))
 @click.option("--print", "only_print", is_flag=True, help="Print the unit, and change nothing.")
 @click.option("--now", is_flag=True, help="Start it at once, too.")
 def command(only_print: bool, now: bool) -> None:

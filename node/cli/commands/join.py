@@ -14,8 +14,8 @@ import click
 
 from node.cli.errors import CliError, Interrupted
 from node.cli.hosting import (
+    DaemonSettings,
     HostFlags,
-    Place,
     become_daemon,
     choose_address,
     choose_api_tls,
@@ -32,7 +32,7 @@ from node.cli.hosting import (
     version_asker,
 )
 from node.cli.inputs import read_pairs
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.reach import parse_url
 from node.cli.welcome import render_joined
 from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, api_url
@@ -48,7 +48,7 @@ MAX_TOKEN_BYTES = 4096
 
 @click.command(
     "join",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node join http://h1:8080 --token corral1_…",
         "node join h1 --token-file ./token --name h2 --label zone=b",
@@ -103,7 +103,7 @@ def read_token(token: str | None, token_file: Path | None) -> str:
     return found.strip()
 
 
-def _join(place: Place, host: HostFlags, base: str, token: str) -> "Joined":
+def _join(place: DaemonSettings, host: HostFlags, base: str, token: str) -> "Joined":
     """Join the cluster and return this host's new identity."""
     import trio
 
@@ -132,7 +132,7 @@ def _refusal(error: Any) -> CliError:
     return CliError("the join was refused; nothing was written here", str(error), error.try_ or None)
 
 
-def _first_known(group: BaseExceptionGroup[BaseException], place: Place) -> BaseException:
+def _first_known(group: BaseExceptionGroup[BaseException], place: DaemonSettings) -> BaseException:
     """Return the most useful error of a group."""
     from node.error_groups import first_error
     from node.joining.join import JoinRefusedError
@@ -150,7 +150,7 @@ def _first_known(group: BaseExceptionGroup[BaseException], place: Place) -> Base
     return leaf
 
 
-def _interrupted(place: Place) -> Interrupted:
+def _interrupted(place: DaemonSettings) -> Interrupted:
     if load_identity(place) is not None:
         return Interrupted("this host is a member already", try_="`node start` starts it, `node leave` takes it out")
     advice = "join again; should `node host ls` show this host as reconnecting, `node host rm` it first"
@@ -158,7 +158,14 @@ def _interrupted(place: Place) -> Interrupted:
 
 
 async def _run_join(
-    place: Place, host: HostFlags, base: str, token: str, name: str, labels: dict[str, str], address: str, mtu: int
+    place: DaemonSettings,
+    host: HostFlags,
+    base: str,
+    token: str,
+    name: str,
+    labels: dict[str, str],
+    address: str,
+    mtu: int,
 ) -> "Joined":
     import trio
 

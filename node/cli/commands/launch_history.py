@@ -9,11 +9,11 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Command
-from node.cli.names import Candidate
+from node.cli.lazy import CliCommand
+from node.cli.names import NamedRow
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column, render_age
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 
@@ -24,13 +24,13 @@ _SECRET = ("environment.", "volumeOptions", "healthCmd")
 """The beginning of fields whose values may be passwords."""
 
 
-def versions_of(session: Session, found: Candidate) -> list[Json]:
+def versions_of(session: ApiSession, found: NamedRow) -> list[Json]:
     """Return what a service runs and has run, lowest number first."""
     rows = session.client.list(f"{session.path('service', found.id)}/launchversions")
     return [{**row, "id": row["number"]} for row in rows]
 
 
-def pick_version(found: Candidate, versions: Sequence[Json], number: int) -> Json:
+def pick_version(found: NamedRow, versions: Sequence[Json], number: int) -> Json:
     """Return the version with this number."""
     row = next((each for each in versions if each["number"] == number), None)
     if row is None:
@@ -94,7 +94,7 @@ def _with_changes(versions: Sequence[Json]) -> list[Json]:
 
 @click.command(
     "history",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node service history web/nginx",
         "node service history web/nginx --diff 3 4",
@@ -106,7 +106,7 @@ def _with_changes(versions: Sequence[Json]) -> list[Json]:
 @list_options()
 @reach_options()
 @pass_session
-def history(session: Session, service: str, diff: tuple[int, int] | None, values: bool) -> None:
+def history(session: ApiSession, service: str, diff: tuple[int, int] | None, values: bool) -> None:
     """List what a service runs and ran before: its last ten images and settings.
 
     CHANGES are the fields in which a version differs from the one above it.

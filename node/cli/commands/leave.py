@@ -8,20 +8,20 @@ import struct
 import click
 
 from node.cli.errors import CliError, Interrupted, NotConverged, program
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
-from node.cli.session import CLUSTER, Session, own_member, pass_session
+from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 
 LEAVE_TIMEOUT = 180.0
 END_TIMEOUT = 30.0
 
 
-@click.command("leave", cls=Command, examples=("node leave", "node leave --force --yes"))
+@click.command("leave", cls=CliCommand, examples=("node leave", "node leave --force --yes"))
 @click.option("--force", is_flag=True, help="Leave without the others' confirmation, or as the last host.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @reach_options()
 @pass_session
-def command(session: Session, force: bool, yes: bool) -> None:
+def command(session: ApiSession, force: bool, yes: bool) -> None:
     """Remove this host from its cluster, with its containers, its overlay network and its data."""
     from node.cli.client import ApiFailure
 

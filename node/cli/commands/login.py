@@ -7,21 +7,21 @@ import click
 
 from node.cli import contexts
 from node.cli.errors import CliError
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
 from node.cli.output import clean
 from node.cli.passwords import STDIN_HELP, read_login, read_password
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 
 @click.command(
-    "login", cls=Command, examples=("node login alice", "node login alice --context lab --password-stdin < password")
+    "login", cls=CliCommand, examples=("node login alice", "node login alice --context lab --password-stdin < password")
 )
 @click.argument("login", required=False)
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @reach_options()
 @pass_session
-def command(session: Session, login: str | None, password_stdin: bool) -> None:
+def command(session: ApiSession, login: str | None, password_stdin: bool) -> None:
     """Log in as LOGIN; commands with this context run as that account for 16 hours, or until `node logout`."""
     context = session.context
     told = dict((session.client.get("/v1/token").get("data") or [{}])[0])
@@ -36,7 +36,7 @@ def command(session: Session, login: str | None, password_stdin: bool) -> None:
     click.echo(f"logged in to {context.name} ({context.url}) as {clean(str(made.get('user') or login))}")
 
 
-def _log_in(session: Session, login: str, password: str) -> dict[str, Any]:
+def _log_in(session: ApiSession, login: str, password: str) -> dict[str, Any]:
     from node.cli.client import ApiFailure
 
     try:

@@ -6,15 +6,15 @@ import click
 
 from node.cli import contexts
 from node.cli.errors import CliError
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 
-@click.command("logout", cls=Command, examples=("node logout", "node logout --context lab"))
+@click.command("logout", cls=CliCommand, examples=("node logout", "node logout --context lab"))
 @reach_options()
 @pass_session
-def command(session: Session) -> None:
+def command(session: ApiSession) -> None:
     """End the session of the chosen context on every node, and delete it here."""
     from node.cli.client import ApiFailure
 

@@ -17,12 +17,12 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted, where_to_look
-from node.cli.finding import Named, all_containers, containers_of, find_named
-from node.cli.lazy import Command
-from node.cli.names import GONE, Candidate
+from node.cli.finding import Selection, all_containers, containers_of, find_named
+from node.cli.lazy import CliCommand
+from node.cli.names import GONE, NamedRow
 from node.cli.options import reach_options
 from node.cli.output import parse_span
-from node.cli.session import Session, is_coloured, pass_session
+from node.cli.session import ApiSession, is_coloured, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
@@ -80,7 +80,7 @@ class _Log:
 
 
 @dataclass(slots=True, eq=False)
-class _Reading:
+class _LogReader:
     """The logs that are being read, and what of them is to be printed."""
 
     pieces: "queue.Queue[_Line | _End | None]" = field(default_factory=lambda: queue.Queue(MAX_WAITING))
@@ -92,7 +92,7 @@ class _Reading:
     """How many will put an end into `pieces`.  Written by the one thread that begins logs at the time."""
     is_over: bool = False
 
-    def begin(self, session: Session, each: Candidate, body: Json) -> None:
+    def begin(self, session: ApiSession, each: NamedRow, body: Json) -> None:
         """Read a log in a thread of its own."""
         from node.cli.sockets import connect_with
 
@@ -109,7 +109,7 @@ class _Reading:
         for socket in tuple(self.sockets):
             socket.hang_up()
 
-    def follow(self, session: Session, named: Named) -> None:
+    def follow(self, session: ApiSession, named: Selection) -> None:
         """Read the logs of containers that services get later on, and of those that start again, in a thread."""
         self.begun += 1
         threading.Thread(target=self._follow, args=(session, named), daemon=True).start()
@@ -121,7 +121,7 @@ class _Reading:
                 self.pieces.put(piece, timeout=1)
                 return
 
-    def _follow(self, session: Session, named: Named) -> None:
+    def _follow(self, session: ApiSession, named: Selection) -> None:
         from node.cli.client import ApiFailure
 
         left = [*named.containers, *named.services]
@@ -144,7 +144,7 @@ class _Reading:
                     continue  # The node is away for a moment, or this command has ended.
         self.put(None)
 
-    def _goes_on(self, session: Session, each: Candidate) -> bool:
+    def _goes_on(self, session: ApiSession, each: NamedRow) -> bool:
         """Read more of a container that was named itself; return False once it has ended for good."""
         if self.logs[each.id].is_open:
             return True
@@ -152,7 +152,7 @@ class _Reading:
         self._begin_new(session, [replace(each, row=row)])
         return self.logs[each.id].is_open or row.get("state") not in (*GONE, "stopped", "removing")
 
-    def _begin_new(self, session: Session, containers: Sequence[Candidate]) -> None:
+    def _begin_new(self, session: ApiSession, containers: Sequence[NamedRow]) -> None:
         for each in containers:
             log = self.logs.setdefault(each.id, _Log())
             # Not the state: a container in a crash loop hardly ever runs at the moment of a look.
@@ -188,7 +188,7 @@ class _Reading:
 
 @click.command(
     "logs",
-    cls=Command,
+    cls=CliCommand,
     examples=("node logs web_nginx_1", "node logs web/nginx --follow --tail 20", "node logs box -t --since 15m"),
 )
 @click.argument("names", nargs=-1, required=True, shell_complete=complete_names("container", "service"))
@@ -202,7 +202,7 @@ class _Reading:
 @reach_options()
 @pass_session
 def command(
-    session: Session, names: tuple[str, ...], follow: bool, tail: str, raw: bool, timestamps: bool, since: str | None
+    session: ApiSession, names: tuple[str, ...], follow: bool, tail: str, raw: bool, timestamps: bool, since: str | None
 ) -> None:
     """Print the logs of containers; NAMES are containers and services.
 
@@ -212,7 +212,7 @@ def command(
     print_logs(session, find_named(session, names), body, prefixed=False if raw else None, timestamps=timestamps)
 
 
-def print_logs(session: Session, named: Named, body: Json, *, prefixed: bool | None, timestamps: bool) -> None:
+def print_logs(session: ApiSession, named: Selection, body: Json, *, prefixed: bool | None, timestamps: bool) -> None:
     """Print what the action `logs` gives for `body`; `prefixed` None: with names if there may be several containers."""
     follow = body["follow"]
     containers = all_containers(session, named)
@@ -222,7 +222,7 @@ def print_logs(session: Session, named: Named, body: Json, *, prefixed: bool | N
             session.note(f"{each.names[0]} is {each.row['state']} and has no log{' yet' if follow else ''}")
     if not open_to and not follow:
         raise CliError("there is no log to read", "no container of that name has one yet", "see `node container ls`")
-    reading = _Reading(logs={each.id: _Log(first=body) for each in containers})
+    reading = _LogReader(logs={each.id: _Log(first=body) for each in containers})
     try:
         for each in open_to:
             reading.begin(session, each, body)
@@ -244,15 +244,15 @@ def print_logs(session: Session, named: Named, body: Json, *, prefixed: bool | N
         raise CliError(f"the log of {broken[0].name} {broken[0].fault}", broken[0].why, where_to_look(broken[0].why))
 
 
-def _has_log(each: Candidate) -> bool:
+def _has_log(each: NamedRow) -> bool:
     return "logs" in (each.row.get("actions") or {})
 
 
-def _starts_of(each: Candidate) -> int:
+def _starts_of(each: NamedRow) -> int:
     return int(each.row.get("startCount") or 0)
 
 
-def _pieces(reading: _Reading) -> Iterator[_Line | _End]:
+def _pieces(reading: _LogReader) -> Iterator[_Line | _End]:
     """Yield what comes until nothing can come any more."""
     ended = 0
     while ended < reading.begun:
@@ -285,7 +285,7 @@ class _Prefixes:
 
 
 def _print(
-    session: Session, pieces: Iterable[_Line | _End], prefixes: _Prefixes, timestamps: bool, follow: bool
+    session: ApiSession, pieces: Iterable[_Line | _End], prefixes: _Prefixes, timestamps: bool, follow: bool
 ) -> list[_End]:
     """Print lines as they come; returns the ends that no log has by itself."""
     colour = is_coloured(sys.stdout, session.settings, session.variables)

@@ -8,10 +8,10 @@ import click
 
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.inputs import check_image, read_pairs
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
 
 Json = dict[str, Any]
@@ -23,7 +23,7 @@ DONE = "Done"
 
 @click.command(
     "pull",
-    cls=Command,
+    cls=CliCommand,
     examples=("node pull nginx:1.8-alpine", "node pull shop/web:2 --label disk=ssd", "node pull nginx:latest --cached"),
 )
 @click.argument("image")
@@ -32,7 +32,7 @@ DONE = "Done"
 @wait_options()
 @reach_options()
 @pass_session
-def command(session: Session, image: str, labels: tuple[str, ...], cached: bool) -> None:
+def command(session: ApiSession, image: str, labels: tuple[str, ...], cached: bool) -> None:
     """Pull an image on the hosts of the environment before a container needs it.
 
     Exits with 0 when every host has the image, even if its registry cannot be reached.  Hosts that are down or inactive
@@ -51,7 +51,7 @@ def command(session: Session, image: str, labels: tuple[str, ...], cached: bool)
 
 
 def watch(
-    session: Session,
+    session: ApiSession,
     row: Json,
     *,
     clock: Callable[[], float] = time.monotonic,

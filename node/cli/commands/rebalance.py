@@ -9,11 +9,11 @@ import click
 from node.cli.completing import complete_names
 from node.cli.confirming import count
 from node.cli.errors import CliError, Interrupted, NotConverged
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.names import GONE
 from node.cli.options import reach_options, wait_options
 from node.cli.output import Column, clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
 
 Json = dict[str, Any]
@@ -21,7 +21,7 @@ Json = dict[str, Any]
 
 @click.command(
     "rebalance",
-    cls=Command,
+    cls=CliCommand,
     examples=("node rebalance --dry-run", "node rebalance web/nginx", "node rebalance --all --yes"),
 )
 @click.argument("services", nargs=-1, shell_complete=complete_names("service"))
@@ -31,7 +31,7 @@ Json = dict[str, Any]
 @wait_options()
 @reach_options()
 @pass_session
-def command(session: Session, services: Sequence[str], is_all: bool, dry_run: bool, yes: bool) -> None:
+def command(session: ApiSession, services: Sequence[str], is_all: bool, dry_run: bool, yes: bool) -> None:
     """Move containers so that all hosts have equal shares, for example after a host has joined or returned.
 
     Each container starts on its new host before the old one stops, one at a time or a tenth of a large service.
@@ -53,7 +53,7 @@ def command(session: Session, services: Sequence[str], is_all: bool, dry_run: bo
         wait_for_moves(session, moves)
 
 
-def _find_moves(session: Session, services: Sequence[str]) -> list[Json]:
+def _find_moves(session: ApiSession, services: Sequence[str]) -> list[Json]:
     owners = [session.path("service", each.id) for each in session.find_all("service", services)] if services else []
     found: dict[str, Json] = {}
     for path in owners or [session.scope]:
@@ -62,7 +62,7 @@ def _find_moves(session: Session, services: Sequence[str]) -> list[Json]:
     return list(found.values())
 
 
-def _columns(session: Session) -> list[Column]:
+def _columns(session: ApiSession) -> list[Column]:
     names = {row["id"]: row.get("name") for row in session.list("host")}
     return [
         Column("CONTAINER", lambda row: row["name"]),
@@ -73,7 +73,7 @@ def _columns(session: Session) -> list[Column]:
 
 
 def wait_for_moves(
-    session: Session,
+    session: ApiSession,
     moves: Sequence[Json],
     *,
     clock: Callable[[], float] = time.monotonic,

@@ -6,19 +6,19 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Group
-from node.cli.names import Candidate, pick
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.passwords import STDIN_HELP, read_password
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 NO_EMAIL = "none"
 """The API wants an address, and no registry asks for one any more."""
 
 
-@click.group("registry", cls=Group, examples=("node registry add quay.io --username ann", "node registry ls"))
+@click.group("registry", cls=CliGroup, examples=("node registry add quay.io --username ann", "node registry ls"))
 def command() -> None:
     """Manage logins at private registries."""
 
@@ -36,7 +36,7 @@ def _read_host(text: str) -> str:
     return address
 
 
-def _rows(session: Session) -> list[Json]:
+def _rows(session: ApiSession) -> list[Json]:
     """Return the registries, each with its logins."""
     logins = session.list("login")
     return [
@@ -45,8 +45,8 @@ def _rows(session: Session) -> list[Json]:
     ]
 
 
-def _find(session: Session, text: str) -> Candidate:
-    rows = [Candidate(row, (str(row["serverAddress"]), str(row.get("name") or row["id"]))) for row in _rows(session)]
+def _find(session: ApiSession, text: str) -> NamedRow:
+    rows = [NamedRow(row, (str(row["serverAddress"]), str(row.get("name") or row["id"]))) for row in _rows(session)]
     return pick(rows, text, "registry", session.where)
 
 
@@ -64,7 +64,7 @@ def _find(session: Session, text: str) -> Candidate:
 @wait_options()
 @reach_options()
 @pass_session
-def add(session: Session, host: str, username: str, password_stdin: bool, email: str) -> None:
+def add(session: ApiSession, host: str, username: str, password_stdin: bool, email: str) -> None:
     """Pull from HOST as NAME, on every host of the environment, also on those that join later.
 
     If the login exists already, this changes its password.
@@ -90,7 +90,7 @@ def add(session: Session, host: str, username: str, password_stdin: bool, email:
     session.printer.one(made, f"{made['id']}  {clean(username)} at {address}")
 
 
-def _activate(session: Session, noun: str, row: Json) -> None:
+def _activate(session: ApiSession, noun: str, row: Json) -> None:
     if row["state"] == "inactive":
         session.act(noun, row["id"], "activate")
 
@@ -99,7 +99,7 @@ def _activate(session: Session, noun: str, row: Json) -> None:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List registries with who pulls from them; the last login is the one that is used."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -127,7 +127,7 @@ def _who(row: Json) -> str:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, registry: str, username: str | None, yes: bool) -> None:
+def rm(session: ApiSession, registry: str, username: str | None, yes: bool) -> None:
     """Remove a registry and its passwords; running containers continue."""
     found = _find(session, registry)
     name = found.names[0]
@@ -136,14 +136,14 @@ def rm(session: Session, registry: str, username: str | None, yes: bool) -> None
         _remove(session, found.row)
         session.printer.one(found.row, f"removed {clean(name)}")
         return
-    logins = [Candidate(row, (str(row["publicValue"]),)) for row in found.row["logins"]]
+    logins = [NamedRow(row, (str(row["publicValue"]),)) for row in found.row["logins"]]
     login = pick(logins, username, "login", f" at {name}")
     session.confirm(f"Remove {clean(login.names[0])} at {clean(name)}?", yes=yes)
     session.client.delete(session.path("login", login.id))
     session.printer.one(login.row, f"removed {clean(login.names[0])} at {clean(name)}")
 
 
-def _remove(session: Session, row: Json) -> None:
+def _remove(session: ApiSession, row: Json) -> None:
     """The API does not delete an active registry."""
     if row["state"] == "active":
         session.act("registry", row["id"], "deactivate")

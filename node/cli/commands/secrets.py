@@ -7,11 +7,11 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.lazy import Group
-from node.cli.names import Candidate
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow
 from node.cli.options import list_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
 
 Json = dict[str, Any]
@@ -19,7 +19,7 @@ MAX_KIB = 500
 """node.state.secrets has the real limit."""
 
 
-@click.group("secret", cls=Group, examples=("node secret create db-password password.txt", "node secret ls"))
+@click.group("secret", cls=CliGroup, examples=("node secret create db-password password.txt", "node secret ls"))
 def command() -> None:
     """Create, list, update and remove secrets: files for containers."""
 
@@ -34,7 +34,7 @@ def _read(file: BinaryIO) -> str:
     return base64.b64encode(value).decode()
 
 
-def _find(session: Session, name: str) -> Candidate:
+def _find(session: ApiSession, name: str) -> NamedRow:
     """Accept only a whole name: a value that was replaced by mistake cannot be brought back."""
     found = session.find("secret", name)
     if name not in (found.id, *found.names):
@@ -42,7 +42,7 @@ def _find(session: Session, name: str) -> Candidate:
     return found
 
 
-def _services_by_secret(session: Session) -> dict[str, dict[str, Json]]:
+def _services_by_secret(session: ApiSession) -> dict[str, dict[str, Json]]:
     """Return the services that use each secret, by STACK/NAME."""
     stacks = {row["id"]: row["name"] for row in session.list("stack")}
     users: dict[str, dict[str, Json]] = {}
@@ -62,7 +62,7 @@ def _services_by_secret(session: Session) -> dict[str, dict[str, Json]]:
 @wait_options()
 @reach_options()
 @pass_session
-def create(session: Session, name: str, file: BinaryIO, description: str | None) -> None:
+def create(session: ApiSession, name: str, file: BinaryIO, description: str | None) -> None:
     """Store FILE, or standard input, as the secret NAME."""
     made = session.client.post(session.path("secret"), {"name": name, "value": _read(file), "description": description})
     session.printer.one(made, f"{made['id']}  {clean(name)}")
@@ -72,7 +72,7 @@ def create(session: Session, name: str, file: BinaryIO, description: str | None)
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List secrets and the services that use them; values are never shown."""
     users = _services_by_secret(session)
     columns = [
@@ -95,7 +95,7 @@ def ls(session: Session) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def update(session: Session, secret: str, file: BinaryIO) -> None:
+def update(session: ApiSession, secret: str, file: BinaryIO) -> None:
     """Give a secret the value in FILE, or from standard input.
 
     If the value is new, the containers that use it restart, one after the other in each service.
@@ -118,7 +118,7 @@ def update(session: Session, secret: str, file: BinaryIO) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, secret: str, yes: bool) -> None:
+def rm(session: ApiSession, secret: str, yes: bool) -> None:
     """Remove a secret that nothing uses."""
     found = _find(session, secret)
     session.confirm(f"Remove secret {clean(found.names[0])} ({found.id})?", yes=yes)

@@ -11,11 +11,11 @@ from node.cli.completing import complete_names, complete_scales, complete_stacks
 from node.cli.confirming import confirm, count, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name, launch_config, launch_options
-from node.cli.lazy import Group
-from node.cli.names import Candidate, NoSuch, candidates_of, pick
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow, NoSuch, candidates_of, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, message_of
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome, wait_for
 
 Json = dict[str, Any]
@@ -31,7 +31,7 @@ HINTS = {
 }
 
 
-@click.group("service", cls=Group, hints=HINTS, examples=("node service ls", "node service scale web/nginx=3"))
+@click.group("service", cls=CliGroup, hints=HINTS, examples=("node service ls", "node service scale web/nginx=3"))
 def command() -> None:
     """List, create, scale, upgrade, start, stop and remove services."""
 
@@ -79,7 +79,7 @@ def _scale_of(row: Json) -> str:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session, stack: str | None) -> None:
+def ls(session: ApiSession, stack: str | None) -> None:
     """List the services of the environment; SCALE is running of wanted."""
     stacks = session.list("stack")
     names = {row["id"]: row["name"] for row in stacks}
@@ -109,7 +109,7 @@ def _split(name: str) -> tuple[str, str]:
     return stack, check_name(service, "service")
 
 
-def _stack_for(session: Session, name: str, *, may_create: bool) -> str:
+def _stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
     if may_create and all(row["name"] != name for row in session.list("stack")):
         made: str = session.client.post(session.path("stack"), {"name": check_name(name, "stack")})["id"]
         session.note(f"created stack {name} ({made})")
@@ -143,7 +143,7 @@ def _stack_for(session: Session, name: str, *, may_create: bool) -> str:
 @reach_options(env=False)
 @pass_session
 def create(
-    session: Session,
+    session: ApiSession,
     /,
     name: str,
     image: str,
@@ -180,7 +180,7 @@ def create(
 @wait_options()
 @reach_options(env=False)
 @pass_session
-def alias(session: Session, name: str, targets: tuple[str, ...]) -> None:
+def alias(session: ApiSession, name: str, targets: tuple[str, ...]) -> None:
     """Create a name that stands for other services.
 
     It answers with the addresses of their containers.
@@ -202,7 +202,7 @@ def alias(session: Session, name: str, targets: tuple[str, ...]) -> None:
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, service: str) -> None:
+def inspect(session: ApiSession, service: str) -> None:
     """Print all fields of a service, as JSON."""
     session.printer.one(session.find("service", service).row)
 
@@ -227,7 +227,7 @@ def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
 @wait_options()
 @reach_options()
 @pass_session
-def scale(session: Session, scales: tuple[str, ...], yes: bool) -> None:
+def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
     """Set the number of containers of services.  Asks for 0 if a name is not written in full."""
     wanted = _parse_scales(scales)
     found = [(session.find("service", name), number) for name, number in wanted]
@@ -248,16 +248,16 @@ def scale(session: Session, scales: tuple[str, ...], yes: bool) -> None:
         session.printer.one({**each.row, "scale": number}, f"{each.names[0]} scaled to {number}")
 
 
-def _goal(each: Candidate, *, is_removal: bool = False, may_end: bool = False) -> Goal:
+def _goal(each: NamedRow, *, is_removal: bool = False, may_end: bool = False) -> Goal:
     return Goal("service", each.names[0], each.id, is_removal, may_end=may_end)
 
 
-def _size_of(service: Candidate) -> str:
+def _size_of(service: NamedRow) -> str:
     """Return how many containers a service has."""
     return "an alias" if service.row.get("scale") is None else count(service.row["scale"], "container")
 
 
-def _act_on_all(session: Session, found: Sequence[Candidate], action: str, done: str) -> None:
+def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, done: str) -> None:
     for each in found:
         if action in (each.row.get("actions") or {}):
             session.act("service", each.id, action)
@@ -273,7 +273,7 @@ def _act_on_all(session: Session, found: Sequence[Candidate], action: str, done:
 @wait_options()
 @reach_options()
 @pass_session
-def start(session: Session, services: tuple[str, ...]) -> None:
+def start(session: ApiSession, services: tuple[str, ...]) -> None:
     """Start services that were stopped."""
     _act_on_all(session, session.find_all("service", services), "activate", "started")
 
@@ -284,7 +284,7 @@ def start(session: Session, services: tuple[str, ...]) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def stop(session: Session, services: tuple[str, ...], yes: bool) -> None:
+def stop(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
     """Stop services; their containers are kept.  Asks if a name is not written in full."""
     found = session.find_all("service", services)
     confirm(session, "stops", "service", found, services, yes=yes, only_short=True, detail=_size_of)
@@ -297,7 +297,7 @@ def stop(session: Session, services: tuple[str, ...], yes: bool) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, services: tuple[str, ...], yes: bool) -> None:
+def rm(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
     """Remove services with their containers; volumes stay."""
     found = session.find_all("service", services)
     confirm(session, "removes", "service", found, services, yes=yes, note="Volumes stay.", detail=_size_of)

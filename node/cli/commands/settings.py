@@ -5,24 +5,24 @@ from typing import Any
 import click
 
 from node.cli.completing import complete_names
-from node.cli.lazy import Group
-from node.cli.names import Candidate, NoSuch, pick
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow, NoSuch, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 SETTINGS = "/v1/settings"
 
 
-@click.group("setting", cls=Group, examples=("node setting ls", "node setting set api.host http://h1:8080"))
+@click.group("setting", cls=CliGroup, examples=("node setting ls", "node setting set api.host http://h1:8080"))
 def command() -> None:
     """List, show and set the cluster's settings."""
 
 
-def _find(session: Session, name: str) -> Candidate:
+def _find(session: ApiSession, name: str) -> NamedRow:
     """Return a setting by its whole name: the beginning of one is not enough to change it."""
-    rows = [Candidate(row, (str(row["name"]),)) for row in session.client.list(SETTINGS)]
+    rows = [NamedRow(row, (str(row["name"]),)) for row in session.client.list(SETTINGS)]
     found = pick(rows, name, "setting")
     if name not in (found.id, *found.names):
         raise NoSuch(f"no setting {clean(name[:100])!r}", None, f"did you mean {clean(found.names[0])}?")
@@ -33,7 +33,7 @@ def _find(session: Session, name: str) -> Candidate:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List settings with their values, and whether they are set or defaults."""
     columns = [
         Column("NAME", lambda row: row["name"]),
@@ -48,7 +48,7 @@ def ls(session: Session) -> None:
 @one_options()
 @reach_options()
 @pass_session
-def get(session: Session, name: str) -> None:
+def get(session: ApiSession, name: str) -> None:
     """Print the value of a setting."""
     row = _find(session, name).row
     session.printer.one(row, clean(str(row.get("activeValue") or "")))
@@ -61,7 +61,7 @@ def get(session: Session, name: str) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def set_(session: Session, name: str, value: str | None, is_default: bool) -> None:
+def set_(session: ApiSession, name: str, value: str | None, is_default: bool) -> None:
     """Set NAME to VALUE, on every host of the cluster."""
     if (value is None) != is_default:
         raise click.UsageError("give a value, or say --default")

@@ -10,11 +10,11 @@ from node.cli.completing import complete_names
 from node.cli.confirming import confirm, count, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name
-from node.cli.lazy import Group
-from node.cli.names import GONE, MAX_LISTED, Candidate
+from node.cli.lazy import CliGroup
+from node.cli.names import GONE, MAX_LISTED, NamedRow
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
 from node.store.files import write_private
 
@@ -28,7 +28,7 @@ HINTS = {
 }
 
 
-@click.group("stack", cls=Group, hints=HINTS, examples=("node stack ls", "node stack create web"))
+@click.group("stack", cls=CliGroup, hints=HINTS, examples=("node stack ls", "node stack create web"))
 def command() -> None:
     """List, create, export and remove stacks: services that belong together."""
 
@@ -37,7 +37,7 @@ def command() -> None:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List the stacks of the environment."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -55,7 +55,7 @@ def ls(session: Session) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def create(session: Session, name: str, description: str | None) -> None:
+def create(session: ApiSession, name: str, description: str | None) -> None:
     """Create an empty stack."""
     body = {"name": check_name(name, "stack")} | ({"description": description} if description else {})
     made = session.client.post(session.path("stack"), body)
@@ -68,7 +68,7 @@ def create(session: Session, name: str, description: str | None) -> None:
 @one_options()
 @reach_options()
 @pass_session
-def inspect(session: Session, stack: str) -> None:
+def inspect(session: ApiSession, stack: str) -> None:
     """Print all fields of a stack, as JSON."""
     session.printer.one(session.find("stack", stack).row)
 
@@ -89,7 +89,7 @@ def inspect(session: Session, stack: str) -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print both texts as JSON, and write no file.")
 @reach_options()
 @pass_session
-def export(session: Session, stack: str, output: str, force: bool, as_json: bool) -> None:
+def export(session: ApiSession, stack: str, output: str, force: bool, as_json: bool) -> None:
     """Write docker-compose.yml and rancher-compose.yml of a stack as it is now.
 
     The files contain the services' environment variables, which may be passwords: only you can read the files.
@@ -114,7 +114,7 @@ def export(session: Session, stack: str, output: str, force: bool, as_json: bool
         click.echo(folder / name)
 
 
-def _contents_of(stack: Candidate) -> str:
+def _contents_of(stack: NamedRow) -> str:
     """Return what goes with a stack."""
     rows = [row for row in stack.row.get("services") or () if row.get("state") not in GONE]
     names = ", ".join(clean(str(row["name"])) for row in rows[:MAX_LISTED])
@@ -129,7 +129,7 @@ def _contents_of(stack: Candidate) -> str:
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: Session, stacks: tuple[str, ...], yes: bool) -> None:
+def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
     """Remove stacks with their services and containers; volumes stay."""
     found = session.find_all("stack", stacks, include="services")
     confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)

@@ -14,8 +14,8 @@ import click
 
 from node.cli.errors import CliError, program, typed
 from node.cli.hosting import (
+    DaemonSettings,
     HostFlags,
-    Place,
     become_daemon,
     choose_address,
     choose_api_tls,
@@ -32,7 +32,7 @@ from node.cli.hosting import (
     version_asker,
 )
 from node.cli.inputs import read_pairs
-from node.cli.lazy import CONTEXT_SETTINGS, Command
+from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.options import Settings
 from node.cli.session import is_coloured
 from node.cli.welcome import ClusterWelcome, render_welcome
@@ -50,7 +50,7 @@ OVERLAY_SUBNET_BITS = 24
 
 @click.command(
     "start",
-    cls=Command,
+    cls=CliCommand,
     context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
     examples=("node start", "node start --name h1 --advertise 192.0.2.1 --label zone=a"),
 )
@@ -137,7 +137,7 @@ def _check_network(text: str, bits: int) -> str:
     return str(network)
 
 
-def _restart(place: Place, host: HostFlags, identity: "Identity", creating: tuple[str, ...]) -> None:
+def _restart(place: DaemonSettings, host: HostFlags, identity: "Identity", creating: tuple[str, ...]) -> None:
     """Become the daemon of an identity; a later start may change its address, and how its API is spoken to."""
     from msgspec.structs import replace
 
@@ -170,7 +170,7 @@ def _refuse_contradictions(host: HostFlags, identity: "Identity", member: str) -
         raise CliError(f"this host is {member} already", "; ".join(wrong), "leave them out, or `node leave` first")
 
 
-def _bootstrap(place: Place, settings: "ClusterSettings") -> "NewCluster":
+def _bootstrap(place: DaemonSettings, settings: "ClusterSettings") -> "NewCluster":
     """Check this host and write a new cluster into its folder."""
     import trio
 
@@ -186,7 +186,7 @@ def _bootstrap(place: Place, settings: "ClusterSettings") -> "NewCluster":
             raise CliError("the new cluster could not be written", why, try_) from None
 
 
-async def _check_host(place: Place, settings: "ClusterSettings") -> "HostFacts":
+async def _check_host(place: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
     """Print what was found out about this host, a line each, and return what it is; CliError if it cannot be a node."""
     from dns.control import LISTEN
     from node.joining.preflight import Local, ask_docker, check_local

@@ -16,11 +16,11 @@ import click
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted
 from node.cli.finding import all_containers, find_named
-from node.cli.lazy import Command
-from node.cli.names import Candidate
+from node.cli.lazy import CliCommand
+from node.cli.names import NamedRow
 from node.cli.options import reach_options
 from node.cli.output import UNKNOWN, Column, render_sizes, render_table
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
@@ -36,7 +36,7 @@ SILENT_AFTER = 5.0
 
 @click.command(
     "stats",
-    cls=Command,
+    cls=CliCommand,
     examples=("node stats web/nginx", "node stats web_nginx_1 box --no-stream", "node stats web/nginx --json"),
 )
 @click.argument("names", nargs=-1, required=True, shell_complete=complete_names("container", "service"))
@@ -44,7 +44,7 @@ SILENT_AFTER = 5.0
 @click.option("--json", "as_json", is_flag=True, help="Print each measurement as one line of JSON.")
 @reach_options()
 @pass_session
-def command(session: Session, names: tuple[str, ...], is_once: bool, as_json: bool) -> None:
+def command(session: ApiSession, names: tuple[str, ...], is_once: bool, as_json: bool) -> None:
     """Show what containers use, until Ctrl-C; NAMES are containers and services.
 
     For a service it shows the containers that it has at each moment.
@@ -57,17 +57,17 @@ def command(session: Session, names: tuple[str, ...], is_once: bool, as_json: bo
             session.note(f"{each.names[0]} is {each.row['state']} and uses nothing")
     if not running:
         raise CliError("none of these containers is running", None, "see `node container ls`")
-    watch = Watch(session, "container", {each.id: each.names[0] for each in running})
+    watch = StatsWatch(session, "container", {each.id: each.names[0] for each in running})
     watch.run(
         [*(each for each in named.containers if each in running), *named.services], is_once=is_once, as_json=as_json
     )
 
 
 @dataclass(slots=True, eq=False)
-class Watch:
+class StatsWatch:
     """The containers or hosts that are watched, and the last two looks at each."""
 
-    session: Session
+    session: ApiSession
     noun: str
     names: dict[str, str]
     sockets: "dict[ClientSocket, str]" = field(default_factory=dict)
@@ -75,7 +75,7 @@ class Watch:
     before: dict[str, Json] = field(default_factory=dict)
     heard_at: dict[str, float] = field(default_factory=dict)
 
-    def run(self, sources: Sequence[Candidate], *, is_once: bool, as_json: bool, link: str = "stats") -> None:
+    def run(self, sources: Sequence[NamedRow], *, is_once: bool, as_json: bool, link: str = "stats") -> None:
         """Print the stats behind the links of `sources`, once or until Ctrl-C."""
         from node.cli.sockets import connect_with
 

@@ -6,21 +6,21 @@ from typing import Any
 import click
 
 from node.cli.errors import CliError
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, clean, paint, pluck, render_table
-from node.cli.session import CLUSTER, Session, open_alarms, own_member, pass_session
+from node.cli.session import CLUSTER, ApiSession, open_alarms, own_member, pass_session
 from node.config import DATA_DIR, sends_keys_in_clear
 
 Json = dict[str, Any]
 
 
-@click.command("status", cls=Command, examples=("node status", "node status --url http://h2:8080 --json"))
+@click.command("status", cls=CliCommand, examples=("node status", "node status --url http://h2:8080 --json"))
 @click.option("--data-dir", type=click.Path(path_type=Path), default=DATA_DIR, help="Folder of this host's node.")
 @one_options()
 @reach_options()
 @pass_session
-def command(session: Session, data_dir: Path) -> None:
+def command(session: ApiSession, data_dir: Path) -> None:
     """Show this node, its cluster and the cluster's members."""
     try:
         session.client.tells_stale = False  # Said below.

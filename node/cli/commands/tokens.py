@@ -6,20 +6,20 @@ from typing import Any
 import click
 
 from node.cli.errors import CliError
-from node.cli.lazy import Group
+from node.cli.lazy import CliGroup
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, parse_span
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 
 
-@click.group("token", cls=Group, examples=("node token create --env dev", "node token rotate"))
+@click.group("token", cls=CliGroup, examples=("node token create --env dev", "node token rotate"))
 def command() -> None:
     """Create, list and rotate join tokens."""
 
 
-def _make(session: Session, expires: str | None) -> Json:
+def _make(session: ApiSession, expires: str | None) -> Json:
     body: Json = {}
     if expires is not None:
         seconds = parse_span(expires)
@@ -35,7 +35,7 @@ def _make(session: Session, expires: str | None) -> Json:
     return session.client.post(session.path("token"), body)
 
 
-def _show(session: Session, made: Json) -> None:
+def _show(session: ApiSession, made: Json) -> None:
     url, token = str(made.get("registrationUrl") or "").partition("/v1/scripts/")[0], str(made.get("token"))
     command = f"node join {url} --token {token}" if url else str(made.get("command") or token)
     if session.settings.template is None and not session.settings.json and not session.settings.quiet:
@@ -53,7 +53,7 @@ def _show(session: Session, made: Json) -> None:
 @click.option("--quiet", "-q", is_flag=True, help="Print the token only.")
 @reach_options()
 @pass_session
-def create(session: Session, expires: str | None, quiet: bool) -> None:
+def create(session: ApiSession, expires: str | None, quiet: bool) -> None:
     """Create a join token, and print the command for the new host."""
     made = _make(session, expires)
     if quiet:
@@ -68,7 +68,7 @@ def create(session: Session, expires: str | None, quiet: bool) -> None:
 @list_options()
 @reach_options()
 @pass_session
-def ls(session: Session) -> None:
+def ls(session: ApiSession) -> None:
     """List join tokens.  `--json` has the commands of active ones."""
     columns = [
         Column("ID", lambda row: row["id"]),
@@ -84,7 +84,7 @@ def ls(session: Session) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def rotate(session: Session, expires: str | None) -> None:
+def rotate(session: ApiSession, expires: str | None) -> None:
     """Create a new join token, and disable all older ones of the environment."""
     old = [row for row in session.list("token") if row["state"] == "active"]
     made = _make(session, expires)

@@ -12,11 +12,11 @@ from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import launch_config, launch_options
-from node.cli.lazy import Command
-from node.cli.names import Candidate
+from node.cli.lazy import CliCommand
+from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
 from node.cli.output import message_of, parse_span
-from node.cli.session import Session, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
 
 Json = dict[str, Any]
@@ -53,7 +53,7 @@ _UNFINISHED = {
 """What is possible while a service has containers of two kinds."""
 
 
-def act(session: Session, found: Candidate, action: str, body: Json | None = None, noun: str = "service") -> None:
+def act(session: ApiSession, found: NamedRow, action: str, body: Json | None = None, noun: str = "service") -> None:
     """Call an action of a service or a stack; if its state does not allow it, say what is possible instead."""
     from node.cli.client import ApiFailure
 
@@ -79,7 +79,7 @@ def changed_launch(old: Json, changes: Json) -> Json:
 
 @click.command(
     "upgrade",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node service upgrade web/nginx nginx:1.9-alpine",
         "node service upgrade web/nginx --env MODE=fast --batch-size 2 --start-first",
@@ -104,7 +104,7 @@ def changed_launch(old: Json, changes: Json) -> Json:
 @reach_options(env=False)
 @pass_session
 def upgrade(
-    session: Session,
+    session: ApiSession,
     /,
     service: str,
     image: str | None,
@@ -146,7 +146,7 @@ def upgrade(
     session.printer.one(found.row, f"{outcome(session, 'upgraded')} {name}")
 
 
-def _fail_if_rolled_back(session: Session, found: Candidate) -> None:
+def _fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
     row = session.client.get(session.path("service", found.id))
     if row["state"] == "active":
         name = found.names[0]
@@ -154,7 +154,7 @@ def _fail_if_rolled_back(session: Session, found: Candidate) -> None:
         raise CliError(f"{name} runs its old containers again", message_of(row) or "the upgrade was rolled back", try_)
 
 
-def _name_next_steps(session: Session, name: str) -> None:
+def _name_next_steps(session: ApiSession, name: str) -> None:
     if session.settings.wait:
         session.note(f"next: `node service finish {name}` removes the old containers")
         session.note(f"  or: `node service rollback {name}` brings them back")
@@ -162,7 +162,7 @@ def _name_next_steps(session: Session, name: str) -> None:
 
 @click.command(
     "replace",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node service replace web/nginx web/nginx-v2",
         "node service replace web/nginx web/nginx-v2 --scale 5",
@@ -181,7 +181,7 @@ def _name_next_steps(session: Session, name: str) -> None:
 @reach_options()
 @pass_session
 def replace(
-    session: Session,
+    session: ApiSession,
     /,
     old: str,
     new: str,
@@ -216,7 +216,7 @@ def replace(
     session.printer.one(found.row, f"{successor.names[0]} {outcome(session, 'has replaced')} {found.names[0]}")
 
 
-def _remove_replaced(session: Session, found: Candidate) -> None:
+def _remove_replaced(session: ApiSession, found: NamedRow) -> None:
     """Remove a service that has handed over, unless its upgrade was canceled or rolled back meanwhile."""
     name, path = found.names[0], session.path("service", found.id)
     row = session.client.get(path)
@@ -230,7 +230,7 @@ def _remove_replaced(session: Session, found: Candidate) -> None:
 
 @click.command(
     "restart",
-    cls=Command,
+    cls=CliCommand,
     examples=("node service restart web/nginx", "node service restart web/nginx --batch-size 5 --interval 10"),
 )
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
@@ -238,7 +238,7 @@ def _remove_replaced(session: Session, found: Candidate) -> None:
 @wait_options()
 @reach_options()
 @pass_session
-def restart(session: Session, services: Sequence[str], batch_size: int, interval: float) -> None:
+def restart(session: ApiSession, services: Sequence[str], batch_size: int, interval: float) -> None:
     """Restart the containers of services, batch by batch."""
     found = [session.find("service", each) for each in services]
     strategy = {"batchSize": batch_size, "intervalMillis": round(interval * 1000)}
@@ -249,11 +249,11 @@ def restart(session: Session, services: Sequence[str], batch_size: int, interval
         session.printer.one(each.row, f"{outcome(session, 'restarted')} {each.names[0]}")
 
 
-def _goal(found: Candidate) -> Goal:
+def _goal(found: NamedRow) -> Goal:
     return Goal("service", found.names[0], found.id)
 
 
-def _goals_of(noun: str, found: Candidate) -> list[Goal]:
+def _goals_of(noun: str, found: NamedRow) -> list[Goal]:
     """Return the services that a step changes: those of a stack with an upgrade under way."""
     if noun == "service":
         return [_goal(found)]
@@ -270,7 +270,7 @@ _STEPS = {
 """Command → the API's action, what is said in the end, and the help."""
 
 
-def _take_step(session: Session, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
+def _take_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
     """Take the next step of upgrades, and wait for it."""
     action, done, _ = _STEPS[name]
     found = session.find_all(noun, names, **({} if noun == "service" else {"include": "services"}))
@@ -288,14 +288,14 @@ def _step(noun: str, name: str) -> click.Command:
     one, two = ("web/nginx", "shop/redis") if noun == "service" else ("web", "shop")
 
     @click.command(
-        name, cls=Command, help=help_, examples=(f"node {noun} {name} {one}", f"node {noun} {name} {one} {two}")
+        name, cls=CliCommand, help=help_, examples=(f"node {noun} {name} {one}", f"node {noun} {name} {one} {two}")
     )
     @click.argument("names", metavar=f"{noun.upper()}...", nargs=-1, required=True, shell_complete=complete_names(noun))
     @yes_option()
     @wait_options()
     @reach_options()
     @pass_session
-    def command(session: Session, names: Sequence[str], yes: bool) -> None:
+    def command(session: ApiSession, names: Sequence[str], yes: bool) -> None:
         _take_step(session, noun, name, names, yes=yes)
 
     return command
@@ -303,7 +303,7 @@ def _step(noun: str, name: str) -> click.Command:
 
 @click.command(
     "rollback",
-    cls=Command,
+    cls=CliCommand,
     examples=(
         "node service rollback web/nginx",
         "node service rollback web/nginx shop/redis",
@@ -320,7 +320,7 @@ def _step(noun: str, name: str) -> click.Command:
 @reach_options()
 @pass_session
 def rollback(
-    session: Session,
+    session: ApiSession,
     services: Sequence[str],
     number: int | None,
     batch_size: int | None,

@@ -6,21 +6,21 @@ from typing import Any
 import click
 
 from node.cli.errors import CliError
-from node.cli.lazy import Command
+from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, render_table
-from node.cli.session import CLUSTER, Session, pass_session
+from node.cli.session import CLUSTER, ApiSession, pass_session
 from node.config import VERSION
 
 Json = dict[str, Any]
 
 
-@click.command("version", cls=Command, examples=("node version", "node version --json"))
+@click.command("version", cls=CliCommand, examples=("node version", "node version --json"))
 @click.option("--client", "only_client", is_flag=True, help="Of this program only.")
 @one_options()
 @reach_options()
 @pass_session
-def command(session: Session, only_client: bool) -> None:
+def command(session: ApiSession, only_client: bool) -> None:
     """Show the version of this program and of every node."""
     nodes, why = ([], None) if only_client else _nodes(session)
     found = {"client": VERSION, "nodes": nodes}
@@ -41,7 +41,7 @@ def command(session: Session, only_client: bool) -> None:
         session.note(f"versions differ ({', '.join(sorted(versions))}): upgrade all hosts to the same release")
 
 
-def _nodes(session: Session) -> tuple[list[Json], str | None]:
+def _nodes(session: ApiSession) -> tuple[list[Json], str | None]:
     try:
         members = session.client.get(CLUSTER).get("members") or []
     except CliError as error:

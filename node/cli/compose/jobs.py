@@ -11,10 +11,10 @@ from typing import Any
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.crashes import Watch, last_lines, tell_end
+from node.cli.crashes import CrashWatch, last_lines, tell_end
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.output import clean, message_of
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, Seen, progress_of
+from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, progress_of
 
 Json = dict[str, Any]
 
@@ -39,8 +39,8 @@ class Job:
     """Whether ended containers are no failure, or one that the cluster deals with."""
     is_begun: bool = False
     is_done: bool = False
-    seen: Seen = field(default_factory=lambda: Seen(False, "asked"))
-    watch: Watch = field(default_factory=Watch)
+    seen: GoalStatus = field(default_factory=lambda: GoalStatus(False, "asked"))
+    watch: CrashWatch = field(default_factory=CrashWatch)
     errors_since: dict[str, float] = field(default_factory=dict)
     """By the ids of containers."""
 

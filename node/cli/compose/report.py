@@ -11,7 +11,7 @@ import click
 
 from node.cli.errors import typed
 from node.cli.output import clean
-from node.cli.session import Session, is_coloured
+from node.cli.session import ApiSession, is_coloured
 from node.cli.waiting import NoDisplay, TerminalDisplay, display_for
 
 STUCK_AFTER = 10.0
@@ -24,7 +24,7 @@ _COLOURS = {"DEBU": "white", "INFO": "blue", "WARN": "yellow"}
 class Report:
     """Prints what happens, with the seconds since the start."""
 
-    def __init__(self, session: Session, *, verbose: bool, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, session: ApiSession, *, verbose: bool, clock: Callable[[], float] = time.monotonic) -> None:
         self._verbose, self._clock, self._started = verbose, clock, clock()
         self._colour = is_coloured(sys.stderr, session.settings, session.variables)
         self._display = display_for(session)

@@ -12,7 +12,7 @@ from node.cli.compose.report import Report
 from node.cli.errors import CliError
 from node.cli.inputs import read_restart
 from node.cli.names import LEAVING
-from node.cli.session import Session
+from node.cli.session import ApiSession
 from node.compose.project import ComposeService, NamedLink
 from node.model import LaunchConfig, ServiceConfig, Sidekick
 from node.state.service_kinds import NO_LAUNCH
@@ -26,7 +26,7 @@ _REFERENCES = {"requestedHostId": "1h", "registryCredentialId": "1c"}
 class RemoteStack:
     """One stack, which need not exist.  Names of services count without case."""
 
-    def __init__(self, session: Session, report: Report, name: str) -> None:
+    def __init__(self, session: ApiSession, report: Report, name: str) -> None:
         self.session, self.name, self._report = session, name, report
         report.debug(f"Looking for stack {name}")
         self.row = next(iter(session.list("stack", name=name)), None)

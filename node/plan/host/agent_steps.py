@@ -23,7 +23,7 @@ LAST_RETRY_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Action:
+class AgentStep:
     """One step; `key` is the container's uuid, or its engine id if it has no unique uuid."""
 
     key: str
@@ -31,14 +31,14 @@ class Action:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pull(Action):
+class Pull(AgentStep):
     image: str
     platform: str | None = None
     login: SealedLogin | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Launch(Action):
+class Launch(AgentStep):
     """A step that may start a container, and so needs its secrets."""
 
     secrets: SealedFiles | None = None
@@ -60,7 +60,7 @@ class Start(Launch):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Stop(Action):
+class Stop(AgentStep):
     external_id: str
     timeout: float = STOP_TIMEOUT
     after: float = 0.0
@@ -77,7 +77,7 @@ class Restart(Launch):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Remove(Action):
+class Remove(AgentStep):
     external_id: str
 
 
@@ -88,10 +88,10 @@ AnyAction = Pull | Create | Start | Stop | Restart | Remove
 class Attempt:
     """What was tried for one container."""
 
-    busy: type[Action] | None = None
+    busy: type[AgentStep] | None = None
     """The kind of action that is running."""
 
-    failed: type[Action] | None = None
+    failed: type[AgentStep] | None = None
     """The kind of action that failed last; only this kind waits for `retry_at`."""
 
     failures: int = 0
@@ -121,7 +121,7 @@ class Attempt:
     holds_until: int = 0
     """For a leftover: until when the host starts nothing because of it."""
 
-    def has_failed(self, kind: type[Action], times: int) -> bool:
+    def has_failed(self, kind: type[AgentStep], times: int) -> bool:
         """Whether the latest attempts, at least so many, were of this kind and failed."""
         return self.failed is kind and self.failures >= times
 

@@ -80,7 +80,7 @@ def begin(row: Container, now: float) -> Run:
     return Run(patient_until=inf if patience is None else now + patience / 1000)
 
 
-class Target(msgspec.Struct, frozen=True):
+class CheckTarget(msgspec.Struct, frozen=True):
     """One start of one container, and how to check it."""
 
     container_id: int
@@ -100,9 +100,9 @@ class Schedule:
         self._hosts: object = None
         self._ring = ObserverRing(())
         self._host_id = 0
-        self.targets: dict[int, Target] = {}
+        self.targets: dict[int, CheckTarget] = {}
         self.runs: dict[int, Run] = {}
-        self._due: list[tuple[float, int, Target]] = []
+        self._due: list[tuple[float, int, CheckTarget]] = []
         self._numbers = count()
         """Of the entries above: targets have no order."""
 
@@ -136,16 +136,16 @@ class Schedule:
             self.targets[row.id], self.runs[row.id] = target, begin(row, now)
             self._plan(target, now + self._spread() * FIRST_WAIT)
 
-    def _target_of(self, row: Container, state: State) -> Target | None:
+    def _target_of(self, row: Container, state: State) -> CheckTarget | None:
         check = row.launch.health_check
         if check is None or row.removed is not None or row.desired != "running" or row.seen.status != "running":
             return None
         if not self._ring.hosts or self._host_id not in self._ring.observers_of(row):
             return None
         address = address_of(row, state)
-        return None if address is None else Target(row.id, row.seen.starts, address, check)
+        return None if address is None else CheckTarget(row.id, row.seen.starts, address, check)
 
-    def _plan(self, target: Target, at: float) -> None:
+    def _plan(self, target: CheckTarget, at: float) -> None:
         heappush(self._due, (at, next(self._numbers), target))
 
     def _drop(self, row_id: int) -> None:
@@ -156,16 +156,16 @@ class Schedule:
     def next_due(self) -> float:
         return self._due[0][0] if self._due else inf
 
-    def take_due(self, now: float, most: int) -> list[Target]:
+    def take_due(self, now: float, most: int) -> list[CheckTarget]:
         """Return checks to make now; `note` plans the next one of each."""
-        found: list[Target] = []
+        found: list[CheckTarget] = []
         while self._due and self._due[0][0] <= now and len(found) < most:
             target = heappop(self._due)[2]
             if self.targets.get(target.container_id) is target:
                 found.append(target)
         return found
 
-    def note(self, target: Target, fault: str | None, now: float) -> bool:
+    def note(self, target: CheckTarget, fault: str | None, now: float) -> bool:
         """Take an answer; return whether there is a new verdict to report at once.
 
         Those of a container that flaps wait for the host's next report, or they would fill the log.

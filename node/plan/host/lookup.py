@@ -30,7 +30,7 @@ class LookupFailed(Exception):
     """The question could not be sent; the text is for people."""
 
 
-class Question(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class LookupQuestion(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """Ask a host to send `query`, a DNS message, as a container does."""
 
     container: int
@@ -38,11 +38,11 @@ class Question(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     query: bytes
 
 
-_questions = msgspec.msgpack.Decoder(Question)
+_questions = msgspec.msgpack.Decoder(LookupQuestion)
 _lookups = msgspec.msgpack.Decoder(Lookup)
 
 
-def decode_question(payload: bytes) -> Question:
+def decode_question(payload: bytes) -> LookupQuestion:
     """Return the question; raise DecodeError for anything else, and for one that is too long."""
     try:
         question = _questions.decode(payload)
@@ -61,6 +61,6 @@ def decode_lookup(payload: bytes) -> Lookup:
         raise DecodeError(f"expected the answer to a DNS question: {error}") from None
 
 
-def encode(message: Question | Lookup) -> bytes:
+def encode(message: LookupQuestion | Lookup) -> bytes:
     """Return a message for the peer link."""
     return msgspec.msgpack.encode(message)

@@ -15,11 +15,11 @@ from node.plan.host.overlay_model import (
     MARK,
     ROUTE_PROTOCOL,
     TUNNELS,
-    Address,
     Facts,
     Forwarding,
+    Interface,
+    InterfaceAddress,
     Kind,
-    Link,
     Neighbour,
     OverlayConfig,
     OverlayReport,
@@ -133,7 +133,7 @@ def tunnel_mtu(config: OverlayConfig, facts: Facts) -> int:
     return tunnel.mtu if tunnel else DEFAULT_UNDERLAY_MTU - OVERHEAD[config.mode]
 
 
-def kind_in_use(link: Link | None) -> Kind | None:
+def kind_in_use(link: Interface | None) -> Kind | None:
     """Return the data path that a tunnel's link stands for."""
     kinds: dict[str, Kind] = {"wireguard": "wireguard kernel", "tun": "wireguard-go", "vxlan": "vxlan"}
     return kinds.get(link.kind) if link else None
@@ -167,7 +167,7 @@ def _report_peer(peer: Peer | None, have: WireGuardPeer, now: float) -> PeerRepo
     return PeerReport(peer.node if peer else "", subnet, endpoint, age, have.rx_bytes, have.tx_bytes)
 
 
-def _is_ours(link: Link) -> bool:
+def _is_ours(link: Interface) -> bool:
     # By name as well: a daemon killed between making a link and marking it leaves one without a mark.
     return link.mark == MARK or link.name in TUNNELS.values()
 
@@ -188,7 +188,7 @@ def _doomed_tunnels(config: OverlayConfig | None, facts: Facts) -> dict[str, str
     return doomed
 
 
-def _misfit(config: OverlayConfig, link: Link, facts: Facts) -> str | None:
+def _misfit(config: OverlayConfig, link: Interface, facts: Facts) -> str | None:
     if config.mode == "vxlan":
         if link.kind != "vxlan":
             return f"{link.name} is {link.kind or 'a plain link'}, not vxlan"
@@ -280,9 +280,9 @@ def _peer_change(peer: Peer, have: WireGuardPeer | None, told: tuple[str, int] |
 def _plan_addresses(config: OverlayConfig, facts: Facts) -> list[Action]:
     # The gateway is on the tunnel too, whatever happens to the bridge: what the host itself sends to other hosts'
     # containers has it as its source.
-    wanted = {Address(config.tunnel, config.gateway, 32, config.tunnel)}
+    wanted = {InterfaceAddress(config.tunnel, config.gateway, 32, config.tunnel)}
     if facts.link(config.bridge):
-        wanted.add(Address(config.bridge, config.dns_address, 32, config.bridge + LABEL_SUFFIX))
+        wanted.add(InterfaceAddress(config.bridge, config.dns_address, 32, config.bridge + LABEL_SUFFIX))
     have = {address for address in facts.addresses if _is_our_address(address, config)}
     places = {(address.link, address.address, address.prefix) for address in wanted}
     stale = [address for address in have - wanted if (address.link, address.address, address.prefix) not in places]
@@ -292,7 +292,7 @@ def _plan_addresses(config: OverlayConfig, facts: Facts) -> list[Action]:
     ]
 
 
-def _is_our_address(address: Address, config: OverlayConfig) -> bool:
+def _is_our_address(address: InterfaceAddress, config: OverlayConfig) -> bool:
     is_resolver = address.link == config.bridge and address.address == config.dns_address
     return address.link == config.tunnel or is_resolver or address.label.endswith(LABEL_SUFFIX)
 
@@ -397,7 +397,7 @@ def _plan_removal(facts: Facts) -> OverlayPlan:
     return OverlayPlan(tuple(actions))
 
 
-def _underlay(config: OverlayConfig, facts: Facts) -> Link | None:
+def _underlay(config: OverlayConfig, facts: Facts) -> Interface | None:
     carriers = (address.link for address in facts.addresses if address.address == config.underlay_address)
     return facts.link(next(carriers, ""))
 

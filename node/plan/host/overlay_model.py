@@ -148,7 +148,7 @@ class Vxlan(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class Interface:
     """A network interface."""
 
     name: str
@@ -162,7 +162,7 @@ class Link:
     """Whether the device computes transmit checksums; None if that was not checked."""
 
 
-class Address(msgspec.Struct, frozen=True):
+class InterfaceAddress(msgspec.Struct, frozen=True):
     """An address on a link."""
 
     link: str
@@ -225,8 +225,8 @@ class WireGuard:
 class Facts:
     """One look at a host."""
 
-    links: tuple[Link, ...] = ()
-    addresses: tuple[Address, ...] = ()
+    links: tuple[Interface, ...] = ()
+    addresses: tuple[InterfaceAddress, ...] = ()
     routes: tuple[Route, ...] = ()
     neighbours: tuple[Neighbour, ...] = ()
     forwarding: tuple[Forwarding, ...] = ()
@@ -240,7 +240,7 @@ class Facts:
     """Tunnels for which a wireguard-go socket exists."""
     ip_forward: bool = True
 
-    def link(self, name: str) -> Link | None:
+    def link(self, name: str) -> Interface | None:
         """Return the link of that name."""
         return next((link for link in self.links if link.name == name), None)
 

@@ -8,7 +8,7 @@ from typing import ClassVar
 
 import msgspec
 
-from node.plan.host.overlay_model import Address, Forwarding, Neighbour, Route, Vxlan
+from node.plan.host.overlay_model import Forwarding, InterfaceAddress, Neighbour, Route, Vxlan
 
 
 class EnableForwarding(msgspec.Struct, frozen=True):
@@ -94,7 +94,7 @@ class ConfigureWireGuard:
 class PutAddress(msgspec.Struct, frozen=True):
     """Add an address to a link, or bring its label to this."""
 
-    address: Address
+    address: InterfaceAddress
     why: str
     is_vital: ClassVar[bool] = False
 
@@ -102,7 +102,7 @@ class PutAddress(msgspec.Struct, frozen=True):
 class RemoveAddress(msgspec.Struct, frozen=True):
     """Take an address from a link."""
 
-    address: Address
+    address: InterfaceAddress
     why: str
     is_vital: ClassVar[bool] = False
 

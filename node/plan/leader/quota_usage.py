@@ -125,7 +125,7 @@ class Share:
 
 
 @dataclass(slots=True, eq=False)
-class Usage:
+class QuotaUsage:
     """The usage of a state, updated from change to change; `follow` listens to a StateMachine."""
 
     state: State | None = None

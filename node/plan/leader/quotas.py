@@ -14,7 +14,7 @@ from node import commands as c
 from node.commands import AnyCommand, Batch, SingleCommand
 from node.model import Refused, State, Table
 from node.plan.leader.quota_growth import growth_of, growths_of
-from node.plan.leader.quota_usage import Growth, Share, Usage
+from node.plan.leader.quota_usage import Growth, QuotaUsage, Share
 from node.state import MAX_RECENT
 from node.state.audit import MAX_ROWS as MAX_AUDIT_ROWS, MAX_TEXT, MAX_WORD
 from node.state.history import EVENT_BYTES, FEW, MAX_HISTORIES, MAX_TOTAL, NAME_BYTES
@@ -106,7 +106,7 @@ def largest_state(quotas: Quotas = DEFAULT_QUOTAS) -> int:
 
 
 def why_over(
-    usage: Usage, state: State, command: AnyCommand, proposal: str = "", quotas: Quotas = DEFAULT_QUOTAS
+    usage: QuotaUsage, state: State, command: AnyCommand, proposal: str = "", quotas: Quotas = DEFAULT_QUOTAS
 ) -> Refused | None:
     """Return why there is no room for a command; None if there is, and then reserve it.
 
@@ -138,7 +138,7 @@ def _needed_for(state: State, command: AnyCommand) -> Sequence[tuple[SingleComma
 
 
 def fitting(
-    usage: Usage, state: State, commands: Iterable[SingleCommand], quotas: Quotas = DEFAULT_QUOTAS
+    usage: QuotaUsage, state: State, commands: Iterable[SingleCommand], quotas: Quotas = DEFAULT_QUOTAS
 ) -> tuple[SingleCommand, ...]:
     """Leave out commands without room: planners try again when something was removed."""
     usage.catch_up()
@@ -156,7 +156,9 @@ def fitting(
     return tuple(chosen)
 
 
-def _why_no_room(usage: Usage, state: State, command: SingleCommand, growth: Growth, quotas: Quotas) -> Refused | None:
+def _why_no_room(
+    usage: QuotaUsage, state: State, command: SingleCommand, growth: Growth, quotas: Quotas
+) -> Refused | None:
     if usage.is_behind and growth.used > quotas.reserve_bytes // 1024:
         message = "the leader is still counting what there is: try again in a second"
         return Refused(code="Service Unavailable", message=message)
@@ -169,7 +171,7 @@ def _why_no_room(usage: Usage, state: State, command: SingleCommand, growth: Gro
     )
 
 
-def _why_beyond_reserve(usage: Usage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
+def _why_beyond_reserve(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
     """One environment may use half of the reserve, to leave the rest to others."""
     limit = _limit_of(state, growth.share, quotas) + quotas.reserve_bytes // 2
     total = quotas.cluster_bytes + quotas.reserve_bytes
@@ -180,7 +182,7 @@ def _why_beyond_reserve(usage: Usage, state: State, growth: Growth, quotas: Quot
     return _refused(message)
 
 
-def _why_too_many_rows(usage: Usage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
+def _why_too_many_rows(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
     added: dict[Table, int] = {"containers": growth.containers}
     if growth.table is not None:
         added[growth.table] = added.get(growth.table, 0) + growth.rows
@@ -196,7 +198,7 @@ def _why_too_many_rows(usage: Usage, state: State, growth: Growth, quotas: Quota
     return None
 
 
-def _why_too_many_owned(usage: Usage, state: State, command: SingleCommand, quotas: Quotas) -> Refused | None:
+def _why_too_many_owned(usage: QuotaUsage, state: State, command: SingleCommand, quotas: Quotas) -> Refused | None:
     match command:
         case c.CreateOwnEnvironment(account_id=account_id):
             owners = [f"1a{account_id}"]
@@ -214,7 +216,7 @@ def _is_admin(state: State, external_id: str) -> bool:
     return any(account.kind == "admin" and external_id == f"1a{account.id}" for account in all_accounts(state))
 
 
-def _why_too_large(usage: Usage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
+def _why_too_large(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
     share, limit, more = usage.share(growth.share), _limit_of(state, growth.share, quotas), growth.used
     whose = _whose(state, growth.share)
     if share.used + more > limit:
@@ -245,7 +247,7 @@ def _limit_of(state: State, number: int, quotas: Quotas) -> int:
     return quotas.environment_bytes
 
 
-def _is_hostless(usage: Usage, state: State, number: int) -> bool:
+def _is_hostless(usage: QuotaUsage, state: State, number: int) -> bool:
     return number in state.environments and not usage.share(number).rows.get("hosts")
 
 
@@ -292,7 +294,7 @@ class QuotaAlarm(NamedTuple):
         return f"{self.detail}: {self.advice}"
 
 
-def alarms(usage: Usage, quotas: Quotas = DEFAULT_QUOTAS) -> Sequence[QuotaAlarm]:
+def alarms(usage: QuotaUsage, quotas: Quotas = DEFAULT_QUOTAS) -> Sequence[QuotaAlarm]:
     """Return the alarms for quotas that are nearly reached, with what to remove."""
     state = usage.state
     if state is None:
@@ -311,7 +313,7 @@ def alarms(usage: Usage, quotas: Quotas = DEFAULT_QUOTAS) -> Sequence[QuotaAlarm
     return found
 
 
-def _cluster_alarm(usage: Usage, state: State, quotas: Quotas) -> QuotaAlarm:
+def _cluster_alarm(usage: QuotaUsage, state: State, quotas: Quotas) -> QuotaAlarm:
     largest, share = max(usage.shares.items(), key=lambda item: item[1].used)
     takes = f"the cluster's state takes {_mib(usage.total.used, quotas.cluster_bytes)}"
     whose = f"{_whose(state, largest)} takes {_mib(share.used)} of it"

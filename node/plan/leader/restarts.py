@@ -1,13 +1,13 @@
 """Restarts a service's containers batch by batch: the same containers, with a pause in between."""
 
 from node.commands import RestartContainer
-from node.model import Container, Restart, Service
+from node.model import Container, RollingRestart, Service
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.service_steps import Awaits, has_settled, keep_scale, settle, trouble
 from node.state.drains import runs_nothing
 
 
-def plan_restart(plan: PlanBuilder, service: Service, restart: Restart, rows: list[Container]) -> Steps[Awaits]:
+def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Awaits]:
     """Restart the next batch when the last one runs; containers that are new or have started since count as done."""
     kept = yield from keep_scale(plan, service, rows)
     if kept.problem is not None:

@@ -9,7 +9,7 @@ import msgspec
 import trio
 
 from node.api.calls.access import Access
-from node.api.calls.call import HostUsages, JoinSecrets, Operations, ReadsLogs
+from node.api.calls.call import HostUsages, OpensJoinSecrets, Operations, ReadsLogs
 from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
@@ -63,7 +63,7 @@ class Client:
         keys: ClusterKeys | None = None,
         sockets: SocketRoutes | None = None,
         usages: HostUsages | None = None,
-        join_secrets: JoinSecrets | None = None,
+        join_secrets: OpensJoinSecrets | None = None,
         logs: ReadsLogs | None = None,
         offload: Offload = trio.to_thread.run_sync,
     ) -> None:

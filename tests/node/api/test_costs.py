@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Limits, Request
+from node.api.http_server.messages import HttpLimits, Request
 from node.api.resources.inputs import MAX_TEXT
 from node.api.resources.listing import MAX_FILTERS, MAX_VALUE, is_like
 from node.api.resources.parse import method_of, parse_body, parse_params, parse_path
@@ -17,7 +17,7 @@ from tests.node.api.client import Client, make_service, make_stack
 
 MOST = 0.4
 """Seconds of processor time: four times what a step may take, for slow machines; what is not linear takes longer."""
-BODY, HEAD = Limits().body_bytes, Limits().head_bytes
+BODY, HEAD = HttpLimits().body_bytes, HttpLimits().head_bytes
 FORM = (("content-type", "application/x-www-form-urlencoded"),)
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from node.api.http_server.messages import Handler, Request, Response, Tunnel
-from node.api.routes import Route, Routes
+from node.api.routes import PathRoute, Routes
 
 
 def saying(text: str) -> Handler:
@@ -18,10 +18,10 @@ def close(request: Request) -> Response | Tunnel | None:
 
 
 TABLE = Routes(
-    Route("", saying("the rest")),
-    Route("/v1", saying("v1")),
-    Route("/v1/metadata", saying("metadata")),
-    Route("/v1/tunnel", tunnel=close),
+    PathRoute("", saying("the rest")),
+    PathRoute("/v1", saying("v1")),
+    PathRoute("/v1/metadata", saying("metadata")),
+    PathRoute("/v1/tunnel", tunnel=close),
 )
 
 
@@ -45,7 +45,7 @@ async def test_path_belongs_to_the_longest_prefix_of_whole_segments(path: str, a
 
 
 async def test_path_without_an_entry_is_not_found() -> None:
-    assert (await Routes(Route("/v1", saying("v1"))).handle(Request("GET", "/metrics"))).status == 404
+    assert (await Routes(PathRoute("/v1", saying("v1"))).handle(Request("GET", "/metrics"))).status == 404
 
 
 async def test_entry_without_websockets_refuses_their_handshake() -> None:

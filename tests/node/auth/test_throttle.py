@@ -18,7 +18,7 @@ from node.auth.throttle import (
     MAX_CLIENTS,
     MAX_KEYS,
     MAX_TURNS,
-    Attempt,
+    LoginAttempt,
     Throttle,
 )
 
@@ -29,16 +29,16 @@ GUESSES = 75
 """The most attempts of all unknown clients at one login in an hour: the free ones, and one for each wait."""
 
 
-def alice(address: str = "192.0.2.1", device: str | None = None, login: str = "alice") -> Attempt:
-    return Attempt(login, address, 7, device)
+def alice(address: str = "192.0.2.1", device: str | None = None, login: str = "alice") -> LoginAttempt:
+    return LoginAttempt(login, address, 7, device)
 
 
-def stranger(login: str, address: str = "192.0.2.1") -> Attempt:
+def stranger(login: str, address: str = "192.0.2.1") -> LoginAttempt:
     """An attempt at a login that does not exist."""
-    return Attempt(login, address)
+    return LoginAttempt(login, address)
 
 
-def fail(throttle: Throttle, count: int, attempt: Attempt | None = None, now: float = 0.0) -> None:
+def fail(throttle: Throttle, count: int, attempt: LoginAttempt | None = None, now: float = 0.0) -> None:
     for _ in range(count):
         assert throttle.start(attempt or alice(), now) == 0.0
 
@@ -86,7 +86,7 @@ def test_success_forgets_the_failures_of_the_login() -> None:
 def test_logging_in_rightly_never_slows_an_address_down() -> None:
     throttle = Throttle(KEY)
     for number in range(BY_ADDRESS.free * 3):
-        attempt = Attempt(f"user{number}", "192.0.2.1", number)
+        attempt = LoginAttempt(f"user{number}", "192.0.2.1", number)
         fail(throttle, 1, attempt)
         throttle.succeed(attempt)
 
@@ -112,7 +112,7 @@ def test_client_that_is_known_is_slowed_down_by_its_own_failures_only() -> None:
         assert throttle.knows(known)
         fail(throttle, BY_LOGIN.free, known)
         assert throttle.start(known, 0.0) == 1.0
-    assert not throttle.knows(Attempt("bob", HOME, 8))
+    assert not throttle.knows(LoginAttempt("bob", HOME, 8))
     assert not throttle.knows(stranger("alice", HOME))
 
 
@@ -182,7 +182,9 @@ def test_memory_is_bounded_and_filling_it_neither_forgets_a_login_nor_locks_anot
     assert len(throttle) <= MAX_KEYS + LINES * (MAX_TURNS + 1)
     assert throttle.start(alice("192.0.2.10"), 0.0) > 0
     assert throttle.start(alice(HOME), 0.0) == 0.0
-    waits = [throttle.start(Attempt(f"person{number}", f"192.0.2.{number}", number), 0.0) for number in range(20, 90)]
+    waits = [
+        throttle.start(LoginAttempt(f"person{number}", f"192.0.2.{number}", number), 0.0) for number in range(20, 90)
+    ]
     assert max(waits) <= BY_LOGIN.longest * MAX_TURNS
 
 

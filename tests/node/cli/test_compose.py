@@ -14,7 +14,7 @@ from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import Interrupted
 from node.cli.options import Settings
-from node.cli.session import Session
+from node.cli.session import ApiSession
 from node.model import Service
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire
@@ -258,7 +258,7 @@ def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compo
         raise KeyboardInterrupt
 
     compose("create")
-    session = Session(Settings(socket=str(served.socket)), {})
+    session = ApiSession(Settings(socket=str(served.socket)), {})
     report = Report(session, verbose=False)
     with pytest.raises(Interrupted, match="goes on in the cluster") as raised:
         run_jobs(RemoteStack(session, report, "shop"), report, [Job("web", iter([None]))], sleep=interrupt)

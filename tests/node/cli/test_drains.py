@@ -8,8 +8,8 @@ import pytest
 
 from node.cli.commands.drains import wait_for_drains
 from node.cli.errors import Interrupted, NotConverged
-from node.cli.names import Candidate
-from node.cli.session import Session
+from node.cli.names import NamedRow
+from node.cli.session import ApiSession
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -92,8 +92,8 @@ class Node:
 def waits(node: Node, sleep: Callable[[float], None], deadline: float | None = None) -> Sequence[dict[str, Any]]:
     settings = SimpleNamespace(progress="plain", quiet=False, json=False, wait_timeout=5.0)
     session = SimpleNamespace(client=node, settings=settings, path=lambda *words: "/".join(words), variables={})
-    found = [Candidate({"id": "1h2"}, ("h2",))]
-    return wait_for_drains(cast(Session, session), found, deadline, clock=lambda: node.now, sleep=sleep)
+    found = [NamedRow({"id": "1h2"}, ("h2",))]
+    return wait_for_drains(cast(ApiSession, session), found, deadline, clock=lambda: node.now, sleep=sleep)
 
 
 def test_wait_goes_on_while_containers_move(capsys: pytest.CaptureFixture[str]) -> None:

@@ -9,7 +9,7 @@ import click
 import pytest
 from click.shell_completion import ShellComplete
 
-from node.cli.lazy import Command, Entry, Group
+from node.cli.lazy import CliCommand, CliGroup, LazyCommand
 from node.cli.root import ENTRIES, cli, run_args
 from tests.node.cli.conftest import Typed
 
@@ -33,7 +33,7 @@ COMMANDS = dict(every_command(cli))
 @pytest.mark.parametrize("path", COMMANDS, ids=" ".join)
 def test_every_command_has_help_with_two_examples_that_call_it(path: tuple[str, ...]) -> None:
     command = COMMANDS[path]
-    assert isinstance(command, Command | Group)
+    assert isinstance(command, CliCommand | CliGroup)
     assert command.help
     assert len(command.examples) >= 2
     if path != ("help",) and path != ("completion",):
@@ -162,7 +162,7 @@ def test_interrupt_while_a_command_is_imported_is_told_in_words(
         "    field = Field()\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setitem(ENTRIES, "interrupted", Entry("", "interrupted_command"))
+    monkeypatch.setitem(ENTRIES, "interrupted", LazyCommand("", "interrupted_command"))
     assert run_args(["interrupted"]) == 130
     assert "nothing was sent to the cluster" in capsys.readouterr().err
 

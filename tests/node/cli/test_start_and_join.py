@@ -15,7 +15,7 @@ import pytest
 from node.cli.commands.install import SYSTEMD, render_unit
 from node.cli.commands.join import read_token
 from node.cli.errors import CliError
-from node.cli.hosting import Place, daemon_argv, daemon_variables, held_folder
+from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, held_folder
 from node.cli.welcome import ClusterWelcome, render_joined, render_welcome
 from node.config import Folders, api_url
 from node.joining.bootstrap import ClusterSettings, bootstrap_cluster
@@ -205,10 +205,10 @@ def test_token_is_read_from_a_file_or_a_variable(tmp_path: Path, monkeypatch: py
         read_token(None, tmp_path / "nosuch")
 
 
-def place(folder: Path, **more: object) -> Place:
+def place(folder: Path, **more: object) -> DaemonSettings:
     """A place in a folder."""
     settings = {"engine": "memory", "bind": None, "dns_listen": (), "log_format": "text", "log_level": "info", **more}
-    return Place(Folders(folder / "data", folder / "run"), **settings)  # type: ignore[arg-type]
+    return DaemonSettings(Folders(folder / "data", folder / "run"), **settings)  # type: ignore[arg-type]
 
 
 def test_folder_that_was_held_for_nothing_goes_again(tmp_path: Path) -> None:

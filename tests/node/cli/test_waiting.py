@@ -6,9 +6,9 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.crashes import PATIENCE, START_PATIENCE, Watch, is_ended
+from node.cli.crashes import PATIENCE, START_PATIENCE, CrashWatch, is_ended
 from node.cli.errors import CliError, NotConverged
-from node.cli.session import Session
+from node.cli.session import ApiSession
 from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, count_running, look, progress_of, wait_for
 
 GOAL = Goal("service", "shop/web", "1s1")
@@ -89,7 +89,7 @@ class Upgraded(Node):
         return {"state": "upgraded", "transitioning": "no", "scale": self.scale, "instances": rows}
 
 
-def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> Session:
+def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> ApiSession:
     settings = SimpleNamespace(
         wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False, steady=steady
     )
@@ -97,7 +97,9 @@ def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> Ses
     def act(*words: object) -> None:
         raise CliError("no logs here")
 
-    return cast(Session, SimpleNamespace(client=node, settings=settings, path=lambda *words: "/".join(words), act=act))
+    return cast(
+        ApiSession, SimpleNamespace(client=node, settings=settings, path=lambda *words: "/".join(words), act=act)
+    )
 
 
 def wait(node: Node, goal: Goal = GOAL, **more: float) -> float:
@@ -260,7 +262,7 @@ def test_scale_counts_containers_without_their_sidekicks() -> None:
 
 @pytest.mark.parametrize(("starts", "has_crashed"), [(1, False), (2, True)])
 def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, has_crashed: bool) -> None:
-    watch, row = Watch(), {"id": "1i1", "state": "starting", "transitioningMessage": "Exited with code 143"}
+    watch, row = CrashWatch(), {"id": "1i1", "state": "starting", "transitioningMessage": "Exited with code 143"}
     watch.note([{**row, "startCount": 1}], 0)
     watch.note([{**row, "startCount": starts}], 2 * PATIENCE)
     assert watch.has_crashed(2 * PATIENCE) == has_crashed
@@ -268,7 +270,7 @@ def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, ha
 
 @pytest.mark.parametrize("code", [0, 137, 143])
 def test_container_whose_restart_is_slow_has_not_crashed_until_it_takes_far_too_long(code: int) -> None:
-    watch = Watch()
+    watch = CrashWatch()
     ended = {"id": "1i1", "startCount": 2, "state": "starting", "transitioningMessage": f"Exited with code {code}"}
     watch.note([{"id": "1i1", "startCount": 2, "state": "running"}], 0)
     watch.note([ended], 1)

@@ -15,7 +15,7 @@ from node.consensus.crash_loop import (
     RECORD_BYTES,
     CrashLoopError,
     CrashLoopGuard,
-    Suspect,
+    CrashSuspect,
     encode_suspect,
     find_suspect,
 )
@@ -34,8 +34,8 @@ def new_memory() -> memoryview:
     return memoryview(bytearray(RECORD_BYTES))
 
 
-def suspect(first: int, last: int, ends: int = 1, *, is_snapshot: bool = False) -> Suspect:
-    return Suspect(Index(first), Index(last), is_snapshot, ends)
+def suspect(first: int, last: int, ends: int = 1, *, is_snapshot: bool = False) -> CrashSuspect:
+    return CrashSuspect(Index(first), Index(last), is_snapshot, ends)
 
 
 def log_of(length: int) -> list[Entry]:

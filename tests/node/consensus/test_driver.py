@@ -24,7 +24,7 @@ from node.consensus.keepalives import DISK_PATIENCE
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.consensus.snapshots import EVERY_BYTES
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from node.state import encode_state, state_digest
 from node.store.errors import NewerStateError
@@ -165,7 +165,7 @@ async def test_leader_goes_on_when_a_member_sends_a_command_that_fits_no_entry(a
     async with leading_alone() as consensus:
         command = stack("big", docker_compose="x" * (MAX_ENTRY_BYTES - 90))
         reply = decode_submit_reply(
-            await consensus.handlers[Kind.SUBMIT](Caller(OTHER, "192.0.2.2"), submit_of(command))
+            await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, "192.0.2.2"), submit_of(command))
         )
         assert not reply.accepted
         assert "more than a log entry holds" in reply.detail
@@ -175,14 +175,14 @@ async def test_leader_goes_on_when_a_member_sends_a_command_that_fits_no_entry(a
 async def test_refused_size_of_one_change_does_not_hold_up_the_others_of_its_batch(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus, trio.open_nursery() as nursery:
         big = stack("big", docker_compose="x" * (MAX_ENTRY_BYTES - 90))
-        nursery.start_soon(consensus.handlers[Kind.SUBMIT], Caller(OTHER, "192.0.2.2"), submit_of(big))
+        nursery.start_soon(consensus.handlers[Kind.SUBMIT], PeerCaller(OTHER, "192.0.2.2"), submit_of(big))
         done = await consensus.submit(stack("shop"))
         assert done.kind == "stack"
 
 
 async def test_proposal_is_applied_once_however_often_it_is_sent(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
-        caller = Caller(OTHER, "192.0.2.2")
+        caller = PeerCaller(OTHER, "192.0.2.2")
         for _ in range(3):
             reply = decode_submit_reply(await consensus.handlers[Kind.SUBMIT](caller, submit_of(stack("shop"))))
             assert reply == SubmitReply(True, ME)
@@ -192,13 +192,15 @@ async def test_proposal_is_applied_once_however_often_it_is_sent(autojump_clock:
 
 async def test_submit_from_elsewhere_is_answered_with_who_leads(autojump_clock: MockClock) -> None:
     async with running(make_consensus(SimDisk(founded_disk().rng, slowness=0.0))) as consensus:
-        reply = decode_submit_reply(await consensus.handlers[Kind.SUBMIT](Caller(OTHER, ""), submit_of(stack("shop"))))
+        reply = decode_submit_reply(
+            await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, ""), submit_of(stack("shop")))
+        )
         assert reply == SubmitReply(False, None, "this node does not lead")
 
 
 async def test_submit_from_elsewhere_is_turned_down_while_the_disk_is_still_read(autojump_clock: MockClock) -> None:
     consensus = make_consensus(founded_disk())
-    reply = decode_submit_reply(await consensus.handlers[Kind.SUBMIT](Caller(OTHER, ""), submit_of(stack("shop"))))
+    reply = decode_submit_reply(await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, ""), submit_of(stack("shop"))))
     assert not reply.accepted
 
 
@@ -206,7 +208,7 @@ async def test_command_that_this_release_cannot_read_is_no_submit(autojump_clock
     async with leading_alone() as consensus:
         with pytest.raises(DecodeError, match="cannot read"):
             await consensus.handlers[Kind.SUBMIT](
-                Caller(OTHER, ""), encode_record(Submit("f" * 32, b"\x81\xa4type\xa1X"))
+                PeerCaller(OTHER, ""), encode_record(Submit("f" * 32, b"\x81\xa4type\xa1X"))
             )
 
 
@@ -536,7 +538,7 @@ async def test_follower_is_told_of_a_commit_at_once_where_a_client_waits_for_it(
         assert applied < voter.told[consensus.applied_index] <= applied + HOLD
 
         began = trio.current_time()
-        await consensus.handlers[Kind.SUBMIT](Caller(OTHER, "192.0.2.2"), submit_of(stack("there")))
+        await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, "192.0.2.2"), submit_of(stack("there")))
         await trio.sleep(2 * HOLD)
         assert voter.told[consensus.applied_index] == began
 

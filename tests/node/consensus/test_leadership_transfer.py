@@ -11,7 +11,7 @@ from node.commands import SetHostState
 from node.config import FEATURE_LEVEL
 from node.consensus.leader_loop import LeaderLoop
 from node.model import RefusedError, host_of_node
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import NodeId, Term
@@ -30,7 +30,7 @@ from tests.fakes.consensus import (
     two_voters,
 )
 
-CALLER = Caller(OTHER, "192.0.2.2")
+CALLER = PeerCaller(OTHER, "192.0.2.2")
 
 
 async def test_sole_voter_cannot_transfer_leadership(autojump_clock: MockClock) -> None:

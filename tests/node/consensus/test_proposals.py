@@ -12,7 +12,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from node.commands import AnyCommand, CreateStack, encode_command
 from node.consensus.proposals import Offered, Proposals, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
-from node.peers.link import Caller, LinkDownError
+from node.peers.link import LinkDownError, PeerCaller
 from node.ports import Unavailable
 from node.state import MAX_RECENT
 from protocol.ids import NodeId
@@ -163,7 +163,7 @@ async def test_reply_to_a_submit_has_the_refusal_once_all_hosts_can_read_it(
     level: int, kinds: list[Kind], autojump_clock: MockClock
 ) -> None:
     refused = Refused(code="Conflict", message="the environment is full", field="name")
-    state, raft, caller = msgspec.structs.replace(grown(1), feature_level=level), make_leader(1), Caller(ME, "h2")
+    state, raft, caller = msgspec.structs.replace(grown(1), feature_level=level), make_leader(1), PeerCaller(ME, "h2")
 
     def part(me: NodeId, transport: FakeTransport) -> Proposals:
         return Proposals(me, transport, lambda: A, lambda: state, wake=lambda: None, rng=Random(1), retry_interval=0.1)
@@ -290,7 +290,9 @@ async def test_change_under_way_is_not_refused_with_another_that_came_under_its_
 
     def execute(command: AnyCommand) -> None:
         payload = encode_record(Submit(proposal, encode_command(command)))
-        proposals.execute(Caller(OTHER, "192.0.2.2"), payload, lambda reply: told.append(decode_execute_reply(reply)))
+        proposals.execute(
+            PeerCaller(OTHER, "192.0.2.2"), payload, lambda reply: told.append(decode_execute_reply(reply))
+        )
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(submit)

@@ -11,7 +11,7 @@ from node.commands import AddContainer, Batch, CreateService, CreateStack, Place
 from node.consensus.driver import Consensus
 from node.consensus.proposals import decode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, Refused, RefusedError, Result, State
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.plan.leader.quota_growth import ESTIMATES
 from node.plan.leader.quota_usage import Growth
 from node.state import FAULTY
@@ -23,7 +23,7 @@ from protocol.raft.messages import MAX_ENTRY_BYTES
 from tests.fakes.consensus import ME, OTHER, Follower, founded_disk, leading_alone, two_voters
 
 SECRET = "hunter2"
-CALLER = Caller(OTHER, "192.0.2.2")
+CALLER = PeerCaller(OTHER, "192.0.2.2")
 
 
 def stack(name: str, compose: str | None = None) -> CreateStack:

@@ -7,7 +7,7 @@ import trio.testing
 from node.commands import CreateContainer, CreateStack, UpdateStack
 from node.consensus.quota_watch import COUNT_AFTER, QuotaWatch
 from node.model import State
-from node.plan.leader.quota_usage import PIECE_ROWS, Usage
+from node.plan.leader.quota_usage import PIECE_ROWS, QuotaUsage
 from node.state import apply
 from tests.fakes.consensus import leading_alone
 from tests.fakes.states import done, grown, launch, with_stack
@@ -38,7 +38,7 @@ async def test_large_state_is_counted_while_others_have_their_turn() -> None:
 async def test_every_member_knows_what_its_state_takes() -> None:
     async with leading_alone() as consensus:
         await consensus.submit(CreateStack(uuid="s", environment_id=5, name="shop", docker_compose="x" * 10_000))
-        fresh = Usage()
+        fresh = QuotaUsage()
         fresh.follow(consensus.state, ())
         assert not fresh.catch_up()
         assert consensus.quotas.alarms == [], "this counts, too"

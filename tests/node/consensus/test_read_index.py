@@ -6,7 +6,7 @@ from trio.testing import MockClock
 
 from node.commands import CreateStack
 from node.model import DEFAULT_ENVIRONMENT_ID
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import Index, Term
@@ -14,7 +14,7 @@ from protocol.messages import Kind, decode_index, encode_index
 from protocol.raft.messages import Entry, EntryKind
 from tests.fakes.consensus import OTHER, Follower, leading_alone, make_consensus, running, two_voters
 
-CALLER = Caller(OTHER, "192.0.2.2")
+CALLER = PeerCaller(OTHER, "192.0.2.2")
 
 
 async def test_read_on_a_leader_passes_at_once_when_it_is_the_only_voter(autojump_clock: MockClock) -> None:

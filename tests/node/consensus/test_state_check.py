@@ -8,14 +8,14 @@ from node.commands import CreateStack
 from node.consensus.driver import Consensus
 from node.consensus.state_check import ANSWER_TIMEOUT, EVERY, LOOK_EVERY, pick_diverged
 from node.model import DEFAULT_ENVIRONMENT_ID
-from node.peers.link import Caller
+from node.peers.link import PeerCaller
 from node.state import state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, encode_index
 from tests.fakes.consensus import OTHER, FakeTransport, founded_disk, leading_alone, make_consensus, running
 from tests.fakes.states import node_id
 
-CALLER = Caller(OTHER, "192.0.2.2")
+CALLER = PeerCaller(OTHER, "192.0.2.2")
 A, B, C, D = (node_id(number) for number in range(1, 5))
 
 

@@ -18,7 +18,7 @@ from node.host.host_reporter import HostReporter
 from node.host.local_identity import LocalIdentity
 from node.host.machine import Hardware, Machine
 from node.joining.admission import Admission, Renewal
-from node.peers.credentials import Credentials
+from node.peers.credentials import TlsContexts
 from node.ports import MemberView
 from node.store.identity import DataFolder, Identity
 from protocol.ids import Index, NodeId, Term
@@ -65,7 +65,7 @@ def make_identity() -> Identity:
 
 
 @dataclass(eq=False)
-class CountingCredentials(Credentials):
+class CountingCredentials(TlsContexts):
     """The real TLS contexts, with a count of their reloads."""
 
     folder: DataFolder

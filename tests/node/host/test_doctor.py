@@ -13,7 +13,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import CreateStack, SetSetting
-from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, Suspect, encode_suspect
+from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest
@@ -21,7 +21,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS
 from node.joining.probes import ProbeListener, ProbeService
 from node.model import State
-from node.peers.link import Caller, LinkDownError
+from node.peers.link import LinkDownError, PeerCaller
 from node.plan.host.overlay_model import OverlayReport, PeerReport
 from node.plan.leader.quotas import SETTING
 from node.ports import MemberView
@@ -98,7 +98,7 @@ class Wire:
         self.ward.asked.append(node)
         if node in self.ward.down or self.me in self.ward.down:
             raise LinkDownError(f"node {node[:8]} is down")
-        return await self.ward.doctors[node].answer_probe(Caller(self.me, "127.0.9.1"), payload)
+        return await self.ward.doctors[node].answer_probe(PeerCaller(self.me, "127.0.9.1"), payload)
 
 
 @dataclass(eq=False)
@@ -191,7 +191,7 @@ async def test_doctor_tells_this_host_s_own_findings_first_then_host_by_host() -
 
 async def test_entry_that_the_daemon_did_not_survive_is_named_in_place_of_the_leader() -> None:
     async with ward() as hosts:
-        memory = memoryview(bytearray(encode_suspect(Suspect(Index(81), Index(81), ends=MAX_ENDS), "1")))
+        memory = memoryview(bytearray(encode_suspect(CrashSuspect(Index(81), Index(81), ends=MAX_ENDS), "1")))
         cast(FakeReplica, hosts.doctor(1).consensus).crash_loop = CrashLoopGuard(memory, release="1")
         found = (await hosts.doctor(1).examine())[1]
         assert (found.check, found.level) == ("log entry", "fail")
@@ -428,7 +428,7 @@ async def test_tunnel_without_a_fresh_handshake_names_the_other_host(age: float 
 async def test_request_that_is_none_is_refused(payload: bytes) -> None:
     async with ward() as hosts:
         with pytest.raises(DecodeError):
-            await hosts.doctor(1).answer_probe(Caller(node_id(2), "127.0.9.2"), payload)
+            await hosts.doctor(1).answer_probe(PeerCaller(node_id(2), "127.0.9.2"), payload)
 
 
 @pytest.mark.parametrize("node", [None, node_id(99)])
@@ -436,4 +436,4 @@ async def test_stranger_is_not_probed(node: NodeId | None) -> None:
     request = msgspec.msgpack.encode(ProbeRequest(b"n" * 16, NOW))
     async with ward() as hosts:
         with pytest.raises(DecodeError, match="only members"):
-            await hosts.doctor(1).answer_probe(Caller(node, "127.0.9.9"), request)
+            await hosts.doctor(1).answer_probe(PeerCaller(node, "127.0.9.9"), request)

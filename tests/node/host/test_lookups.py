@@ -10,8 +10,8 @@ import trio
 
 from node.host.lookups import Lookups, open_socket_in
 from node.model import ContainerStatus, State
-from node.peers.link import Caller, LinkDownError
-from node.plan.host.lookup import LookupFailed, Question, encode
+from node.peers.link import LinkDownError, PeerCaller
+from node.plan.host.lookup import LookupFailed, LookupQuestion, encode
 from node.ports import ContainerNetwork, EngineError
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -42,7 +42,7 @@ class Network:
         if self.is_down:
             raise LinkDownError("node is down")
         assert kind == Kind.LOOKUP
-        return await self.hosts[node].answer(Caller(node_id(1), "192.0.2.1"), payload)
+        return await self.hosts[node].answer(PeerCaller(node_id(1), "192.0.2.1"), payload)
 
 
 def two_hosts(resolv_conf: str) -> tuple[Network, State]:
@@ -92,17 +92,17 @@ async def test_container_that_cannot_ask_says_why() -> None:
 @pytest.mark.parametrize(
     ("caller", "question"),
     [
-        (9, Question(1, ask("example.com"))),
-        (2, Question(2, ask("example.com"))),
-        (2, Question(99, ask("example.com"))),
-        (2, Question(1, b"x" * 600)),
-        (2, Question(1, b"")),
+        (9, LookupQuestion(1, ask("example.com"))),
+        (2, LookupQuestion(2, ask("example.com"))),
+        (2, LookupQuestion(99, ask("example.com"))),
+        (2, LookupQuestion(1, b"x" * 600)),
+        (2, LookupQuestion(1, b"")),
     ],
 )
-async def test_other_hosts_ask_for_containers_of_this_host_only(caller: int, question: Question) -> None:
+async def test_other_hosts_ask_for_containers_of_this_host_only(caller: int, question: LookupQuestion) -> None:
     network, _ = two_hosts("nameserver 127.0.0.1:9\n")
     with pytest.raises(DecodeError):
-        await network.hosts[node_id(1)].answer(Caller(node_id(caller), "192.0.2.9"), encode(question))
+        await network.hosts[node_id(1)].answer(PeerCaller(node_id(caller), "192.0.2.9"), encode(question))
 
 
 @pytest.mark.live

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from node.host.machine import Machine
 from node.host.usage import FRESH, PATIENCE, Usages
 from node.model import Host
-from node.peers.link import Caller, LinkDownError
+from node.peers.link import LinkDownError, PeerCaller
 from node.plan.host.machine import decode_usage, encode_usage
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -104,6 +104,6 @@ async def test_machine_says_what_it_is_and_how_busy(tmp_path: Path) -> None:
     assert (await machine.hardware()).cpu_mhz == 1000
     assert (await machine.hardware()).has_kvm
     usages = Usages(NodeId("f" * 32), machine, Answers(), lambda: 7000)
-    usage = decode_usage(await usages.answer(Caller(node_id(1), "192.0.2.1"), b""))
+    usage = decode_usage(await usages.answer(PeerCaller(node_id(1), "192.0.2.1"), b""))
     assert (usage.load, usage.cores, usage.memory) == ((1.0, 0.5, 0.25), (0.0,), {"MemFree": 2048})
     assert usage.disks["/dev/vda"].total == hardware.file_systems["/dev/vda"] > usage.disks["/dev/vda"].free

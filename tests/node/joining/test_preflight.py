@@ -153,12 +153,12 @@ def test_data_folder_that_cannot_be_written_is_refused(tmp_path: Path) -> None:
     assert "cannot be written" in preflight.check_disk(tmp_path / "data").detail
 
 
-async def listen(nursery: trio.Nursery) -> preflight.Target:
+async def listen(nursery: trio.Nursery) -> preflight.ProbeTarget:
     keys = ProbeKeys()
     keys.expect(KEY, trio.current_time(), trio.current_time() + 60)
     listener = ProbeListener(keys, peer_port=0, overlay_port=0, address=HERE)
     await nursery.start(listener.run)
-    return preflight.Target("h2", HERE, listener.peer_port, listener.overlay_port, is_listening=True)
+    return preflight.ProbeTarget("h2", HERE, listener.peer_port, listener.overlay_port, is_listening=True)
 
 
 async def test_good_pair_is_well_on_every_port_and_tells_its_mtu(nursery: trio.Nursery) -> None:
@@ -180,7 +180,7 @@ async def test_mute_pair_fails_with_the_ports_to_open(autojump_clock: MockClock)
         tcp.listen(1)
         port = tcp.getsockname()[1]
         udp.bind((HERE, port))
-        target = preflight.Target("h2", HERE, port, None, is_listening=True)
+        target = preflight.ProbeTarget("h2", HERE, port, None, is_listening=True)
         report = await preflight.probe_pair("h1", target, KEY)
     assert report.path_mtu is None
     assert preflight.render_findings(report.findings) == tuple(
@@ -194,7 +194,7 @@ async def test_member_is_only_connected_to_since_its_port_speaks_tls(nursery: tr
     with socket.socket() as tcp:
         tcp.bind((HERE, 0))
         tcp.listen(1)
-        target = preflight.Target("h1", HERE, tcp.getsockname()[1], None)
+        target = preflight.ProbeTarget("h1", HERE, tcp.getsockname()[1], None)
         report = await preflight.probe_pair("h2", target, KEY, timeout=0.1)
     assert report.findings[0].ok
     assert "Connection refused" in report.findings[1].detail
@@ -203,7 +203,7 @@ async def test_member_is_only_connected_to_since_its_port_speaks_tls(nursery: tr
 
 def test_joining_host_is_probed_where_it_says_it_is() -> None:
     target = preflight.target_of(FACTS)
-    assert target == preflight.Target("h2", "10.0.0.2", 8090, 51820, 1500, is_listening=True)
+    assert target == preflight.ProbeTarget("h2", "10.0.0.2", 8090, 51820, 1500, is_listening=True)
 
 
 @pytest.mark.parametrize(
@@ -250,7 +250,7 @@ async def test_joining_host_and_member_see_each_other_both_ways(nursery: trio.Nu
         keys.expect(KEY, trio.current_time(), trio.current_time() + 15)
         await nursery.start(ProbeListener(keys, peer_port=peer_port, overlay_port=overlay_port, address=address).run)
     there = await preflight.probe_pair("h1", preflight.target_of(facts), KEY)
-    back = await preflight.probe_pair("h2", preflight.Target("h1", MEMBER, peer_port, overlay_port), KEY)
+    back = await preflight.probe_pair("h2", preflight.ProbeTarget("h1", MEMBER, peer_port, overlay_port), KEY)
     merged = preflight.merge_ways((Finding("clock", "ok", "0.0 s"), *there.findings), back.findings)
     assert [finding.level for finding in merged] == ["ok"] * 5
     assert [finding.detail for finding in merged] == ["0.0 s", *["both ways"] * 3, "1500 bytes both ways"]

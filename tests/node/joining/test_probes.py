@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from node.joining import probes
-from protocol.probe import ANSWER_BYTES, Answer, ProbeKeys, decode_answer, derive_probe_key, encode_question
+from protocol.probe import ANSWER_BYTES, ProbeAnswer, ProbeKeys, decode_answer, derive_probe_key, encode_question
 
 KEY = derive_probe_key(b"secret", b"n" * 16)
 OTHER = derive_probe_key(b"secret", b"m" * 16)
@@ -101,7 +101,7 @@ async def test_noise_gets_no_answer_and_does_not_stop_the_listener(nursery: trio
             await sock.send(noise)
         await sock.send(encode_question(KEY, 7))
         first = await sock.recv(100)
-    assert decode_answer(KEY, first) == Answer(7, ANSWER_BYTES)
+    assert decode_answer(KEY, first) == ProbeAnswer(7, ANSWER_BYTES)
     assert (await probes.probe_udp(HERE, listener.peer_port, KEY)).ok
     async with await trio.open_tcp_stream(HERE, listener.peer_port) as stream:
         await stream.send_all(b"GET / HTTP/1.1\r\n".ljust(ANSWER_BYTES))

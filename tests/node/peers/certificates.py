@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 
 from node.host.api_certificate import Shown, new_context
-from node.peers.credentials import Credentials
+from node.peers.credentials import TlsContexts
 from protocol.ids import NodeId
 from protocol.pki import (
     Certificate,
@@ -36,7 +36,7 @@ def ca_pem(name: str = "c" * 32) -> str:
 
 def credentials_of(
     node: NodeId, folder: Path, *, cluster: str = "c" * 32, environment_id: str | None = None
-) -> Credentials:
+) -> TlsContexts:
     """Write a node's key and certificate into `folder` and return its TLS contexts."""
     ca, ca_key = authority(cluster)
     key = new_key()
@@ -45,7 +45,7 @@ def credentials_of(
     )
     path = folder / f"{node[:8]}-{cluster[:4]}.pem"
     path.write_bytes(key_to_pem(key) + certificate_to_pem(certificate))
-    return Credentials(key_and_certificate=path, ca_pem=ca_pem(cluster))
+    return TlsContexts(key_and_certificate=path, ca_pem=ca_pem(cluster))
 
 
 def show(shown: Shown, folder: Path, *names: str) -> None:

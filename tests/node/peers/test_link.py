@@ -14,7 +14,15 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.peers.credentials import stranger_context
-from node.peers.link import DEFERRED_AT_ONCE, HANDSHAKE_TIMEOUT, Caller, Link, LinkDownError, Reply, RequestFailedError
+from node.peers.link import (
+    DEFERRED_AT_ONCE,
+    HANDSHAKE_TIMEOUT,
+    Link,
+    LinkDownError,
+    PeerCaller,
+    Reply,
+    RequestFailedError,
+)
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -26,7 +34,7 @@ A, B = NodeId("a" * 32), NodeId("b" * 32)
 PATIENCE = 10.0
 
 
-def later(caller: Caller, payload: bytes, reply: Reply) -> None:
+def later(caller: PeerCaller, payload: bytes, reply: Reply) -> None:
     if payload == b"bad":
         raise DecodeError("not like this")
     if payload != b"never":
@@ -49,19 +57,19 @@ class Node:
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
 
 
-async def echo(caller: Caller, payload: bytes) -> bytes:
+async def echo(caller: PeerCaller, payload: bytes) -> bytes:
     return (caller.node or "stranger").encode() + b":" + payload
 
 
-async def refuse(caller: Caller, payload: bytes) -> bytes:
+async def refuse(caller: PeerCaller, payload: bytes) -> bytes:
     raise DecodeError("not like this")
 
 
-async def fall(caller: Caller, payload: bytes) -> bytes:
+async def fall(caller: PeerCaller, payload: bytes) -> bytes:
     raise KeyError("a defect")
 
 
-async def hang(caller: Caller, payload: bytes) -> bytes:
+async def hang(caller: PeerCaller, payload: bytes) -> bytes:
     await trio.sleep(3600)
     return b""
 
@@ -329,7 +337,7 @@ async def test_defect_in_a_handler_costs_one_request(tmp_path: Path) -> None:
 
 
 async def test_defect_in_taking_a_request_costs_one_connection(tmp_path: Path) -> None:
-    def fail(caller: Caller, payload: bytes, reply: Reply) -> None:
+    def fail(caller: PeerCaller, payload: bytes, reply: Reply) -> None:
         raise KeyError("a defect")
 
     async with pair(tmp_path) as (a, b):

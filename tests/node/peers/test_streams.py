@@ -15,10 +15,10 @@ from node.peers.link import Link
 from node.peers.stream_ends import WINDOW, StreamClosed, StreamEnd
 from node.peers.stream_messages import (
     Ended,
+    ExecOutput,
     Input,
     InputEnd,
     Lines,
-    Output,
     ReachDocker,
     ReadLog,
     ReadStats,
@@ -174,7 +174,7 @@ async def test_command_gets_input_and_gives_output_and_exit_code(both: Both, hos
     async with both.asker.streams.open(host, RunCommand(number, ("cat",), stdin=True, tty=True)) as stream:
         await stream.send(Resize(132, 43))
         await stream.send(Input(b"hello"))
-        assert await next_of(stream) == Output(BOTH, b"hello")
+        assert await next_of(stream) == ExecOutput(BOTH, b"hello")
         await stream.send(InputEnd())
         assert await rest_of(stream) == [Ended(0)]
 
@@ -221,7 +221,7 @@ async def test_slow_reader_holds_the_other_side_up(both: Both) -> None:
         # The windows of both directions, the command's input buffer, and a message in each task.
         assert sent <= 2 * WINDOW + 16 + 4
         for _ in range(sent):
-            assert await next_of(stream) == Output(OUT, b"x" * 1000)
+            assert await next_of(stream) == ExecOutput(OUT, b"x" * 1000)
     await until_idle(both.runner)
 
 
@@ -248,7 +248,7 @@ async def test_docker_itself_answers_across_hosts_for_as_long_as_the_cluster_all
     async with both.asker.streams.open(host, ReachDocker()) as stream:
         await stream.send(Input(b"GET /_ping HTTP/1.1\r\n\r\n"))
         answer = await next_of(stream)
-        assert isinstance(answer, Output)
+        assert isinstance(answer, ExecOutput)
         assert answer.data.endswith(b"\r\n\r\nOK")
         await stream.send(InputEnd())
         assert await rest_of(stream) == [Ended()]

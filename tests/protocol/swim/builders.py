@@ -3,7 +3,7 @@
 from random import Random
 
 from protocol.ids import Incarnation, NodeId
-from protocol.swim import Address, Member, Meta, State, Swim, SwimTiming
+from protocol.swim import Address, GossipMember, MemberState, Meta, Swim, SwimTiming
 from protocol.swim.claims import Membership
 from protocol.swim.health import LocalHealth
 from protocol.swim.messages import Message, Packet, decode_packet, encode_message, encode_packet
@@ -19,8 +19,10 @@ def meta(number: int = 1, name: str = "") -> Meta:
     return Meta(name or f"h{number}", f"10.0.{number // 250}.{number % 250 + 1}", 7946, 8080)
 
 
-def member(who: NodeId, state: State = State.ALIVE, incarnation: int = 0, changed_at: float = 0.0) -> Member:
-    return Member(who, meta(int(who, 16)), state, Incarnation(incarnation), changed_at)
+def member(
+    who: NodeId, state: MemberState = MemberState.ALIVE, incarnation: int = 0, changed_at: float = 0.0
+) -> GossipMember:
+    return GossipMember(who, meta(int(who, 16)), state, Incarnation(incarnation), changed_at)
 
 
 def membership(timing: SwimTiming | None = None) -> Membership:

@@ -6,16 +6,16 @@ import pytest
 
 from protocol.ids import Incarnation, NodeId
 from protocol.swim import (
-    Member,
+    GossipMember,
     MemberCleared,
     MemberDied,
     MemberForgotten,
     MemberJoined,
     MemberLeft,
     MemberRevived,
+    MemberState,
     MemberSuspected,
     MemberUpdated,
-    State,
 )
 from protocol.swim.claims import MAX_EVENTS, Membership
 from protocol.swim.members import MAX_GONE, MAX_MEMBERS
@@ -47,7 +47,7 @@ def group_with(*others: NodeId) -> Membership:
     return group
 
 
-def state_of(group: Membership, who: NodeId) -> tuple[State, int]:
+def state_of(group: Membership, who: NodeId) -> tuple[MemberState, int]:
     return group.table.rows[who].state, group.table.rows[who].incarnation
 
 
@@ -62,7 +62,7 @@ def test_unknown_member_joins_by_its_own_claim_only() -> None:
         group.handle(claim, 0.0)
     assert B not in group.table.rows
     group.handle(alive(B), 1.0)
-    assert group.take_events() == (MemberJoined(Member(B, meta(2), State.ALIVE, Incarnation(0), 1.0)),)
+    assert group.take_events() == (MemberJoined(GossipMember(B, meta(2), MemberState.ALIVE, Incarnation(0), 1.0)),)
 
 
 def test_same_claim_again_changes_nothing() -> None:
@@ -82,9 +82,9 @@ def test_suspicion_is_cleared_by_a_higher_incarnation_and_not_by_the_same() -> N
     group.handle(alive(B, 3), 0.0)
     group.handle(suspect(B, 3), 0.0)
     group.handle(alive(B, 3), 0.0)
-    assert state_of(group, B) == (State.SUSPECT, 3)
+    assert state_of(group, B) == (MemberState.SUSPECT, 3)
     group.handle(alive(B, 4), 0.0)
-    assert state_of(group, B) == (State.ALIVE, 4)
+    assert state_of(group, B) == (MemberState.ALIVE, 4)
     assert group.suspicions == {}
     assert [type(event) for event in group.take_events()] == [MemberJoined, MemberSuspected, MemberCleared]
 
@@ -93,7 +93,7 @@ def test_suspicion_of_an_old_incarnation_is_ignored() -> None:
     group = membership()
     group.handle(alive(B, 3), 0.0)
     group.handle(suspect(B, 2), 0.0)
-    assert state_of(group, B) == (State.ALIVE, 3)
+    assert state_of(group, B) == (MemberState.ALIVE, 3)
 
 
 def test_confirmed_suspicion_becomes_a_death_after_the_shortest_time() -> None:
@@ -105,7 +105,7 @@ def test_confirmed_suspicion_becomes_a_death_after_the_shortest_time() -> None:
     group.handle(suspect(B, accuser=ME), 10.2)
     assert group.next_expiry() == 10.0 + shortest
     group.expire(10.0 + shortest)
-    assert state_of(group, B) == (State.DEAD, 0)
+    assert state_of(group, B) == (MemberState.DEAD, 0)
     assert [type(event) for event in group.take_events()] == [MemberSuspected, MemberDied]
 
 
@@ -126,7 +126,7 @@ def test_confirmations_are_not_waited_for_when_all_others_are_suspect_too() -> N
 def test_death_that_was_not_suspected_is_suspected_first() -> None:
     group = group_with(B, C, D, E)
     group.handle(dead(B), 10.0)
-    assert state_of(group, B) == (State.SUSPECT, 0)
+    assert state_of(group, B) == (MemberState.SUSPECT, 0)
     assert group.next_expiry() == 10.0 + group.timing.shortest_suspicion(5)
 
 
@@ -135,7 +135,7 @@ def test_death_of_a_suspect_hastens_its_suspicion_and_is_passed_on() -> None:
     group.handle(suspect(B), 10.0)
     group.queue.drop(B)
     group.handle(dead(B), 10.5)
-    assert state_of(group, B) == (State.SUSPECT, 0)
+    assert state_of(group, B) == (MemberState.SUSPECT, 0)
     assert group.next_expiry() == 10.0 + group.timing.shortest_suspicion(5)
     assert B in group.queue
     group.queue.drop(B)
@@ -148,7 +148,7 @@ def test_dead_member_returns_by_a_higher_incarnation_only() -> None:
     bury(group, B)
     for claim in (alive(B), suspect(B, 7)):
         group.handle(claim, 0.0)
-    assert state_of(group, B) == (State.DEAD, 0)
+    assert state_of(group, B) == (MemberState.DEAD, 0)
     group.take_events()
     group.handle(alive(B, 1), 0.0)
     assert [type(event) for event in group.take_events()] == [MemberRevived]
@@ -158,7 +158,7 @@ def test_departed_member_is_not_held_dead_and_joins_again_by_a_higher_incarnatio
     group = group_with(B)
     group.handle(left(B), 0.0)
     group.handle(dead(B), 0.0)
-    assert state_of(group, B) == (State.LEFT, 0)
+    assert state_of(group, B) == (MemberState.LEFT, 0)
     group.handle(alive(B, 1), 0.0)
     assert [type(event) for event in group.take_events()] == [MemberLeft, MemberJoined]
 
@@ -177,7 +177,7 @@ def test_rumour_about_us_is_refuted_above_its_incarnation(claim: Claim) -> None:
     group = group_with(B)
     assert group.handle(claim, 0.0)
     assert group.table.mine.incarnation == 5
-    assert group.table.mine.state is State.ALIVE
+    assert group.table.mine.state is MemberState.ALIVE
     assert ME in group.queue
     assert group.health.score == (0 if isinstance(claim, Left) else 1)
 
@@ -207,17 +207,17 @@ def test_leaving_member_refutes_nothing() -> None:
     group = group_with(B)
     group.leave(0.0)
     group.handle(suspect(ME), 0.0)
-    assert state_of(group, ME) == (State.LEFT, 0)
+    assert state_of(group, ME) == (MemberState.LEFT, 0)
     assert group.my_claim() == left(ME)
 
 
 def test_gone_members_in_a_table_stay_unknown_to_who_does_not_know_them() -> None:
     group = membership()
-    for state in (State.DEAD, State.LEFT):
+    for state in (MemberState.DEAD, MemberState.LEFT):
         group.handle_record(Record(B, state, Incarnation(0), meta(2)), C, 0.0)
     assert B not in group.table.rows
-    group.handle_record(Record(B, State.SUSPECT, Incarnation(0), meta(2)), C, 0.0)
-    assert state_of(group, B) == (State.SUSPECT, 0)
+    group.handle_record(Record(B, MemberState.SUSPECT, Incarnation(0), meta(2)), C, 0.0)
+    assert state_of(group, B) == (MemberState.SUSPECT, 0)
 
 
 def test_gone_members_are_forgotten_in_time_and_beyond_the_bound() -> None:

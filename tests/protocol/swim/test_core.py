@@ -7,10 +7,9 @@ from hypothesis import given, settings, strategies as st
 
 from protocol.errors import DecodeError
 from protocol.ids import Incarnation, NodeId
-from protocol.swim import MAX_DATAGRAM_BYTES, Address, MemberDied, Meta, State, Swim, SwimTiming
+from protocol.swim import MAX_DATAGRAM_BYTES, Address, MemberDied, MemberState, Meta, Swim, SwimTiming
 from protocol.swim.core import MAX_REPLIES
 from protocol.swim.messages import (
-    Ack,
     Alive,
     Dead,
     Left,
@@ -18,6 +17,7 @@ from protocol.swim.messages import (
     Nack,
     Ping,
     PingRequest,
+    ProbeAck,
     Record,
     Suspect,
     SyncReply,
@@ -34,11 +34,13 @@ NOBODY = Address("10.99.0.1", 7946)
 
 few = st.sampled_from([ME, B, C, D])
 incarnations = st.integers(0, 3).map(Incarnation)
-rows = st.builds(lambda who, state, inc: Record(who, state, inc, meta(2)), few, st.sampled_from(State), incarnations)
+rows = st.builds(
+    lambda who, state, inc: Record(who, state, inc, meta(2)), few, st.sampled_from(MemberState), incarnations
+)
 known_messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Ping, st.integers(0, 9), few),
     st.builds(PingRequest, st.integers(0, 9), few),
-    st.builds(Ack, st.integers(0, 9), few),
+    st.builds(ProbeAck, st.integers(0, 9), few),
     st.builds(Nack, st.integers(0, 9)),
     st.builds(lambda who, inc: Alive(who, inc, meta(3)), few, incarnations),
     st.builds(Suspect, few, incarnations, few),
@@ -71,7 +73,7 @@ def test_ping_is_answered_where_it_came_from() -> None:
     core.handle_datagram(datagram(B, Ping(7, ME)), NOBODY, 0.0)
     (answer,) = core.take_output().send
     assert answer.to == NOBODY
-    assert Ack(7, ME) in decode_packet(answer.data).messages
+    assert ProbeAck(7, ME) in decode_packet(answer.data).messages
 
 
 def test_ping_for_another_member_at_our_address_is_not_answered() -> None:
@@ -92,7 +94,7 @@ def test_refutation_rides_with_the_answer_to_the_accuser() -> None:
     core.handle_datagram(datagram(B, Suspect(ME, Incarnation(0), B), Ping(7, ME)), address(B), 0.0)
     words = said(core, B)
     assert words[0] == Alive(ME, Incarnation(1), meta(1))
-    assert Ack(7, ME) in words
+    assert ProbeAck(7, ME) in words
 
 
 def test_accused_member_is_told_before_anything_else() -> None:
@@ -107,7 +109,7 @@ def test_dead_member_that_pings_learns_of_its_death() -> None:
     core = swim_with(B, C)
     core.handle_datagram(datagram(C, Dead(B, Incarnation(0), C)), address(C), 0.0)
     drive(core, 4.0)
-    assert core.members[B].state is State.DEAD
+    assert core.members[B].state is MemberState.DEAD
     core.handle_datagram(datagram(B, Ping(7, ME)), address(B), 4.0)
     assert said(core, B)[0] == Dead(B, Incarnation(0), ME)
 
@@ -134,7 +136,7 @@ def test_join_asks_every_seed_until_one_answers() -> None:
     assert set(requests) == {address(B), address(C)}
     request = requests[address(B)]
     assert isinstance(request, SyncRequest)
-    rows = [Record(who, State.ALIVE, Incarnation(0), meta(int(who, 16))) for who in (B, D)]
+    rows = [Record(who, MemberState.ALIVE, Incarnation(0), meta(int(who, 16))) for who in (B, D)]
     reply = encode_sync(SyncReply, request.seq, 0, 1, [encode_message(row) for row in rows])
     core.handle_datagram(encode_packet(B, [reply]), address(B), 1.2)
     assert (before, core.is_joining) == (True, False)
@@ -165,10 +167,10 @@ def test_late_timer_is_taken_for_a_pause_and_declares_no_member_dead() -> None:
     core.handle_datagram(datagram(C, Dead(B, Incarnation(0), C)), address(C), 0.0)
     core.take_output()
     core.handle_timer(60.0)
-    assert core.members[B].state is State.SUSPECT
+    assert core.members[B].state is MemberState.SUSPECT
     assert core.local_health == 1
     core.handle_datagram(datagram(B, alive(B, 1)), address(B), 60.0)
-    assert core.members[B].state is State.ALIVE
+    assert core.members[B].state is MemberState.ALIVE
 
 
 def run_to_ping(core: Swim) -> Ping:
@@ -185,7 +187,7 @@ def test_probe_that_a_pause_interrupted_accuses_no_member() -> None:
     core = swim_with(B, C)
     run_to_ping(core)
     core.handle_timer(60.0)
-    assert {row.state for row in core.members.values()} == {State.ALIVE}
+    assert {row.state for row in core.members.values()} == {MemberState.ALIVE}
 
 
 @pytest.mark.parametrize("suspect", [B, C, D])
@@ -202,7 +204,7 @@ def test_late_datagram_is_taken_for_a_stall_too() -> None:
     core.take_output()
     core.handle_datagram(datagram(D, alive(D)), address(D), 60.0)
     core.handle_timer(60.0)
-    assert core.members[B].state is State.SUSPECT
+    assert core.members[B].state is MemberState.SUSPECT
 
 
 def test_deadline_that_lay_idle_is_no_stall() -> None:
@@ -264,7 +266,7 @@ def test_junk_raises_decode_error_and_changes_nothing() -> None:
 def test_datagram_full_of_pings_is_answered_within_bounds() -> None:
     core = swim_with(B)
     core.handle_datagram(datagram(B, *[Ping(n, ME) for n in range(25)]), address(B), 0.0)
-    assert sum(isinstance(message, Ack) for message in said(core, B)) <= MAX_REPLIES
+    assert sum(isinstance(message, ProbeAck) for message in said(core, B)) <= MAX_REPLIES
 
 
 def test_datagrams_stay_within_bounds_with_the_longest_metadata() -> None:
@@ -310,5 +312,5 @@ def test_no_sequence_of_sound_messages_breaks_the_core(heard: list[tuple[int, Me
                 break
         else:
             raise AssertionError("the driver would spin")
-    assert core.members[ME].state is State.ALIVE
-    assert core.alive == {who for who, row in core.members.items() if row.state <= State.SUSPECT}
+    assert core.members[ME].state is MemberState.ALIVE
+    assert core.alive == {who for who, row in core.members.items() if row.state <= MemberState.SUSPECT}

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from protocol.ids import Incarnation, NodeId
-from protocol.swim import State
+from protocol.swim import MemberState
 from protocol.swim.claims import MAX_STRANGERS
 from protocol.swim.messages import MAX_INCARNATION, Alive, Claim, Dead, Left, Record, Suspect, SyncReply
 from tests.protocol.swim.builders import ME, B, C, D, address, datagram, membership, meta, node, swim
@@ -37,7 +37,7 @@ def test_member_refutes_what_a_liar_says_of_it_in_the_last_incarnation(lie: str,
 
     def is_known() -> bool:
         rows = [host.swim.members[victim.node] for host in cluster.hosts]
-        return all(row.state is State.ALIVE and row.address == victim.address for row in rows)
+        return all(row.state is MemberState.ALIVE and row.address == victim.address for row in rows)
 
     assert cluster.run(60.0, is_known)
     assert all(host.swim.members[victim.node].incarnation < LAST - 2**62 for host in (liar, *others))
@@ -55,7 +55,7 @@ def test_flood_of_claims_about_a_member_is_refuted_once_it_ends() -> None:
     victim.handle(Dead(ME, row.incarnation, D), 0.0)
     assert victim.table.mine.incarnation > row.incarnation
     group.handle(Alive(B, victim.table.mine.incarnation, meta(2)), 0.0)
-    assert group.table.rows[B].state is State.ALIVE
+    assert group.table.rows[B].state is MemberState.ALIVE
 
 
 def test_member_in_the_last_incarnation_can_still_refute_and_say_something_new() -> None:
@@ -66,7 +66,7 @@ def test_member_in_the_last_incarnation_can_still_refute_and_say_something_new()
     for number in range(3, 6):
         group.handle(Suspect(B, LAST, D), 0.0)
         group.handle(Alive(B, LAST, meta(number)), 0.0)
-        assert (group.table.rows[B].state, group.table.rows[B].meta) == (State.ALIVE, meta(number))
+        assert (group.table.rows[B].state, group.table.rows[B].meta) == (MemberState.ALIVE, meta(number))
 
 
 def test_invented_members_leave_room_for_hosts() -> None:
@@ -88,7 +88,7 @@ def test_newcomer_is_taken_in_before_it_is_known_to_be_a_host() -> None:
 
 def test_table_of_extremes_is_taken_and_passed_on() -> None:
     host = swim()
-    records = tuple(Record(node(number), State(number % 4), LAST, meta(number)) for number in range(2, 8))
+    records = tuple(Record(node(number), MemberState(number % 4), LAST, meta(number)) for number in range(2, 8))
     host.handle_datagram(datagram(B, SyncReply(2**32 - 1, 32, 32, records)), address(B), 0.0)
     for second in range(100):
         host.handle_timer(float(second))

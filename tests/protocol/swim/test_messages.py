@@ -8,14 +8,13 @@ from hypothesis import given, settings, strategies as st
 
 from protocol.errors import DecodeError
 from protocol.ids import Incarnation
-from protocol.swim import MAX_DATAGRAM_BYTES, Meta, State
+from protocol.swim import MAX_DATAGRAM_BYTES, MemberState, Meta
 from protocol.swim.messages import (
     BODY_BUDGET_BYTES,
     GOSSIP_KIND,
     MAX_INCARNATION,
     MAX_PACKET_MESSAGES,
     SYNC_OVERHEAD_BYTES,
-    Ack,
     Alive,
     Dead,
     Left,
@@ -23,6 +22,7 @@ from protocol.swim.messages import (
     Nack,
     Ping,
     PingRequest,
+    ProbeAck,
     Record,
     Suspect,
     SyncReply,
@@ -52,14 +52,14 @@ metas = st.builds(
 messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Ping, seqs, nodes),
     st.builds(PingRequest, seqs, nodes),
-    st.builds(Ack, seqs, nodes),
+    st.builds(ProbeAck, seqs, nodes),
     st.builds(Nack, seqs),
     st.builds(Alive, nodes, incarnations, metas),
     st.builds(Suspect, nodes, incarnations, nodes),
     st.builds(Dead, nodes, incarnations, nodes),
     st.builds(Left, nodes, incarnations),
 )
-records = st.builds(Record, nodes, st.sampled_from(State), incarnations, metas)
+records = st.builds(Record, nodes, st.sampled_from(MemberState), incarnations, metas)
 
 
 @settings(max_examples=100, deadline=None)
@@ -142,7 +142,7 @@ def test_message_out_of_bounds_is_refused(body: object) -> None:
 
 def test_trailing_fields_of_a_newer_release_are_ignored() -> None:
     body = msgspec.msgpack.encode([3, 7, B, "new"])
-    assert decode_packet(encode_packet(B, [body])).messages == (Ack(7, B),)
+    assert decode_packet(encode_packet(B, [body])).messages == (ProbeAck(7, B),)
 
 
 def test_push_pull_part_among_other_messages_is_refused() -> None:

@@ -5,10 +5,10 @@ from math import inf
 from random import Random
 
 from protocol.ids import NodeId
-from protocol.swim import State, SwimTiming
+from protocol.swim import MemberState, SwimTiming
 from protocol.swim.health import LocalHealth
 from protocol.swim.members import MemberTable
-from protocol.swim.messages import Ack, Nack, Ping, PingRequest
+from protocol.swim.messages import Nack, Ping, PingRequest, ProbeAck
 from protocol.swim.probe import MAX_RELAYS, MAX_SKIPS, Prober
 from tests.protocol.swim.builders import ME, B, C, D, E, member
 
@@ -48,13 +48,13 @@ def test_every_member_is_probed_once_in_a_round() -> None:
         for _ in range(4):
             _, ping = begin(prober)
             targets.append(ping.target)
-            prober.handle_ack(Ack(ping.seq, ping.target), ping.target)
+            prober.handle_ack(ProbeAck(ping.seq, ping.target), ping.target)
         assert sorted(targets) == [B, C, D, E]
 
 
 def test_the_gone_and_we_ourselves_are_not_probed() -> None:
     prober, table, _ = prober_with(B)
-    table.put(member(B, State.DEAD))
+    table.put(member(B, MemberState.DEAD))
     for _ in range(5):
         assert prober.handle_timer(prober.wake_at()) == ([], None)
 
@@ -70,7 +70,7 @@ def test_member_put_first_is_probed_next() -> None:
 def test_member_put_first_is_probed_at_once_if_the_last_probe_is_answered() -> None:
     prober, _, _ = prober_with(B, C, D, E)
     began_at, ping = begin(prober)
-    prober.handle_ack(Ack(ping.seq, ping.target), ping.target)
+    prober.handle_ack(ProbeAck(ping.seq, ping.target), ping.target)
     prober.probe_next(E, began_at + 0.1)
     now, ping = begin(prober)
     assert (now, ping.target) == (began_at + 0.1, E)
@@ -84,7 +84,7 @@ def pings(prober: Prober, turns: int) -> list[NodeId | None]:
         targets.append(sent[0][0] if sent else None)
         for node, ping in sent:
             assert isinstance(ping, Ping)
-            prober.handle_ack(Ack(ping.seq, node), node)
+            prober.handle_ack(ProbeAck(ping.seq, node), node)
     return targets
 
 
@@ -109,7 +109,7 @@ def test_the_only_other_member_gets_all_its_pings() -> None:
 def test_suspect_is_pinged_although_it_is_heard() -> None:
     prober, table, _ = prober_with(B, C, D)
     prober.watched = lambda: {B: inf, C: inf, D: inf}
-    table.put(member(B, State.SUSPECT))
+    table.put(member(B, MemberState.SUSPECT))
     assert Counter(pings(prober, 3)) == {B: 1, None: 2}
 
 
@@ -152,8 +152,8 @@ def test_answered_probe_accuses_no_member_and_mends_our_health() -> None:
     prober, _, health = prober_with(B)
     health.worsen(2)
     _, ping = begin(prober)
-    prober.handle_ack(Ack(ping.seq, B), B)
-    prober.handle_ack(Ack(ping.seq, B), B)
+    prober.handle_ack(ProbeAck(ping.seq, B), B)
+    prober.handle_ack(ProbeAck(ping.seq, B), B)
     assert health.score == 1
     assert prober.handle_timer(prober.wake_at())[1] is None
 
@@ -161,8 +161,8 @@ def test_answered_probe_accuses_no_member_and_mends_our_health() -> None:
 def test_ack_for_another_member_or_number_answers_nothing() -> None:
     prober, _, _ = prober_with(B)
     _, ping = begin(prober)
-    prober.handle_ack(Ack(ping.seq, C), C)
-    prober.handle_ack(Ack(ping.seq + 1, B), B)
+    prober.handle_ack(ProbeAck(ping.seq, C), C)
+    prober.handle_ack(ProbeAck(ping.seq + 1, B), B)
     prober.handle_timer(prober.wake_at())
     assert prober.handle_timer(prober.wake_at())[1] == B
 
@@ -182,7 +182,7 @@ def test_answer_through_a_helper_counts() -> None:
     prober, _, _ = prober_with(B, C)
     _, ping = begin(prober)
     outgoing, _ = prober.handle_timer(prober.wake_at())
-    prober.handle_ack(Ack(ping.seq, ping.target), outgoing[0][0])
+    prober.handle_ack(ProbeAck(ping.seq, ping.target), outgoing[0][0])
     assert prober.handle_timer(prober.wake_at())[1] is None
 
 
@@ -203,7 +203,7 @@ def test_silence_of_a_suspect_helper_says_nothing_about_us() -> None:
     prober, table, health = prober_with(B, C)
     _, ping = begin(prober)
     helper = C if ping.target == B else B
-    table.put(member(helper, State.SUSPECT))
+    table.put(member(helper, MemberState.SUSPECT))
     outgoing, _ = prober.handle_timer(prober.wake_at())
     assert [who for who, _ in outgoing] == [helper]
     prober.handle_timer(prober.wake_at())
@@ -215,7 +215,7 @@ def test_probes_are_slower_while_our_health_is_bad() -> None:
     health.worsen(1)
     began_at, ping = begin(prober)
     assert prober.wake_at() == began_at + 2 * TIMING.probe_timeout
-    prober.handle_ack(Ack(ping.seq, B), B)
+    prober.handle_ack(ProbeAck(ping.seq, B), B)
     assert prober.wake_at() == began_at + 2 * TIMING.probe_interval
 
 
@@ -233,9 +233,9 @@ def test_relay_pings_the_target_and_hands_its_answer_back() -> None:
     ((to, ping),) = prober.handle_request(PingRequest(7, C), B, 0.0)
     assert to == C
     assert isinstance(ping, Ping)
-    assert prober.handle_ack(Ack(ping.seq, C), B) == [], "only the target answers for itself"
-    assert prober.handle_ack(Ack(ping.seq, C), C) == [(B, Ack(7, C))]
-    assert prober.handle_ack(Ack(ping.seq, C), C) == []
+    assert prober.handle_ack(ProbeAck(ping.seq, C), B) == [], "only the target answers for itself"
+    assert prober.handle_ack(ProbeAck(ping.seq, C), C) == [(B, ProbeAck(7, C))]
+    assert prober.handle_ack(ProbeAck(ping.seq, C), C) == []
 
 
 def test_relay_sends_a_nack_in_time_and_still_hands_back_a_late_answer() -> None:
@@ -246,7 +246,7 @@ def test_relay_sends_a_nack_in_time_and_still_hands_back_a_late_answer() -> None
     assert (B, Nack(7)) in prober.handle_timer(nack_at)[0]
     assert (B, Nack(7)) not in prober.handle_timer(nack_at + 0.1)[0]
     assert isinstance(ping, Ping)
-    assert prober.handle_ack(Ack(ping.seq, C), C) == [(B, Ack(7, C))]
+    assert prober.handle_ack(ProbeAck(ping.seq, C), C) == [(B, ProbeAck(7, C))]
 
 
 def test_relays_are_bounded_and_for_members_only() -> None:

@@ -5,7 +5,7 @@ from random import Random
 from protocol.swim import Address
 from protocol.swim.members import MemberTable
 from protocol.swim.messages import MAX_SYNC_DATAGRAMS, Record, SyncReply, SyncRequest, decode_packet, encode_packet
-from protocol.swim.sync import MAX_PARTIAL_ANSWERS, MAX_RETRY_INTERVALS, MAX_SEEDS, Joining, encode_table
+from protocol.swim.sync import MAX_PARTIAL_ANSWERS, MAX_RETRY_INTERVALS, MAX_SEEDS, GossipJoin, encode_table
 from tests.protocol.swim.builders import ME, B, C, member, node
 
 SEED = Address("10.0.0.9", 7946)
@@ -39,7 +39,7 @@ def test_table_of_a_large_group_is_cut_to_the_bound_with_both_sides_in_it() -> N
 
 
 def test_join_is_complete_once_every_part_of_one_answer_came() -> None:
-    joining = Joining([SEED], 0.0, 1.0)
+    joining = GossipJoin([SEED], 0.0, 1.0)
     joining.request_sync(1, 0.0)
     assert not joining.handle_reply(SyncReply(9, 0, 1, ()), B), "an answer to another request"
     assert not joining.handle_reply(SyncReply(1, 0, 2, ()), B)
@@ -49,7 +49,7 @@ def test_join_is_complete_once_every_part_of_one_answer_came() -> None:
 
 
 def test_join_settles_for_answers_that_keep_losing_parts() -> None:
-    joining = Joining([SEED], 0.0, 1.0)
+    joining = GossipJoin([SEED], 0.0, 1.0)
     for attempt in range(MAX_PARTIAL_ANSWERS):
         joining.request_sync(attempt, 0.0)
         assert not joining.handle_reply(SyncReply(attempt, 0, 9, ()), B)
@@ -58,7 +58,7 @@ def test_join_settles_for_answers_that_keep_losing_parts() -> None:
 
 
 def test_join_knocks_less_and_less_often() -> None:
-    joining, spans = Joining([SEED], 0.0, 1.0), []
+    joining, spans = GossipJoin([SEED], 0.0, 1.0), []
     for attempt in range(60):
         joining.request_sync(attempt, 0.0)
         spans.append(joining.retry_at)
@@ -68,5 +68,5 @@ def test_join_knocks_less_and_less_often() -> None:
 
 def test_seeds_are_bounded_and_each_counts_once() -> None:
     seeds = [Address("10.0.0.9", port) for port in range(1, MAX_SEEDS + 10)]
-    assert len(Joining(seeds, 0.0, 1.0).seeds) == MAX_SEEDS
-    assert Joining([SEED, SEED], 0.0, 1.0).seeds == (SEED,)
+    assert len(GossipJoin(seeds, 0.0, 1.0).seeds) == MAX_SEEDS
+    assert GossipJoin([SEED, SEED], 0.0, 1.0).seeds == (SEED,)

@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock, memory_stream_pair
 
 from node.api.calls.call import Call
-from node.api.http_server.messages import Limits, Request, Response
+from node.api.http_server.messages import HttpLimits, Request, Response
 from node.api.http_server.server import ConnectionPool
 from node.api.http_server.websocket import Socket
 from node.api.resources.listing import Params
@@ -43,7 +43,7 @@ async def send_until_cut(stream: trio.abc.Stream, size: int) -> int:
 
 async def test_server_never_holds_a_body_of_ten_megabytes(autojump_clock: MockClock) -> None:
     ours, theirs = memory_stream_pair()
-    pool = ConnectionPool(echo, Limits())
+    pool = ConnectionPool(echo, HttpLimits())
     held = 0
     async with trio.open_nursery() as nursery:
         nursery.start_soon(pool.run, theirs)
@@ -56,7 +56,7 @@ async def test_server_never_holds_a_body_of_ten_megabytes(autojump_clock: MockCl
 
 
 async def test_server_stays_open_to_others_beside_thousands_of_idle_connections(autojump_clock: MockClock) -> None:
-    pool = ConnectionPool(echo, Limits(connections=500))
+    pool = ConnectionPool(echo, HttpLimits(connections=500))
     async with trio.open_nursery() as nursery:
         idle = []
         for _ in range(3000):

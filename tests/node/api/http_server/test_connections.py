@@ -12,7 +12,7 @@ import trio
 from trio.testing import MockClock, lockstep_stream_pair, memory_stream_pair, wait_all_tasks_blocked
 
 from node.api.http_server.listeners import open_tcp_listeners
-from node.api.http_server.messages import Limits, Request, Response, Tunnel
+from node.api.http_server.messages import HttpLimits, Request, Response, Tunnel
 from node.api.http_server.places import network_of
 from node.api.http_server.server import ConnectionPool, serve
 from node.api.http_server.turns import with_checkpoints
@@ -31,7 +31,7 @@ HALVES = {
 
 
 @asynccontextmanager
-async def serving(limits: Limits) -> AsyncIterator[int]:
+async def serving(limits: HttpLimits) -> AsyncIterator[int]:
     """Serve a port."""
     listeners = await open_tcp_listeners("127.0.0.1", 0)
     async with trio.open_nursery() as nursery:
@@ -42,7 +42,7 @@ async def serving(limits: Limits) -> AsyncIterator[int]:
 
 @pytest.mark.parametrize("half", HALVES)
 async def test_addresses_that_hold_half_a_request_open_keep_nobody_else_out(half: str) -> None:
-    async with serving(Limits(connections=16, connections_per_client=2)) as port, AsyncExitStack() as held:
+    async with serving(HttpLimits(connections=16, connections_per_client=2)) as port, AsyncExitStack() as held:
         for number in range(16):
             stream = await held.enter_async_context(await open_from(f"127.0.{number % 8}.1", port))
             await stream.send_all(HALVES[half].encode())
@@ -53,7 +53,7 @@ async def test_addresses_that_hold_half_a_request_open_keep_nobody_else_out(half
 
 
 async def test_neighbouring_addresses_cannot_have_most_places() -> None:
-    limits = Limits(connections=16, connections_per_client=2, connections_per_network=8)
+    limits = HttpLimits(connections=16, connections_per_client=2, connections_per_network=8)
     async with serving(limits) as port, AsyncExitStack() as held:
         kept = await held.enter_async_context(await open_from("127.2.0.1", port))
         assert "200 OK" in await say(kept, GET)
@@ -74,7 +74,7 @@ def test_neighbours_are_known_by_their_network() -> None:
 
 async def test_head_that_trickles_has_its_time_from_the_first_byte(autojump_clock: MockClock) -> None:
     ours, theirs = memory_stream_pair()
-    limits = Limits()
+    limits = HttpLimits()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ConnectionPool(echo, limits).run, theirs)
         began, answer = trio.current_time(), ""
@@ -89,7 +89,7 @@ async def test_head_that_trickles_has_its_time_from_the_first_byte(autojump_cloc
 
 async def test_bodies_in_chunks_of_one_byte_do_not_keep_others_from_the_loop() -> None:
     """Thirty such requests at once once blocked a node for half a minute."""
-    pool, longest = ConnectionPool(echo, Limits()), 0.0
+    pool, longest = ConnectionPool(echo, HttpLimits()), 0.0
     head = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
     answers: list[str] = []
 
@@ -117,7 +117,7 @@ async def test_bodies_in_chunks_of_one_byte_do_not_keep_others_from_the_loop() -
 async def test_connections_that_end_together_crowd_one_round_only(sent: str, end: str, mock_clock: MockClock) -> None:
     """A thousand once took five rounds of a tenth of a second each, and their leader was replaced."""
     texts = HALVES | {"a request": GET, "an upgrade": f"GET / HTTP/1.1\r\n{test_websocket.HEADERS}\r\n"}
-    pool = ConnectionPool(echo, Limits(requests_at_a_time=2), test_websocket.upgrading(test_websocket.echo))
+    pool = ConnectionPool(echo, HttpLimits(requests_at_a_time=2), test_websocket.upgrading(test_websocket.echo))
     pairs = [socket.socketpair() for _ in range(100)]
     async with trio.open_nursery() as nursery:
         for ours, theirs in pairs:
@@ -141,7 +141,7 @@ async def test_large_answers_are_refused_while_others_are_not_read_and_small_one
     async def answer(request: Request) -> Response:
         return Response(200, b"x" * int(request.path[1:]))
 
-    pool = ConnectionPool(answer, Limits(answered_bytes=100_000))
+    pool = ConnectionPool(answer, HttpLimits(answered_bytes=100_000))
     async with trio.open_nursery() as nursery:
 
         async def asked(size: int) -> str:
@@ -208,13 +208,13 @@ UPGRADE = (
     "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
 )
 FAILING: dict[str, tuple[str, Callable[[], ConnectionPool]]] = {
-    "handler": (GET, lambda: ConnectionPool(raising_later, Limits())),
-    "handler's header": (GET, lambda: ConnectionPool(odd_header, Limits())),
-    "gate": (GET, lambda: ConnectionPool(echo, Limits(), gate=raising)),
-    "tunneller": (GET, lambda: ConnectionPool(echo, Limits(), tunneller=raising)),
-    "tunnel": (GET, lambda: ConnectionPool(echo, Limits(), tunneller=lambda request: Tunnel(failing_group))),
-    "upgrader": (UPGRADE, lambda: ConnectionPool(echo, Limits(), raising_later)),
-    "websocket": (UPGRADE, lambda: ConnectionPool(echo, Limits(), upgrade_to_failure)),
+    "handler": (GET, lambda: ConnectionPool(raising_later, HttpLimits())),
+    "handler's header": (GET, lambda: ConnectionPool(odd_header, HttpLimits())),
+    "gate": (GET, lambda: ConnectionPool(echo, HttpLimits(), gate=raising)),
+    "tunneller": (GET, lambda: ConnectionPool(echo, HttpLimits(), tunneller=raising)),
+    "tunnel": (GET, lambda: ConnectionPool(echo, HttpLimits(), tunneller=lambda request: Tunnel(failing_group))),
+    "upgrader": (UPGRADE, lambda: ConnectionPool(echo, HttpLimits(), raising_later)),
+    "websocket": (UPGRADE, lambda: ConnectionPool(echo, HttpLimits(), upgrade_to_failure)),
 }
 
 
@@ -248,7 +248,7 @@ async def test_connection_that_fails_in_an_unknown_way_ends_alone(
         theirs.receive_stream.receive_some_hook = fail
     else:
         theirs.send_stream.send_all_hook = fail
-    await ConnectionPool(echo, Limits()).run(theirs)
+    await ConnectionPool(echo, HttpLimits()).run(theirs)
     assert "planted" in caplog.text
 
 

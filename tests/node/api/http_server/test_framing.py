@@ -7,17 +7,17 @@ import h11
 import pytest
 from hypothesis import given, strategies as st
 
-from node.api.http_server.framing import CHUNK_BYTES, MAX_FIELDS, Body, Head, Inbox, InvalidFraming, render_head
-from node.api.http_server.messages import Limits
+from node.api.http_server.framing import CHUNK_BYTES, MAX_FIELDS, Body, Head, InvalidFraming, ReadBuffer, render_head
+from node.api.http_server.messages import HttpLimits
 from tests.fakes.steps import processor_time
 
-LIMITS = Limits()
+LIMITS = HttpLimits()
 HOST = "Host: h\r\n"
 
 
 def read(data: bytes, sizes: tuple[int, ...] = ()) -> tuple[Head, bytes, bytes] | None:
     """Read a request that arrives in pieces; return it with the remaining input."""
-    inbox, body, at = Inbox(LIMITS), b"", 0
+    inbox, body, at = ReadBuffer(LIMITS), b"", 0
     head: Head | None = None
     incoming: Body | None = None
     for size in (*sizes, len(data)):

@@ -15,12 +15,12 @@ import trio
 from trio.testing import MockClock, memory_stream_pair
 
 from node.api.http_server.listeners import open_tcp_listeners, open_unix_listener
-from node.api.http_server.messages import Limits, Request, Response
+from node.api.http_server.messages import HttpLimits, Request, Response
 from node.api.http_server.server import ConnectionPool, serve
 
 log = logging.getLogger(__name__)
 
-SMALL = Limits(head_bytes=1024, body_bytes=2048, connections=2)
+SMALL = HttpLimits(head_bytes=1024, body_bytes=2048, connections=2)
 
 
 async def echo(request: Request) -> Response:
@@ -29,7 +29,7 @@ async def echo(request: Request) -> Response:
 
 
 @asynccontextmanager
-async def connected(limits: Limits = SMALL) -> AsyncIterator[trio.abc.Stream]:
+async def connected(limits: HttpLimits = SMALL) -> AsyncIterator[trio.abc.Stream]:
     ours, theirs = memory_stream_pair()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ConnectionPool(echo, limits).run, theirs)
@@ -108,7 +108,7 @@ async def test_server_refuses_a_chunked_body_that_grows_too_large(autojump_clock
 
 
 async def test_server_bounds_all_bodies_together(autojump_clock: MockClock) -> None:
-    pool = ConnectionPool(echo, Limits(buffered_bytes=3000))
+    pool = ConnectionPool(echo, HttpLimits(buffered_bytes=3000))
     head = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2000\r\n\r\n"
     async with trio.open_nursery() as nursery:
         streams = []
@@ -285,7 +285,7 @@ async def test_one_address_cannot_hold_all_connections_with_half_sent_requests()
     half = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n"
     get = "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
     async with trio.open_nursery() as nursery:
-        await nursery.start(partial(serve, echo, listeners, limits=Limits(connections_per_client=2), stop=stop))
+        await nursery.start(partial(serve, echo, listeners, limits=HttpLimits(connections_per_client=2), stop=stop))
         first, second = await open_from("127.0.0.1", port), await open_from("127.0.0.1", port)
         for stream in (first, second):
             assert "100" in await say(stream, half)
@@ -371,4 +371,4 @@ async def test_server_cuts_a_request_that_outlasts_the_stop_deadline(tmp_path: P
         async with await trio.open_unix_socket(str(tmp_path / "s")) as stream:
             await stream.send_all(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
             assert await receive_all(stream) == b""
-    assert trio.current_time() == pytest.approx(Limits().stop_timeout, abs=0.5)
+    assert trio.current_time() == pytest.approx(HttpLimits().stop_timeout, abs=0.5)

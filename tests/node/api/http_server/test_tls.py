@@ -14,7 +14,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.api.calls.plain_http import refuse_plain_http
 from node.api.http_server.listeners import open_tcp_listeners
-from node.api.http_server.messages import Gate, Handler, Limits, Request, Response
+from node.api.http_server.messages import Gate, Handler, HttpLimits, Request, Response
 from node.api.http_server.server import serve
 from node.api.http_server.websocket import Socket, SocketServer
 from node.host.api_certificate import Shown, new_context
@@ -59,7 +59,7 @@ class Port:
 @asynccontextmanager
 async def served(
     shown: Shown,
-    limits: Limits | None = None,
+    limits: HttpLimits | None = None,
     *,
     handler: Handler = tell_scheme,
     gate: Gate | None = None,
@@ -222,7 +222,7 @@ async def test_garbage_behind_the_first_byte_ends_that_connection_alone(
     async with served(shown) as port:
         bad = await port.dial()
         await bad.send_all(garbage)
-        with trio.fail_after(Limits().handshake_timeout + 1):
+        with trio.fail_after(HttpLimits().handshake_timeout + 1):
             while await bad.receive_some():
                 pass  # An alert may come first.
         assert await ask(await port.dial_tls()) == "https 0"
@@ -234,11 +234,11 @@ async def test_half_a_hello_is_cut_off_in_time(shown: Shown, autojump_clock: Moc
         began_at = trio.current_time()
         await slow.send_all(HELLO)
         assert await slow.receive_some() == b""
-        assert trio.current_time() - began_at == pytest.approx(Limits().handshake_timeout, abs=0.1)
+        assert trio.current_time() - began_at == pytest.approx(HttpLimits().handshake_timeout, abs=0.1)
 
 
 async def test_handshakes_that_never_end_make_room_for_those_that_do(shown: Shown, autojump_clock: MockClock) -> None:
-    limits = Limits(handshakes=20, connections_per_client=500)
+    limits = HttpLimits(handshakes=20, connections_per_client=500)
     async with served(shown, limits) as port:
         slow = [await port.dial() for _ in range(100)]
         for each in slow:
@@ -251,7 +251,7 @@ async def test_handshakes_that_never_end_make_room_for_those_that_do(shown: Show
 
 
 async def test_thousands_of_silent_connections_leave_room_for_tls(shown: Shown, autojump_clock: MockClock) -> None:
-    limits = Limits(connections=50, connections_per_client=50)
+    limits = HttpLimits(connections=50, connections_per_client=50)
     async with served(shown, limits) as port:
         for _ in range(1000):
             await port.dial()
@@ -260,7 +260,7 @@ async def test_thousands_of_silent_connections_leave_room_for_tls(shown: Shown, 
 
 async def test_hellos_that_end_together_are_answered_a_few_at_a_time(shown: Shown) -> None:
     hello, answered = client_hello(), [0]
-    async with served(shown, Limits(requests_at_a_time=2)) as port:
+    async with served(shown, HttpLimits(requests_at_a_time=2)) as port:
         with ExitStack() as stack:
             clients = [stack.enter_context(sockets.create_connection(("127.0.0.1", port.number))) for _ in range(40)]
             for part in (hello[:10], hello[10:]):

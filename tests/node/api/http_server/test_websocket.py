@@ -13,7 +13,7 @@ from wsproto.connection import CLIENT, Connection
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping, Pong, TextMessage
 from wsproto.frame_protocol import Opcode
 
-from node.api.http_server.messages import Limits, Request, Response
+from node.api.http_server.messages import HttpLimits, Request, Response
 from node.api.http_server.server import ConnectionPool
 from node.api.http_server.websocket import EVENTS_AT_A_TIME, Socket, SocketClosed, SocketServer, run_socket
 
@@ -86,10 +86,10 @@ class Peer:
 
 @asynccontextmanager
 async def connected(
-    serve: SocketServer = echo, *, limits: Limits | None = None, handshake: bool = True
+    serve: SocketServer = echo, *, limits: HttpLimits | None = None, handshake: bool = True
 ) -> AsyncIterator[tuple[Peer, ConnectionPool]]:
     ours, theirs = memory_stream_pair()
-    pool = ConnectionPool(hello, limits or Limits(), upgrading(serve))
+    pool = ConnectionPool(hello, limits or HttpLimits(), upgrading(serve))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(pool.run, theirs)
         peer = Peer(ours)
@@ -232,7 +232,7 @@ async def test_sockets_that_send_one_byte_at_a_time_leave_the_loop_to_others() -
         while await socket.receive() is not None:
             heard[0] += 1
 
-    pool, most = ConnectionPool(hello, Limits(requests_at_a_time=2), upgrading(count)), 0
+    pool, most = ConnectionPool(hello, HttpLimits(requests_at_a_time=2), upgrading(count)), 0
     async with trio.open_nursery() as nursery:
         for _ in range(50):
             ours, theirs = memory_stream_pair()
@@ -253,7 +253,7 @@ async def test_peer_that_floods_with_pings_and_reads_no_answer_is_cut_off(autoju
     assert isinstance(theirs.send_stream, MemorySendStream)
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(ConnectionPool(hello, Limits(), upgrading(echo)).run, theirs)
+            nursery.start_soon(ConnectionPool(hello, HttpLimits(), upgrading(echo)).run, theirs)
             assert (await Peer(ours).ask(f"GET / HTTP/1.1\r\n{HEADERS}\r\n")).startswith("HTTP/1.1 101 ")
             theirs.send_stream.send_all_hook = trio.sleep_forever
             await ours.send_all(frame(b"", Opcode.PING) * 20_000)
@@ -306,7 +306,7 @@ async def test_slow_reader_is_cut_off(autojump_clock: MockClock) -> None:
     async def stuck() -> None:
         await trio.sleep_forever()
 
-    pool = ConnectionPool(hello, Limits(), upgrading(flood))
+    pool = ConnectionPool(hello, HttpLimits(), upgrading(flood))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(pool.run, theirs)
         peer = Peer(ours)
@@ -343,7 +343,7 @@ async def test_stopping_server_tells_every_socket_that_it_goes_away(autojump_clo
 
 
 async def test_sockets_have_a_bound_of_their_own(autojump_clock: MockClock) -> None:
-    async with connected(limits=Limits(sockets=1, connections=1)) as (_, pool):
+    async with connected(limits=HttpLimits(sockets=1, connections=1)) as (_, pool):
         ours, theirs = memory_stream_pair()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(pool.run, theirs)

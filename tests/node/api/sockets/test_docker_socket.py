@@ -10,7 +10,7 @@ import trio
 from trio.testing import memory_stream_pair
 from wsproto.events import CloseConnection, TextMessage
 
-from node.api.http_server.messages import Limits
+from node.api.http_server.messages import HttpLimits
 from node.api.http_server.server import ConnectionPool
 from node.api.sockets.streaming import stream_routes
 from node.commands import SetMembers, SetSetting
@@ -38,7 +38,7 @@ async def connected(replica: FakeReplica, access: dict[str, Any], more: str = ""
     api = Client(replica, sockets=routes).api
     ours, theirs = memory_stream_pair()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(ConnectionPool(api.handle, Limits(), api.upgrade).run, theirs)
+        nursery.start_soon(ConnectionPool(api.handle, HttpLimits(), api.upgrade).run, theirs)
         peer = Peer(ours)
         path = access["url"].removeprefix("ws://h1:8080")
         head = await peer.ask(f"GET {path}?token={access['token']}{more} HTTP/1.1\r\n{HEADERS}\r\n")

@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from node.api.http_server.messages import Limits
+from node.api.http_server.messages import HttpLimits
 from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.sockets.proxying import Proxying
@@ -37,7 +37,7 @@ async def asked(scene: Scene, path: str, *headers: str) -> tuple[str, str]:
     """Return head and body of the answer to a GET."""
     proxying = Proxying(Streams(ME, scene.replica, scene.engine, NoLink()), scene.replica, KEYS, scene.replica.now_ms)
     routes = make_routes(scene.client.api, proxying)
-    pool = ConnectionPool(routes.handle, Limits(), routes.upgrade, routes.tunnel)
+    pool = ConnectionPool(routes.handle, HttpLimits(), routes.upgrade, routes.tunnel)
     ours, theirs = memory_stream_pair()
     answer = b""
     with trio.fail_after(PATIENCE):

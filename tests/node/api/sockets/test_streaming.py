@@ -11,7 +11,7 @@ import trio
 from trio.testing import memory_stream_pair
 from wsproto.events import CloseConnection, TextMessage
 
-from node.api.http_server.messages import Limits
+from node.api.http_server.messages import HttpLimits
 from node.api.http_server.server import ConnectionPool
 from node.api.sockets.streaming import stream_routes
 from node.auth import tickets
@@ -72,7 +72,9 @@ class Scene:
         ours, theirs = memory_stream_pair()
         path = access["url"].removeprefix("ws://h1:8080")
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(ConnectionPool(self.client.api.handle, Limits(), self.client.api.upgrade).run, theirs)
+            nursery.start_soon(
+                ConnectionPool(self.client.api.handle, HttpLimits(), self.client.api.upgrade).run, theirs
+            )
             peer = Peer(ours)
             head = await peer.ask(f"GET {path}?token={access['token']}{more} HTTP/1.1\r\n{HEADERS}\r\n")
             assert head.startswith("HTTP/1.1 101"), head

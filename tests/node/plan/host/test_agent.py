@@ -24,8 +24,8 @@ from node.model import Change, Container, State
 from node.plan.host.agent import CANNOT_PLAN, LEFTOVER_MS, REMOVALS, STEADY_MS, HostPlan, concerns_host, plan_host
 from node.plan.host.agent_steps import (
     LEAVE_TIME,
-    Action,
     AgentMemory,
+    AgentStep,
     AnyAction,
     Create,
     Pull,
@@ -144,7 +144,7 @@ def reported(state: State, plan: HostPlan) -> State:
     return done(state, ReportContainers(node=state.hosts[1].node, observations=plan.observations))
 
 
-def kinds(plan: HostPlan) -> list[type[Action]]:
+def kinds(plan: HostPlan) -> list[type[AgentStep]]:
     return [type(action) for action in plan.actions]
 
 

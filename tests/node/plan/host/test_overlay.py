@@ -18,9 +18,9 @@ from node.plan.host.overlay import (
 )
 from node.plan.host.overlay_model import (
     MARK,
-    Address,
     Facts,
-    Link,
+    Interface,
+    InterfaceAddress,
     Mode,
     OverlayConfig,
     Peer,
@@ -73,12 +73,12 @@ def make_config(mode: Mode = "wireguard", peers: tuple[int, ...] = (2, 3)) -> Ov
 
 def bare_host(has_docker: bool = True) -> Facts:
     """Return a host with an underlay and, once Docker is there, its bridge and chain."""
-    links = (Link("lo", "", 65536, True), Link("eth0", "", 1500, True))
-    addresses = (Address("lo", "127.0.0.1", 8, "lo"), Address("eth0", "192.0.2.1", 24, "eth0"))
+    links = (Interface("lo", "", 65536, True), Interface("eth0", "", 1500, True))
+    addresses = (InterfaceAddress("lo", "127.0.0.1", 8, "lo"), InterfaceAddress("eth0", "192.0.2.1", 24, "eth0"))
     if not has_docker:
         return Facts(links, addresses, ip_forward=False)
-    bridge = Link("corral0", "bridge", 1440, True)
-    at_bridge = Address("corral0", "10.42.1.1", 24, "corral0")
+    bridge = Interface("corral0", "bridge", 1440, True)
+    at_bridge = InterfaceAddress("corral0", "10.42.1.1", 24, "corral0")
     return Facts((*links, bridge), (*addresses, at_bridge), docker_rules=(), ip_forward=True)
 
 
@@ -246,26 +246,28 @@ def test_foreign_route_is_a_warning_and_never_replaced() -> None:
 
 def test_foreign_link_and_route_survive_the_removal() -> None:
     foreign = Route("10.99.0.0/16", link="eth0", proto=99)
-    facts = replace(bare_host(), routes=(foreign,), links=(*bare_host().links, Link("wg0", "wireguard", 1420, True)))
+    facts = replace(
+        bare_host(), routes=(foreign,), links=(*bare_host().links, Interface("wg0", "wireguard", 1420, True))
+    )
     assert plan_overlay(None, facts, {}, NOW).actions == ()
 
 
 def test_absent_bridge_is_a_warning_and_the_tunnel_comes_up_all_the_same() -> None:
     host = OverlayHost(bare_host(has_docker=False))
     host.carry_out(plan_overlay(make_config(), host.facts, {}, NOW).actions)
-    assert host.facts.link("corral-wg") == Link("corral-wg", "tun", 1440, True, MARK)
+    assert host.facts.link("corral-wg") == Interface("corral-wg", "tun", 1440, True, MARK)
     assert "corral0 is absent" in plan_overlay(make_config(), host.facts, {}, NOW).warnings[0]
 
 
 @pytest.mark.parametrize(("mode", "underlay", "expected"), [("wireguard", 1500, 1440), ("vxlan", 9000, 8950)])
 def test_mtu_leaves_room_for_what_wraps_a_packet(mode: Mode, underlay: int, expected: int) -> None:
-    facts = Facts((Link("eth0", "", underlay, True),), (Address("eth0", "192.0.2.1", 24),))
+    facts = Facts((Interface("eth0", "", underlay, True),), (InterfaceAddress("eth0", "192.0.2.1", 24),))
     assert tunnel_mtu(make_config(mode), facts) == expected
     assert tunnel_mtu(replace(make_config(mode), mtu=1300), facts) == 1300
 
 
 def test_mtu_stays_while_the_underlay_address_is_away() -> None:
-    facts = Facts((Link("corral-wg", "tun", 1390, True, MARK),))
+    facts = Facts((Interface("corral-wg", "tun", 1390, True, MARK),))
     assert tunnel_mtu(make_config(), facts) == 1390
     assert tunnel_mtu(make_config(), Facts()) == 1440
 

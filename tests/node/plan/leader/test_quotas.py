@@ -13,7 +13,7 @@ from node.commands import AnyCommand, Batch, Proposal
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, Done, Refused, Result, State, WantedLink
 from node.plan.leader.builder import MAX_COMMANDS
 from node.plan.leader.quota_growth import ESTIMATES, ROW_BYTES, growth_of
-from node.plan.leader.quota_usage import LATER, PIECE_ROWS, Growth, Usage, growth_of_row
+from node.plan.leader.quota_usage import LATER, PIECE_ROWS, Growth, QuotaUsage, growth_of_row
 from node.plan.leader.quotas import DEFAULT_QUOTAS, MIB, SETTING, Quotas, alarms, largest_state, why_over
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply, apply_proposals, encode_state
@@ -50,7 +50,7 @@ def refusal(result: Result) -> str:
     return result.message
 
 
-def shares_of(usage: Usage) -> object:
+def shares_of(usage: QuotaUsage) -> object:
     assert not usage.is_behind
     return {
         number: (share.stored, share.planned, share.containers, {t: n for t, n in share.rows.items() if n})
@@ -58,8 +58,8 @@ def shares_of(usage: Usage) -> object:
     }, usage.owned
 
 
-def counted(state: State) -> Usage:
-    usage = Usage()
+def counted(state: State) -> QuotaUsage:
+    usage = QuotaUsage()
     usage.follow(state, ())
     while usage.catch_up():
         pass
@@ -314,7 +314,7 @@ def test_a_large_state_is_counted_in_bounded_pieces() -> None:
     state = with_service(with_stack(grown(1)), scale=0)
     row = done(state, c.CreateContainer(uuid="u", environment_id=5, name="n", launch=launch())).containers[1]
     rows = {number: msgspec.structs.replace(row, id=number) for number in range(1, 60_001)}
-    usage, longest, steps = Usage(), 0.0, 0
+    usage, longest, steps = QuotaUsage(), 0.0, 0
     state = msgspec.structs.replace(state, containers=rows)
     with processor_time() as took:
         usage.follow(state, ())
@@ -328,7 +328,7 @@ def test_a_large_state_is_counted_in_bounded_pieces() -> None:
 
 
 def test_whoever_asks_sees_what_has_changed_since_a_state_came_whole() -> None:
-    usage, state = Usage(), grown(1)
+    usage, state = QuotaUsage(), grown(1)
     usage.follow(state, ())
     applied = apply(state, stack(1), at=1)
     usage.follow(applied.state, applied.changes)
@@ -339,7 +339,7 @@ def test_whoever_asks_sees_what_has_changed_since_a_state_came_whole() -> None:
 def test_a_leader_that_still_counts_takes_what_is_small() -> None:
     state = with_stack(grown(1))
     rows = {number: msgspec.structs.replace(state.stacks[1], id=number) for number in range(1, 3 * PIECE_ROWS)}
-    usage, state = Usage(), msgspec.structs.replace(state, stacks=rows)
+    usage, state = QuotaUsage(), msgspec.structs.replace(state, stacks=rows)
     usage.follow(state, ())
     assert usage.is_behind
     assert why_over(usage, state, stack(0)) is None
@@ -349,7 +349,7 @@ def test_a_leader_that_still_counts_takes_what_is_small() -> None:
 
 
 def test_there_is_room_for_a_cluster_that_begins() -> None:
-    assert why_over(Usage(), found(), stack(0, "x" * 900_000)) is None
+    assert why_over(QuotaUsage(), found(), stack(0, "x" * 900_000)) is None
 
 
 def test_rows_are_purged_however_much_else_there_is_to_plan() -> None:
