@@ -99,7 +99,7 @@ class Upstreams:
 
     async def _try(self, server: Address, sent: bytes) -> bytes | None:
         received = None
-        with trio.move_on_after(TRY_TIMEOUT) as patience:
+        with trio.move_on_after(TRY_TIMEOUT) as timeout:
             try:
                 received = await _ask_by_datagram(server, sent)
                 if received is not None and foreign.is_truncated(received):
@@ -107,7 +107,7 @@ class Upstreams:
                     received = await _ask_by_stream(server, sent) or received
             except OSError:
                 self._shunned_until[server] = trio.current_time() + SHUN_INTERVAL
-        if patience.cancelled_caught and received is None:
+        if timeout.cancelled_caught and received is None:
             self._shunned_until[server] = trio.current_time() + SHUN_INTERVAL
         elif received is not None:
             self._shunned_until.pop(server, None)

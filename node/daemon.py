@@ -339,7 +339,7 @@ def _make_server(parts: Parts, operations: NodeOperations, feed: Feed, stop: tri
             *removal_alarms(parts.base.link.refused_by, parts.base.consensus.consensus),
         ),
         quota_alarms=lambda: parts.base.consensus.quotas.alarms,
-        read_barrier=parts.base.consensus.read_barrier,
+        linearizable_read=parts.base.consensus.linearizable_read,
         refusals=parts.base.invalid_inputs.counts,
         keys=keys,
         usages=parts.usages,

@@ -21,7 +21,7 @@ from node.state.audit import LEAVE
 from protocol.ids import NodeId
 from protocol.join import Finding
 
-HANDOVER_TIMEOUT = 30.0
+TRANSFER_TIMEOUT = 30.0
 SECRETS_TIMEOUT = 5.0
 TELL_TIMEOUT = 5.0
 SETTLE = 1.0
@@ -88,7 +88,7 @@ class NodeOperations:
                 await self._tell_of_leaving(host)
                 who = f"root on {host.name}" if consensus.state.feature_level >= 3 else ""
                 await consensus.submit(RemoveHost(id=host.id, who=who))
-                await self._hand_over()
+                await self._transfer_leadership()
             except (Unavailable, ApiError):
                 if not force:
                     self._note_wish(False)
@@ -140,10 +140,10 @@ class NodeOperations:
                 "(`node status` lists them), or --force leaves all the same",
             )
 
-    async def _hand_over(self) -> None:
+    async def _transfer_leadership(self) -> None:
         """Wait until the Raft group works without this node's vote."""
         consensus, me = self._parts.base.consensus, self._parts.identity.node
-        with trio.move_on_after(HANDOVER_TIMEOUT):
+        with trio.move_on_after(TRANSFER_TIMEOUT):
             while consensus.is_leader and me in consensus.raft.config.voters:
                 self._parts.leader_loop.wakeup.set()
                 await trio.sleep(0.1)

@@ -17,7 +17,7 @@ CLOCK_FAIL_SECONDS = 30.0
 MIN_DOCKER_API = (1, 24)
 
 NEW_TOKEN = "make a new one on a member: `node token create`"
-_NOBODYS_HASH = token_secret_hash("")
+_DUMMY_HASH = token_secret_hash("")
 
 
 class KnownHost(msgspec.Struct, frozen=True):
@@ -72,7 +72,7 @@ def check_token(proof: TokenProof, known: Mapping[str, TokenState], now: float) 
     """Refuse a token this cluster did not make, or that has ended; only its holder learns which."""
     token = known.get(proof.token_id)
     # Compared even where there is no such token: the time taken tells nothing about which ids exist.
-    is_secret_right = secret_matches(_NOBODYS_HASH if token is None else token.secret_hash, proof.secret)
+    is_secret_right = secret_matches(_DUMMY_HASH if token is None else token.secret_hash, proof.secret)
     if token is None or not is_secret_right or token.environment_id != proof.environment_id:
         return JoinRefused("token_unknown", "this cluster knows no such join token (it may be removed)", NEW_TOKEN)
     if token.is_rotated:

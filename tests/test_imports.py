@@ -46,11 +46,8 @@ def sources(*places: str) -> list[Path]:
 
 
 PURE_NODE = (
-    "node/model/rows.py",
-    "node/model/row.py",
-    "node/model/launch.py",
-    "node/model/pull_tasks.py",
-    "node/model/secrets.py",
+    "node/model",
+    "node/ports.py",
     "node/images.py",
     "node/sealing.py",
     "node/commands",

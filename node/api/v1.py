@@ -101,7 +101,7 @@ class Api:
         operations: Operations | None = None,
         alarms: Callable[[], Sequence[str]] = tuple,
         quota_alarms: Callable[[], Sequence[QuotaAlarm]] = tuple,
-        read_barrier: Callable[[float], Awaitable[None]] | None = None,
+        linearizable_read: Callable[[float], Awaitable[None]] | None = None,
         refusals: Mapping[str, int] | None = None,
         keys: ClusterKeys | None = None,
         sockets: SocketRoutes | None = None,
@@ -121,7 +121,7 @@ class Api:
         self._rng = rng
         self._join_info = join_info
         self._operations = operations
-        self._read_barrier = read_barrier
+        self._linearizable_read = linearizable_read
         self._keys = keys
         self._sockets = sockets or {}
         refused = {} if refusals is None else refusals
@@ -276,7 +276,7 @@ class Api:
         """Log in or out."""
         if (asked.path.scope, asked.path.id) != (None, None):
             return None
-        asked.caller = self._whoever(asked.request, dict(asked.params))
+        asked.caller = self._caller_or_stranger(asked.request, dict(asked.params))
         status, body, headers = await answer_token(asked, urls, self._replica.state, self._access)
         return _json(status, msgspec.json.encode(body), headers)
 
@@ -298,11 +298,11 @@ class Api:
         """Return the package to callers with a ticket for it."""
         return await send_package() if has_ticket(asked, self._keys, self._now_ms()) else None
 
-    def _whoever(self, request: Request, query: Mapping[str, str]) -> Caller:
+    def _caller_or_stranger(self, request: Request, query: Mapping[str, str]) -> Caller:
         return caller_of(request, query, self._replica.state, self._access.keys, self._now_ms())
 
     def _caller(self, request: Request, query: Mapping[str, str]) -> Caller:
-        caller = self._whoever(request, query)
+        caller = self._caller_or_stranger(request, query)
         if caller.kind == "anonymous":
             raise unauthorized(request)
         if caller.is_unproven:
@@ -335,8 +335,8 @@ class Api:
             return False
         if wish != "linearizable":
             raise ApiError("InvalidOption", "X-Corral-Read is `local` or `linearizable`", field="X-Corral-Read")
-        if self._read_barrier is not None:
-            await self._read_barrier(READ_TIMEOUT)
+        if self._linearizable_read is not None:
+            await self._linearizable_read(READ_TIMEOUT)
         return True
 
     def _call(

@@ -19,7 +19,7 @@ MAX_AUTHORIZATION_CHARS = 4096
 BEARER_USER = "X-API-BEARER="
 """Basic authentication with this prefix and a project's id as the user: the password is a session token."""
 
-_NOBODYS_HASH = hash_secret("", bytes(SALT_BYTES))
+_DUMMY_HASH = hash_secret("", bytes(SALT_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +137,7 @@ def _holder(key: ApiKey | None, state: State) -> Caller | None:
 def _proven_key(pair: tuple[str, str], state: State) -> ApiKey | None:
     access, secret = pair
     key = next((row for row in state.api_keys.values() if row.public == access and row.state == "active"), None)
-    stored = _NOBODYS_HASH if key is None else key.secret_hash
+    stored = _DUMMY_HASH if key is None else key.secret_hash
     is_right = secret_matches(stored, secret)
     return key if is_right else None
 

@@ -29,7 +29,7 @@ MAX_WAITING = 64
 MAX_PASSWORD_CHARS = 1024
 """Longer passwords are refused before they are hashed."""
 
-_NOBODYS = "$argon2id$v=19$m=19456,t=2,p=1$Y29ycmFsLW5vYm9keXMtMQ$ZGlnZXN0LW9mLW5vLXBhc3N3b3JkLWF0LWFsbC0tMDE"
+_DUMMY_HASH = "$argon2id$v=19$m=19456,t=2,p=1$Y29ycmFsLW5vYm9keXMtMQ$ZGlnZXN0LW9mLW5vLXBhc3N3b3JkLWF0LWFsbC0tMDE"
 """Verified where there is no account, so that the time does not show which logins exist."""
 
 
@@ -62,7 +62,7 @@ class Passwords:
         """Verify a password; without an account, `stored` is None, and the result takes as long."""
         if len(password) > MAX_PASSWORD_CHARS:
             stored, password = None, ""
-        compared = _NOBODYS if stored is None else stored
+        compared = _DUMMY_HASH if stored is None else stored
         verdict = await self._run(lambda: _verify(compared, password), lane)
         return Verdict(False) if stored is None else verdict
 

@@ -44,7 +44,7 @@ Json = dict[str, Any]
 
 TIMEOUT = 30.0
 JOIN_TIMEOUT = 10.0
-KNOCK_TIMEOUT = 5.0
+CONNECT_TIMEOUT = 5.0
 RETRY_SECONDS = 8.0
 """How long to retry if a node answers with Retry-After."""
 MAX_JOIN_INFO = 256 * 1024
@@ -93,7 +93,7 @@ class Client:
     ) -> None:
         self.target = target
         if target.socket is not None:
-            _knock(target.socket)
+            _check_socket(target.socket)
         self._note = note
         self.tells_stale = True
         """Whether to say once that the answers are those of a node without a leader."""
@@ -282,11 +282,11 @@ def unreachable(error: httpx.HTTPError | httpx.InvalidURL, target: Target) -> Cl
     return CliError(f"cannot reach {target.base}", str(error) or type(error).__name__, "check host, port and network")
 
 
-def _knock(path: str) -> None:
+def _check_socket(path: str) -> None:
     """Check that something listens on the socket; httpcore leaks connections that fail."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-            connection.settimeout(KNOCK_TIMEOUT)
+            connection.settimeout(CONNECT_TIMEOUT)
             connection.connect(path)
     except OSError as error:
         raise _no_daemon([error], error, path) from None

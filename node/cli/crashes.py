@@ -18,9 +18,9 @@ from node.cli.session import ApiSession
 
 Json = dict[str, Any]
 
-PATIENCE = 4.0
+CRASH_TIMEOUT = 4.0
 """Seconds after the first end: a container may need another try until the one that it depends on is ready."""
-START_PATIENCE = 30.0
+START_TIMEOUT = 30.0
 """The same for one that was stopped: a busy host takes its time to start it."""
 MAX_RESTARTS = 3
 LAST_LINES = 10
@@ -93,8 +93,8 @@ class CrashWatch:
         each = str(row.get("id"))
         # The first end of one that was there before may be a restart, as for a secret with a new value.
         may_be_stopped = _run_of(row) in self.at_rest or not (self.is_new or self.restarts[each])
-        patience = START_PATIENCE if may_be_stopped and row["state"] == "starting" else PATIENCE
-        has_ended = is_ended(row) and (row["state"] == "stopped" or now - self.ended_at[each] >= patience)
+        timeout = START_TIMEOUT if may_be_stopped and row["state"] == "starting" else CRASH_TIMEOUT
+        has_ended = is_ended(row) and (row["state"] == "stopped" or now - self.ended_at[each] >= timeout)
         return has_ended or self.restarts[each] >= MAX_RESTARTS
 
 

@@ -36,7 +36,7 @@ class CommitNotifier:
         """Send all notices with the next messages."""
         self.due = -inf
 
-    def sift(self, envelopes: Sequence[Envelope], now: float) -> list[Envelope]:
+    def pass_or_hold(self, envelopes: Sequence[Envelope], now: float) -> list[Envelope]:
         """Return the messages to send now, and hold the others."""
         leaving: list[Envelope] = []
         for each in envelopes:

@@ -42,7 +42,6 @@ from node.plan.host.troubles import Trouble
 from node.plan.leader.features import explain_needed_level, outdated_alarms
 from node.ports import MemberView, Offload, Unavailable
 from node.tasks.alarm import Alarm
-from node.tasks.beside import beside
 from node.tasks.notify import notify
 from node.tasks.supervisor import Supervisor
 from protocol.errors import ProtocolError
@@ -323,7 +322,7 @@ class Consensus(LocalReplica):
                 self._proposals.block(None)
                 return raft
 
-    async def read_barrier(self, timeout: float) -> None:
+    async def linearizable_read(self, timeout: float) -> None:
         """Return once a read here is linearizable; Unavailable if no majority confirms the leader in time."""
         await self._group.read_index.wait(timeout)
 
@@ -469,7 +468,7 @@ class Consensus(LocalReplica):
 
     def _send(self, envelopes: Sequence[Envelope]) -> None:
         now = trio.current_time()
-        for envelope in (*self._notifier.sift(envelopes, now), *self._notifier.take_due(now)):
+        for envelope in (*self._notifier.pass_or_hold(envelopes, now), *self._notifier.take_due(now)):
             self._transport.send(envelope.to, encode_message(with_time(envelope.message, self._now_ms())))
 
     async def _write(self, output: Output, commit: Index) -> None:
@@ -514,3 +513,20 @@ class Consensus(LocalReplica):
         self._snapshots.note_installed(index)
         self._machine.install(index, state)
         self._proposals.note_installed(state)
+
+
+async def beside(write: Callable[[], Awaitable[None]], work: Callable[[], Awaitable[None]]) -> None:
+    """Run both to their end; then raise the error of `write` if the disk failed."""
+    failures: list[StoreFailedError] = []
+
+    async def guarded() -> None:
+        try:
+            await write()
+        except StoreFailedError as error:
+            failures.append(error)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(guarded)
+        await work()
+    if failures:
+        raise failures[0]

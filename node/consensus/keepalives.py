@@ -5,7 +5,7 @@ from math import inf
 
 import trio
 
-DISK_PATIENCE = 2.0
+DISK_TIMEOUT = 2.0
 """Seconds for which a leader sends keepalives while it waits for its disk.  Then another voter may lead."""
 
 
@@ -34,5 +34,5 @@ class Keepalives:
             if self._saving_since == inf:
                 await self._until_write.park()
             await trio.sleep(self._interval)
-            if 0 <= trio.current_time() - self._saving_since < DISK_PATIENCE:
+            if 0 <= trio.current_time() - self._saving_since < DISK_TIMEOUT:
                 send()

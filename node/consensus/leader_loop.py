@@ -41,7 +41,7 @@ RETRY_AFTER = 0.5
 SEAL_TIMEOUT = 2.0
 VOTE_LABEL = "corral.vote"
 """A host's label: `yes` prefers it as a voter, `no` takes its vote as soon as another can have it."""
-HAND_OVER_AGAIN = 10.0
+TRANSFER_AGAIN = 10.0
 """Seconds between a drained leader's attempts to transfer leadership; during each it takes no changes."""
 FAREWELL = 1.0
 """Seconds for which a removed host stays in the group, so that it learns of its removal."""
@@ -83,7 +83,7 @@ class LeaderLoop:
         self._read_only_since: dict[NodeId, float] = {}
         """Hosts that report to be read-only, and since when this leader knows."""
         self._gone_since: dict[NodeId, float] = {}
-        self._hand_over_at = -inf
+        self._transfer_at = -inf
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
@@ -103,7 +103,7 @@ class LeaderLoop:
         """Forget what this node knew as a leader; return the seconds until it looks again."""
         self._absent_since.clear()
         self._read_only_since.clear()
-        self._hand_over_at = -inf
+        self._transfer_at = -inf
         self._planner = Planner()
         is_following = self._consensus.is_current and not self._consensus.is_leader
         has_sealed = await self._seal_for_the_leader()
@@ -155,7 +155,7 @@ class LeaderLoop:
     def _is_group_at_rest(self, now: float) -> bool:
         """Whether all members keep up, and no change of the group or of its leader waits for a time."""
         raft = self._consensus.raft
-        waits = self._read_only_since or now < self._hand_over_at
+        waits = self._read_only_since or now < self._transfer_at
         is_settled = raft.is_config_committed and not waits and self._consensus.trouble is None
         return is_settled and all(peer.is_caught_up for peer in raft.peers(now).values())
 
@@ -238,10 +238,10 @@ class LeaderLoop:
             transferees = [
                 transferee for transferee in transferees if transferee not in troubled_nodes(self._consensus.members)
             ]
-        if (self._me in drained or is_in_trouble) and transferees and now >= self._hand_over_at:
+        if (self._me in drained or is_in_trouble) and transferees and now >= self._transfer_at:
             # 3.10: a drained leader lets another voter lead, which then takes its vote.  A leader without room for
             # snapshots does so too, before its log is full and it has to refuse changes.
-            self._hand_over_at = now + HAND_OVER_AGAIN
+            self._transfer_at = now + TRANSFER_AGAIN
             await self._consensus.step_down(max(transferees, key=lambda v: peers[v].match))
             return True
         wanted = hosts.keys() | self._lately_removed(raft.config, hosts.keys(), now)

@@ -18,7 +18,7 @@ from node.engine.cutting import Demultiplexer, LogCutter
 from node.engine.raw import RawAnswer, ask_raw, upgrade_raw
 from node.ports import BOTH, EngineError, ExecSpec, LogLine
 
-MAX_FIGURES_BYTES = 1024 * 1024
+MAX_STATS_BYTES = 1024 * 1024
 RESIZE_TRIES = 6
 """A terminal cannot be resized before its command has started."""
 CODE_TRIES = 20
@@ -119,7 +119,7 @@ async def _read_stats(answer: RawAnswer) -> AsyncGenerator[Mapping[str, Any], No
     held = b""
     while data := await answer.receive():
         *whole, held = (held + data).split(b"\n")
-        if len(held) > MAX_FIGURES_BYTES:
+        if len(held) > MAX_STATS_BYTES:
             raise EngineError("failed", "Docker's stats of a container have no end")
         for text in whole:
             with suppress(ValueError, RecursionError):

@@ -250,9 +250,9 @@ class Agent:
         if not self._has_returned:
             host = host_of_node(state, self._me)
             has_leader = state.feature_level >= 3 and self._consensus.stale_since is None
-            patience = CATCH_UP_WITH_LEADER if has_leader else CATCH_UP_TIMEOUT
+            timeout = CATCH_UP_WITH_LEADER if has_leader else CATCH_UP_TIMEOUT
             is_back = self._consensus.is_current and (state.feature_level < 3 or (host is not None and host.up))
-            self._has_returned = is_back or trio.current_time() >= self._started_at + patience
+            self._has_returned = is_back or trio.current_time() >= self._started_at + timeout
         return self._has_returned
 
     async def _list(self) -> tuple[EngineContainer, ...]:

@@ -18,7 +18,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.tokens import secret_matches
 
-PATIENCE = 2.0
+REPLY_TIMEOUT = 2.0
 """How long a client waits for hosts that do not answer."""
 MAX_ASKED = 3
 """Hosts that are asked for one secret."""
@@ -51,7 +51,7 @@ class JoinSecrets:
     async def refresh(self, tokens: Collection[JoinToken]) -> None:
         """Open the secrets that are not known yet, or have them opened; returns soon, even if no host can."""
         due = [token for token in tokens if token.secret is not None and token.secret_hash not in self._known]
-        with trio.move_on_after(PATIENCE):
+        with trio.move_on_after(REPLY_TIMEOUT):
             async with trio.open_nursery() as nursery:
                 for token in due[:MAX_AT_ONCE]:
                     nursery.start_soon(self._learn, token)
@@ -69,7 +69,7 @@ class JoinSecrets:
         for host in () if secret else hosts_to_ask(self._state(), token.secret, self._me)[:MAX_ASKED]:
             try:
                 payload = token.token_id.encode()
-                reply = await self._link.request(host.node, Kind.JOIN_SECRET, payload, timeout=PATIENCE)
+                reply = await self._link.request(host.node, Kind.JOIN_SECRET, payload, timeout=REPLY_TIMEOUT)
             except (LinkDownError, RequestFailedError):
                 continue
             if secret_matches(token.secret_hash, text := reply.decode("ascii", "replace")):

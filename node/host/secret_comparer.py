@@ -12,7 +12,7 @@ from hmac import compare_digest
 import msgspec
 import trio
 
-from node.host.join_secrets import MAX_ASKED, PATIENCE
+from node.host.join_secrets import MAX_ASKED, REPLY_TIMEOUT
 from node.model import SealedSecret, Secret, State, host_of_node
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.secret_keys import hosts_to_ask
@@ -65,7 +65,7 @@ class SecretComparer:
         payload = msgspec.msgpack.encode(question)
         for host in hosts_to_ask(self._state(), question.secret, self._me)[:MAX_ASKED]:
             with suppress(LinkDownError, RequestFailedError):
-                answer = await self._link.request(host.node, Kind.COMPARE_SECRET, payload, timeout=PATIENCE)
+                answer = await self._link.request(host.node, Kind.COMPARE_SECRET, payload, timeout=REPLY_TIMEOUT)
                 if answer in (EQUAL, DIFFERENT):
                     return answer
         return UNKNOWN

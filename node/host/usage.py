@@ -20,7 +20,7 @@ from protocol.messages import Kind
 
 FRESH = 10.0
 """How long an answer is used, or the fact that there was none."""
-PATIENCE = 1.0
+REPLY_TIMEOUT = 1.0
 """How long a client waits for hosts that do not answer."""
 MAX_ASKED = 100
 """Hosts that are asked at the same time: one page of them."""
@@ -54,7 +54,7 @@ class Usages:
         due = sorted((host for host in hosts if self._age(host) >= FRESH), key=self._age, reverse=True)
         if not due:
             return
-        with trio.move_on_after(PATIENCE):
+        with trio.move_on_after(REPLY_TIMEOUT):
             async with trio.open_nursery() as nursery:
                 for host in due[:MAX_ASKED]:
                     nursery.start_soon(self._ask, host)
@@ -90,4 +90,4 @@ class Usages:
     async def _usage_of(self, host: Host) -> Usage:
         if host.node == self.me:
             return await self.machine.usage()
-        return decode_usage(await self.link.request(host.node, Kind.USAGE, b"", timeout=PATIENCE))
+        return decode_usage(await self.link.request(host.node, Kind.USAGE, b"", timeout=REPLY_TIMEOUT))

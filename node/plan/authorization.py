@@ -72,20 +72,20 @@ def _holder_gives(command: c.SealCaKey, sender: Host, state: State) -> str | Non
     return "that host has a copy of the CA key already" if command.node in state.sealed_ca_keys else None
 
 
-def _keeper_makes(command: c.AddEnvironmentKey, sender: Host, state: State) -> str | None:
+def _key_holder_makes(command: c.AddEnvironmentKey, sender: Host, state: State) -> str | None:
     if sender.node not in key_holders(state, command.environment_id):
         return "an environment's key is made by its hosts"
     return None
 
 
-def _keeper_shares(command: c.ShareEnvironmentKey, sender: Host, state: State) -> str | None:
+def _key_holder_shares(command: c.ShareEnvironmentKey, sender: Host, state: State) -> str | None:
     key = state.environment_keys.get(command.id)
     if key is None or sender.seal_name not in key.copies:
         return "only a host with an environment's key can share it"
     return None
 
 
-def _keeper_reseals(command: c.ResealSecrets, sender: Host, state: State) -> str | None:
+def _key_holder_reseals(command: c.ResealSecrets, sender: Host, state: State) -> str | None:
     if not any(sender.seal_name in key.copies for key in keys_of(state, command.environment_id)):
         return "only a host that can read an environment's secrets can seal them again"
     return None
@@ -98,8 +98,8 @@ OWN_WORDS: Mapping[type[c.Command], OwnWord] = {
     c.ReportContainers: _of_its_containers,
     c.ReportHealth: _of_itself,
     c.ReportPull: _of_its_pulls,
-    c.AddEnvironmentKey: _keeper_makes,
-    c.ShareEnvironmentKey: _keeper_shares,
-    c.ResealSecrets: _keeper_reseals,
+    c.AddEnvironmentKey: _key_holder_makes,
+    c.ShareEnvironmentKey: _key_holder_shares,
+    c.ResealSecrets: _key_holder_reseals,
 }
 """The check for each command that a host sends about itself."""

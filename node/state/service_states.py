@@ -77,6 +77,11 @@ STAGES: Mapping[ServiceState, Stage] = {
     "removed": Stage(),
 }
 
+RESTING: frozenset[ServiceState] = frozenset(
+    {"activating", "active", "updating-active", "upgraded", "canceled-upgrade"}
+)
+"""States in which no upgrade or restart replaces containers: only then are they moved, healed or given new secrets."""
+
 _STATES_OF_UPGRADES: tuple[ServiceState, ...] = (
     "upgrading",
     "canceling-upgrade",

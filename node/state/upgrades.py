@@ -58,7 +58,7 @@ from node.state.txn import Txn
 from node.state.units import check_unit, launches_of
 
 MAX_INTERVAL_MS = 24 * 60 * 60 * 1000
-MIN_PATIENCE_MS = 1000
+MIN_ROLLBACK_AFTER_MS = 1000
 """No container starts faster on a busy host."""
 
 
@@ -79,9 +79,9 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     row = changeable_service(txn, command.id)
     refuse_without_containers(row.name, row.kind)
     _check_pace(row, command)
-    patience = command.roll_back_after_ms
-    if patience is not None and not MIN_PATIENCE_MS <= patience <= MAX_INTERVAL_MS:
-        message = f"expected 1 s to a day until an upgrade rolls back, got {patience} ms"
+    rollback_after = command.roll_back_after_ms
+    if rollback_after is not None and not MIN_ROLLBACK_AFTER_MS <= rollback_after <= MAX_INTERVAL_MS:
+        message = f"expected 1 s to a day until an upgrade rolls back, got {rollback_after} ms"
         raise RefusedError("InvalidOption", message, "rollbackAfterMillis")
     sidekicks = _changed(row, command.sidekicks)
     check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
@@ -109,7 +109,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         previous=row.launch,
         previous_sidekicks=row.sidekicks,
         after=row.create_index,
-        roll_back_after_ms=patience,
+        roll_back_after_ms=rollback_after,
     )
     txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, txn.at), upgrade=upgrade))
     return done

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from protocol.errors import ProtocolError
 from protocol.ids import Index, Term
-from protocol.raft.messages import NOBODY, Config, Entry, EntryKind, SnapshotMeta, decode_config
+from protocol.raft.messages import EMPTY_CONFIG, Config, Entry, EntryKind, SnapshotMeta, decode_config
 from protocol.raft.vocabulary import Limits
 
 
@@ -17,7 +17,7 @@ class Log:
     """Entries from `base_index` + 1 on; of the base only its term is known."""
 
     def __init__(self, snapshot: SnapshotMeta | None, entries: Sequence[Entry]) -> None:
-        self.snapshot = snapshot or SnapshotMeta(Index(0), Term(0), NOBODY)
+        self.snapshot = snapshot or SnapshotMeta(Index(0), Term(0), EMPTY_CONFIG)
         self.base_index, self.base_term, self._entries = _settle(self.snapshot, entries)
         self.commit_index = self.snapshot.index
         self.applied_index = self.snapshot.index

@@ -77,7 +77,7 @@ class Config(Struct, frozen=True, array_like=True, tag=1):
         return tuple(sorted(self.voters + self.learners))
 
 
-NOBODY = Config((), ())
+EMPTY_CONFIG = Config((), ())
 
 
 def make_config(voters: Iterable[NodeId], learners: Iterable[NodeId] = ()) -> Config:

@@ -81,7 +81,7 @@ def plan_voters(config: Config, view: HostView, now: float, replace_after: float
     elif voters > target:
         plan = _demote_spare(config, view)
     elif drained and candidates:
-        plan = _hand_over(config, drained[0], candidates, view)
+        plan = _move_vote(config, drained[0], candidates, view)
     elif lost and candidates:
         # Remove the old voter first: then the change that adds the new one does not need the new one's vote.
         what = "read-only" if lost[0] in view.read_only_since else "dead"
@@ -89,7 +89,7 @@ def plan_voters(config: Config, view: HostView, now: float, replace_after: float
     elif voters < target and _is_worth_adding(voters, len(candidates)):
         plan = _promote(config, _best(config, candidates, view), f"{members} hosts should have {target}")
     elif plain := _plain_voter(config, candidates, view):
-        plan = _hand_over(config, plain, [n for n in candidates if n in view.preferred], view)
+        plan = _move_vote(config, plain, [n for n in candidates if n in view.preferred], view)
     if plan is None or not has_quorum(plan.config, set(plan.config.voters) - useless_since.keys()):
         return None
     return plan
@@ -100,7 +100,7 @@ def _is_worth_adding(voters: int, candidates: int) -> bool:
     return candidates >= (1 if voters % 2 == 0 else 2)
 
 
-def _hand_over(config: Config, drained: NodeId, candidates: Collection[NodeId], view: HostView) -> VoterPlan:
+def _move_vote(config: Config, drained: NodeId, candidates: Collection[NodeId], view: HostView) -> VoterPlan:
     # In before out, but for an even number on the way: the drained voter is alive, and its vote good until then.
     if len(config.voters) % 2 == 0:
         return _demote(config, drained, "another votes in its place")

@@ -73,7 +73,7 @@ async def wait_barrier_at(host: SimHost, timeout: float) -> bool:
     assert life is not None
 
     async def wait() -> bool:
-        await life.consensus.read_barrier(timeout)
+        await life.consensus.linearizable_read(timeout)
         return True
 
     return await _ask(life, wait) is not None and host.life is life

@@ -6,7 +6,7 @@ from math import inf
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.core import Raft
 from protocol.raft.messages import (
-    NOBODY,
+    EMPTY_CONFIG,
     AppendRequest,
     Entry,
     EntryKind,
@@ -70,7 +70,7 @@ class Checker:
     def _check_step(self, member: Member, entry: Entry) -> None:
         """4.1: at most one voter differs from the configuration before."""
         changed = set(member.disk.config().voters) ^ set(decode_config(entry.data).voters)
-        is_first = member.disk.config() == NOBODY
+        is_first = member.disk.config() == EMPTY_CONFIG
         self.require(is_first or len(changed) <= 1, f"{member.name[0]} changes {len(changed)} voters at once")
 
     def check_config(self, member: Member) -> None:

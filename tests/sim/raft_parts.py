@@ -7,7 +7,7 @@ from math import inf
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.core import Raft
 from protocol.raft.messages import (
-    NOBODY,
+    EMPTY_CONFIG,
     Config,
     Entry,
     EntryKind,
@@ -57,7 +57,7 @@ class Disk:
         for entry in reversed(self.saved.entries):
             if entry.kind is EntryKind.CONFIG:
                 return decode_config(entry.data)
-        return self.saved.snapshot.config if self.saved.snapshot else NOBODY
+        return self.saved.snapshot.config if self.saved.snapshot else EMPTY_CONFIG
 
     def holds(self, index: Index, term: Term) -> bool:
         if self.saved.snapshot is not None and self.saved.snapshot.index >= index:

@@ -26,7 +26,9 @@ def _batches() -> dict[str, Field]:
     }
 
 
-_PATIENCE = "new containers that do not run, or are not healthy, for so long take the upgrade back; null: people do"
+_ROLLBACK_AFTER = (
+    "new containers that do not run, or are not healthy, for so long take the upgrade back; null: people do"
+)
 
 SECONDARY_LAUNCH_CONFIG = Definition(
     id="secondaryLaunchConfig",
@@ -66,7 +68,7 @@ _SERVICES = (
         newUntilIndex=define("int", "N", description="and, once it is rolled back, none above this one"),
         previousLaunchConfig=define("launchConfig", "N"),
         previousSecondaryLaunchConfigs=define("array[secondaryLaunchConfig]"),
-        rollbackAfterMillis=define("int", "cN", min=1000, description=_PATIENCE),
+        rollbackAfterMillis=define("int", "cN", min=1000, description=_ROLLBACK_AFTER),
         secondaryLaunchConfigs=define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
         startFirst=define("boolean", "c", default=False),
     ),

@@ -158,9 +158,9 @@ def why_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None
     if (holder := claims.get(HOLDER)) is None:
         return None  # A host with an earlier release gave it.
     caller = still(msgspec.convert(holder["caller"], Caller), state, now_ms)
-    figures = claims.get(STATS, {})
+    stats = claims.get(STATS, {})
     # An environment itself is read outside of all scopes.
-    environment_id = figures["id"] if figures.get("kind") == "project" else holder["environmentId"]
+    environment_id = stats["id"] if stats.get("kind") == "project" else holder["environmentId"]
     if caller.kind == "anonymous":
         return "your session, key or account has ended"
     if caller.kind == "user" and caller.account_id is not None:

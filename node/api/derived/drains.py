@@ -5,9 +5,9 @@ from typing import Any, Literal
 
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, State
-from node.plan.leader.recovery import CALM
 from node.plan.leader.staying import AwaitedJobs, why_none_moves
 from node.state.health import has_ended
+from node.state.service_states import RESTING
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
 """`waiting`: it cannot move now.  `stopped`: the deadline has passed."""
@@ -67,6 +67,6 @@ def _moves(
     if new is not None and new.host_id is not None:
         told = f": {new.seen.message}" if new.seen.message else ""
         return "moving", f"it starts on {state.hosts[new.host_id].name}{told}"
-    if service is not None and service.state not in CALM:
+    if service is not None and service.state not in RESTING:
         return "waiting", f"service {service.name} is {service.state}"
     return ("moving", None) if row.message is None else ("waiting", row.message)

@@ -41,7 +41,7 @@ from node.peers.streams import StreamFailed
 
 MAX_FOLLOWED = 64
 """Containers that one client reads at the same time: each needs a connection to its host."""
-PATIENCE = 3.0
+REPLY_TIMEOUT = 3.0
 """How long lines of other containers wait for a host that says nothing."""
 LOOK_AGAIN = 1.0
 """The least time between two looks for new containers."""
@@ -200,7 +200,7 @@ class _Reading:
                 late.append(past.source)
             return False
 
-        give_up_at = trio.current_time() + PATIENCE
+        give_up_at = trio.current_time() + REPLY_TIMEOUT
         heads = [
             (past.frames[-1].time, place, past) for place, past in enumerate(pasts) if await has_more(past, give_up_at)
         ]
@@ -216,7 +216,7 @@ class _Reading:
             if len(ready) >= GIVEN_AT_ONCE or size >= GIVEN_BYTES:
                 await self.give(ready)
                 ready, size = [], 0
-            if past.frames or await has_more(past, trio.current_time() + PATIENCE):
+            if past.frames or await has_more(past, trio.current_time() + REPLY_TIMEOUT):
                 heapreplace(heads, (past.frames[-1].time, place, past))
             else:
                 heappop(heads)

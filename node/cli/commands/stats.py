@@ -99,7 +99,7 @@ class StatsWatch:
         """Return a row of stats for each that uses anything, or was there at the beginning and never said a word."""
         now = time.monotonic()
         return [
-            figures_of(name, self.latest.get(key), self.before.get(key))
+            stats_of(name, self.latest.get(key), self.before.get(key))
             for key, name in self.names.items()
             if now - self.heard_at.get(key, now) < SILENT_AFTER
         ]
@@ -145,7 +145,7 @@ class StatsWatch:
                 told.add(row["id"])
 
     def _draw(self, *, is_once: bool) -> None:
-        titles = figures_of("", None, None)
+        titles = stats_of("", None, None)
         columns = [
             Column(title, operator.itemgetter(title), is_wide="%" in title or "DISK" in title) for title in titles
         ]
@@ -171,7 +171,7 @@ def _base_of(row: Mapping[str, Any]) -> str:
     return str(row["links"]["self"]).partition("/v1/")[0]
 
 
-def figures_of(name: str, now: Json | None, before: Json | None) -> dict[str, str]:
+def stats_of(name: str, now: Json | None, before: Json | None) -> dict[str, str]:
     """Return what people read of the latest look at a container and the one before it."""
     row = now or {}
     memory, network = row.get("memory") or {}, row.get("network") or {}

@@ -94,7 +94,7 @@ def changed_launch(old: Json, changes: Json) -> Json:
 @click.option("--finish", is_flag=True, help="Remove the old containers when all new ones run.")
 @click.option(
     "--auto-rollback",
-    "patience",
+    "rollback_after",
     metavar="TIME",
     callback=lambda ctx, param, value: None if value is None else parse_span(value),
     help="Roll back by itself if new containers do not run, or are not healthy, after so long, such as 90s or 5m.",
@@ -112,7 +112,7 @@ def upgrade(
     interval: float,
     start_first: bool,
     finish: bool,
-    patience: float | None,
+    rollback_after: float | None,
     **launch: Any,
 ) -> None:
     """Replace a service's containers by new ones, batch by batch.
@@ -131,12 +131,12 @@ def upgrade(
         "intervalMillis": round(interval * 1000),
         "startFirst": start_first,
     }
-    if patience is not None:
-        strategy["rollbackAfterMillis"] = round(patience * 1000)
+    if rollback_after is not None:
+        strategy["rollbackAfterMillis"] = round(rollback_after * 1000)
     name = found.names[0]
     act(session, found, "upgrade", {"inServiceStrategy": strategy})
-    wait_for(session, [replace_fields(_goal(found), undoes_itself=patience is not None)])
-    if patience is not None and session.settings.wait:
+    wait_for(session, [replace_fields(_goal(found), undoes_itself=rollback_after is not None)])
+    if rollback_after is not None and session.settings.wait:
         _fail_if_rolled_back(session, found)
     if finish and session.settings.wait:
         act(session, found, "finishupgrade")

@@ -20,7 +20,7 @@ Json = dict[str, Any]
 
 STEADY = 1.0
 """Seconds that started containers must keep running."""
-ERROR_PATIENCE = 8.0
+ERROR_TIMEOUT = 8.0
 """Seconds that a container may be in error: its host tries again, and a registry may have been away."""
 LOOKING_SHARE = 0.15
 """Of the time, at most so much is spent on asking."""
@@ -135,7 +135,7 @@ def _culprit(job: Job, now: float) -> Json | None:
     if job.watch.has_crashed(now):
         return job.watch.crashed
     return next(
-        (row for row in job.seen.containers if now - job.errors_since.get(row["id"], now) >= ERROR_PATIENCE), None
+        (row for row in job.seen.containers if now - job.errors_since.get(row["id"], now) >= ERROR_TIMEOUT), None
     )
 
 

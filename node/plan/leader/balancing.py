@@ -13,10 +13,10 @@ from node.model import Container, Host, Service, State
 from node.plan.engine_health import answers
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.explaining import compare, without
-from node.plan.leader.recovery import CALM
 from node.plan.leader.scheduler import Scheduler
 from node.plan.leader.staying import AwaitedJobs, why_none_moves
 from node.state import Allocations
+from node.state.service_states import RESTING
 
 BALANCE_LABEL = "corral.rebalance"
 """A service's label: `yes` has its containers move by themselves after a host has joined or returned."""
@@ -97,7 +97,7 @@ def _next_move(
     rows = sorted(allocations.by_service.get(service.id, {}).values(), key=fullness, reverse=True)
     # An address cannot move, and people want to keep it.
     is_busy = any(row.moves_to is not None or row.replaces in allocations.by_service[service.id] for row in rows)
-    if service.state not in CALM or service.retain_ip or is_busy:
+    if service.state not in RESTING or service.retain_ip or is_busy:
         return None
     least = min((allocations.on_host.get(each, 0) for each in members), default=0)
     has_zones, seen = any(host.zone for host in members.values()), set[int]()

@@ -23,18 +23,24 @@ def roll_back_if_late(
 
     With `lacks_room` the next ones could not be placed, and the service's message says why.
     """
-    patience = upgrade.roll_back_after_ms
-    if patience is None:
+    rollback_after = upgrade.roll_back_after_ms
+    if rollback_after is None:
         return False
     begun_at = max(service.since or 0, *(row.created for row in new), 0)
-    late = [row for row in new if plan.now >= max(begun_at, _up_since(plan, row)) + patience and _is_lacking(plan, row)]
+    late = [
+        row
+        for row in new
+        if plan.now >= max(begun_at, _up_since(plan, row)) + rollback_after and _is_lacking(plan, row)
+    ]
     if late:
         why = trouble(plan, late) or f"{late[0].title} does not run yet"
-    elif lacks_room and service.message and plan.now >= _last_start(begun_at, new) + upgrade.interval_ms + patience:
+    elif (
+        lacks_room and service.message and plan.now >= _last_start(begun_at, new) + upgrade.interval_ms + rollback_after
+    ):
         why = service.message
     else:
         return False
-    told = f"the upgrade was rolled back after {patience / 1000:g} s: {why}"
+    told = f"the upgrade was rolled back after {rollback_after / 1000:g} s: {why}"
     plan.emit(RollBackFailedUpgrade(id=service.id, why=told[:MAX_MESSAGE]))
     return True
 

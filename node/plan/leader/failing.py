@@ -9,22 +9,26 @@ from collections.abc import Sequence
 from node.commands import MoveContainer
 from node.model import Container, Service
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.recovery import CALM
 from node.plan.leader.staying import why_none_moves
+from node.state.service_states import RESTING
 
-PATIENCE_MS = 30_000
+GIVE_UP_AFTER_MS = 30_000
 """Milliseconds for which a host may try."""
 
 
 def move_failing(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
     """Begin moves, and call off those that fail; return whether to look again when time has passed."""
     failing = [row for row in rows if row.desired == "running" and _fails(plan, row)]
-    if not failing or service.state not in CALM:
+    if not failing or service.state not in RESTING:
         return False
     yield
-    heirs = {row.replaces: row for row in failing}
+    replacements = {row.replaces: row for row in failing}
     for row in rows:
-        if row.moves_to is not None and row.id in heirs and _failed_for(plan, heirs[row.id]) >= PATIENCE_MS:
+        if (
+            row.moves_to is not None
+            and row.id in replacements
+            and _failed_for(plan, replacements[row.id]) >= GIVE_UP_AFTER_MS
+        ):
             plan.emit(MoveContainer(id=row.id, host_id=None))
     replaced = {row.replaces for row in rows}
     waiting = [row for row in failing if row.moves_to is None and row.id not in replaced and _has_turn(plan, row)]
@@ -52,10 +56,10 @@ def _failed_for(plan: PlanBuilder, row: Container) -> int:
 
 
 def _turn_of(plan: PlanBuilder, row: Container) -> int:
-    return _failed_for(plan, row) // PATIENCE_MS
+    return _failed_for(plan, row) // GIVE_UP_AFTER_MS
 
 
 def _has_turn(plan: PlanBuilder, row: Container) -> bool:
-    """Whether it is time for an attempt elsewhere: after 1, 2, 4, 8, … times the patience."""
+    """Whether it is time for an attempt elsewhere: after 1, 2, 4, 8, … times GIVE_UP_AFTER_MS."""
     turn = _turn_of(plan, row)
     return turn > 0 and turn & (turn - 1) == 0

@@ -9,12 +9,13 @@ from collections.abc import Iterable
 from node.commands import DelayMove, Placement
 from node.model import Container, Service
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
-from node.plan.leader.recovery import CALM, SHARE
+from node.plan.leader.recovery import SHARE
 from node.plan.leader.scheduler import NoPlace
 from node.plan.leader.service_steps import Awaits, add, has_settled, is_reachable, removal
 from node.plan.leader.staying import why_none_moves
 from node.state.drains import is_leaving
 from node.state.health import has_ended
+from node.state.service_states import RESTING
 
 
 def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[tuple[list[Container], Awaits | None]]:
@@ -41,7 +42,7 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
             plan.emit(removal(extra, f"{extra.title} {why}"))
         del counting[old.id if extra is old else new.id]
     awaits: Awaits | None = None
-    if service.state in CALM:
+    if service.state in RESTING:
         for row in counting.values():
             why_not = row.moves_to and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row))
             if why_not:

@@ -3,14 +3,13 @@
 from collections.abc import Sequence
 
 from node.commands import RestartContainer
-from node.model import Container, Service, ServiceState
+from node.model import Container, Service
 from node.plan.host.agent_steps import backoff_ms
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.service_steps import Awaits, has_settled, is_reachable, removal, why_unit_stays
 from node.state.health import complaint, container_health, health_now
+from node.state.service_states import RESTING
 
-CALM: frozenset[ServiceState] = frozenset({"activating", "active", "updating-active", "upgraded", "canceled-upgrade"})
-"""In other states containers are being replaced or restarted anyway."""
 SHARE = 10
 """One of so many containers of a service may be replaced at a time, at least one."""
 STARTING_MS = 60_000
@@ -23,7 +22,7 @@ def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Contai
     A container with data on its host restarts there instead.  Return when to look again if some have to wait, else
     None.
     """
-    if service.state not in CALM:
+    if service.state not in RESTING:
         return None
     running = [row for row in rows if row.desired == "running"]
     sick = [part for row in running if is_reachable(plan, row) for part in _sick_parts(plan, row)[:1]]

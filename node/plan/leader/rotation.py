@@ -15,12 +15,11 @@ from node.plan.leader.service_steps import Awaits, has_settled, is_reachable, tr
 from node.state.drains import runs_nothing
 from node.state.health import START_ONCE
 from node.state.secret_files import secrets_by_name, secrets_version
+from node.state.service_states import RESTING
 
 PAUSE_MS = 2000
 """How long a container must run before the next one stops: one that cannot use the new value mostly ends sooner."""
 WHY = "a secret has a new value"
-RESTING = frozenset({"activating", "active", "updating-active", "upgraded", "canceled-upgrade"})
-"""States in which no upgrade or restart takes containers away at its own pace."""
 
 
 class Rotation(msgspec.Struct, frozen=True):

@@ -427,7 +427,7 @@ async def test_read_waits_for_the_latest_state_when_the_client_says_so() -> None
         await trio.lowlevel.checkpoint()
         waited.append(timeout)
 
-    client.api._read_barrier = wait
+    client.api._linearizable_read = wait
     wishes: tuple[dict[str, str], ...] = ({}, {"X-Corral-Read": "local"})
     for wish in wishes:
         assert (await client.ask("GET", "/v1/clusters", headers=wish)).status == 200
@@ -448,7 +448,7 @@ async def test_read_of_the_latest_state_is_unavailable_without_a_majority() -> N
         await trio.lowlevel.checkpoint()
         raise Unavailable("no majority")
 
-    client.api._read_barrier = wait
+    client.api._linearizable_read = wait
     answer = await client.ask("GET", "/v1/clusters", headers={"X-Corral-Read": "linearizable"})
     assert (answer.status, answer.body["code"]) == (503, "ServiceUnavailable")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from node.cli.commands.events import line_of
-from node.cli.commands.stats import figures_of
+from node.cli.commands.stats import stats_of
 from node.cli.reach import Target
 from node.cli.sockets import _authorization
 from node.commands import MarkHostDown
@@ -147,11 +147,11 @@ def test_stats_of_what_does_not_run_are_an_error(typed: Typed) -> None:
 def test_share_of_a_processor_is_what_was_used_between_two_looks(used: int, shown: str) -> None:
     before = {"timestamp": "2016-04-12T06:00:00.000000000Z", "cpu": {"usage": {"total": 10}}}
     now = {"timestamp": "2016-04-12T06:00:01.000000000Z", "cpu": {"usage": {"total": 10 + used}}}
-    assert figures_of("box", now, before)["CPU"] == shown
+    assert stats_of("box", now, before)["CPU"] == shown
 
 
 def test_container_without_a_look_shows_no_figures() -> None:
-    assert set(figures_of("box", None, None).values()) == {"box", "--"}
+    assert set(stats_of("box", None, None).values()) == {"box", "--"}
 
 
 @pytest.mark.parametrize(

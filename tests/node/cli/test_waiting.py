@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.crashes import PATIENCE, START_PATIENCE, CrashWatch, is_ended
+from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, is_ended
 from node.cli.errors import CliError, NotConverged
 from node.cli.session import ApiSession
 from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, count_running, look, progress_of, wait_for
@@ -115,7 +115,7 @@ def test_wait_notices_a_container_that_ends_again_and_again(node: Crashing) -> N
     with pytest.raises(CliError, match=r"service shop/web does not keep running") as crash:
         wait(node, replace(GOAL, is_new=True))
     assert "shop_web_1 " in (crash.value.why or "")
-    assert node.now <= 3 * PATIENCE
+    assert node.now <= 3 * CRASH_TIMEOUT
 
 
 def test_wait_fails_at_once_for_a_container_that_ended_for_good() -> None:
@@ -161,7 +161,7 @@ def test_wait_fails_soon_for_a_program_that_the_image_does_not_have() -> None:
     with pytest.raises(CliError, match="service shop/web cannot start") as failed:
         wait(node)
     assert 'shop_web_1: exec: "ngnix": executable file not found' in (failed.value.why or "")
-    assert node.now < 2 * PATIENCE
+    assert node.now < 2 * CRASH_TIMEOUT
 
 
 def test_job_that_runs_again_and_again_is_told_the_label_for_jobs() -> None:
@@ -264,8 +264,8 @@ def test_scale_counts_containers_without_their_sidekicks() -> None:
 def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, has_crashed: bool) -> None:
     watch, row = CrashWatch(), {"id": "1i1", "state": "starting", "transitioningMessage": "Exited with code 143"}
     watch.note([{**row, "startCount": 1}], 0)
-    watch.note([{**row, "startCount": starts}], 2 * PATIENCE)
-    assert watch.has_crashed(2 * PATIENCE) == has_crashed
+    watch.note([{**row, "startCount": starts}], 2 * CRASH_TIMEOUT)
+    assert watch.has_crashed(2 * CRASH_TIMEOUT) == has_crashed
 
 
 @pytest.mark.parametrize("code", [0, 137, 143])
@@ -274,8 +274,8 @@ def test_container_whose_restart_is_slow_has_not_crashed_until_it_takes_far_too_
     ended = {"id": "1i1", "startCount": 2, "state": "starting", "transitioningMessage": f"Exited with code {code}"}
     watch.note([{"id": "1i1", "startCount": 2, "state": "running"}], 0)
     watch.note([ended], 1)
-    assert not watch.has_crashed(1 + 2 * PATIENCE)
-    assert watch.has_crashed(1 + START_PATIENCE)
+    assert not watch.has_crashed(1 + 2 * CRASH_TIMEOUT)
+    assert watch.has_crashed(1 + START_TIMEOUT)
 
 
 @pytest.mark.parametrize(("until", "watched"), [(None, [2, 3]), (2, [1, 3])])

@@ -17,13 +17,13 @@ def request(to: NodeId, commit: int, *entries: Entry) -> Envelope:
 
 def test_entries_leave_at_once() -> None:
     notifier = CommitNotifier()
-    assert notifier.sift([request(B, 5, ENTRY)], 0.0) == [request(B, 5, ENTRY)]
+    assert notifier.pass_or_hold([request(B, 5, ENTRY)], 0.0) == [request(B, 5, ENTRY)]
     assert notifier.due == inf
 
 
 def test_notice_leaves_after_its_time_when_nothing_else_comes() -> None:
     notifier = CommitNotifier()
-    assert notifier.sift([request(B, 5)], 10.0) == []
+    assert notifier.pass_or_hold([request(B, 5)], 10.0) == []
     assert notifier.due == 10.0 + HOLD
     assert notifier.take_due(10.0 + HOLD / 2) == ()
     assert notifier.take_due(notifier.due) == (request(B, 5),)
@@ -33,36 +33,36 @@ def test_notice_leaves_after_its_time_when_nothing_else_comes() -> None:
 
 def test_entries_for_the_same_follower_take_the_place_of_a_notice_and_of_no_others() -> None:
     notifier = CommitNotifier()
-    notifier.sift([request(B, 5), request(C, 5)], 10.0)
-    assert notifier.sift([request(B, 5, ENTRY)], 10.001) == [request(B, 5, ENTRY)]
+    notifier.pass_or_hold([request(B, 5), request(C, 5)], 10.0)
+    assert notifier.pass_or_hold([request(B, 5, ENTRY)], 10.001) == [request(B, 5, ENTRY)]
     assert notifier.take_due(10.0 + HOLD) == (request(C, 5),)
 
 
 def test_later_notice_takes_the_place_of_an_earlier_one_and_does_not_put_it_off() -> None:
     notifier = CommitNotifier()
-    notifier.sift([request(B, 5)], 10.0)
-    notifier.sift([request(B, 6)], 10.003)
+    notifier.pass_or_hold([request(B, 5)], 10.0)
+    notifier.pass_or_hold([request(B, 6)], 10.003)
     assert notifier.take_due(10.0 + HOLD) == (request(B, 6),)
 
 
 def test_heartbeat_that_says_nothing_new_is_not_held_back() -> None:
     notifier = CommitNotifier()
-    notifier.sift([request(B, 5, ENTRY)], 10.0)
-    assert notifier.sift([request(B, 5)], 10.1) == [request(B, 5)]
+    notifier.pass_or_hold([request(B, 5, ENTRY)], 10.0)
+    assert notifier.pass_or_hold([request(B, 5)], 10.1) == [request(B, 5)]
 
 
 def test_heartbeat_after_a_notice_left_is_not_held_back() -> None:
     notifier = CommitNotifier()
-    notifier.sift([request(B, 5)], 10.0)
+    notifier.pass_or_hold([request(B, 5)], 10.0)
     notifier.take_due(11.0)
-    assert notifier.sift([request(B, 5)], 11.1) == [request(B, 5)]
+    assert notifier.pass_or_hold([request(B, 5)], 11.1) == [request(B, 5)]
 
 
 def test_other_messages_leave_at_once_and_change_nothing() -> None:
     notifier = CommitNotifier()
     reply = Envelope(B, VoteReply(Term(2), True, False))
-    notifier.sift([request(B, 5)], 10.0)
-    assert notifier.sift([reply], 10.001) == [reply]
+    notifier.pass_or_hold([request(B, 5)], 10.0)
+    assert notifier.pass_or_hold([reply], 10.001) == [reply]
     assert notifier.take_due(10.0 + HOLD) == (request(B, 5),)
 
 
@@ -70,16 +70,16 @@ def test_notices_leave_at_once_where_a_client_waits_and_the_next_waits_again() -
     notifier = CommitNotifier()
     notifier.await_on(B, Index(5))
     notifier.await_on(B, Index(6))  # The client that waits for 5 is still told at once.
-    assert notifier.sift([request(B, 5), request(C, 5)], 10.0) == [request(B, 5)]
-    assert notifier.sift([request(B, 6), request(C, 6)], 10.001) == [request(B, 6)]
-    assert notifier.sift([request(B, 7)], 10.002) == []
+    assert notifier.pass_or_hold([request(B, 5), request(C, 5)], 10.0) == [request(B, 5)]
+    assert notifier.pass_or_hold([request(B, 6), request(C, 6)], 10.001) == [request(B, 6)]
+    assert notifier.pass_or_hold([request(B, 7)], 10.002) == []
 
 
 def test_all_notices_leave_when_they_are_released() -> None:
     notifier = CommitNotifier()
-    notifier.sift([request(B, 5)], 10.0)
+    notifier.pass_or_hold([request(B, 5)], 10.0)
     notifier.release()
-    assert notifier.sift([request(C, 5)], 10.001) == []
+    assert notifier.pass_or_hold([request(C, 5)], 10.001) == []
     assert notifier.take_due(10.001) == (request(B, 5), request(C, 5))
-    assert notifier.sift([request(B, 6)], 10.002) == []
+    assert notifier.pass_or_hold([request(B, 6)], 10.002) == []
     assert notifier.due == 10.002 + HOLD

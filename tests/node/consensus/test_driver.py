@@ -20,7 +20,7 @@ from node.commands import (
 )
 from node.consensus.commit_notifier import HOLD
 from node.consensus.driver import Consensus
-from node.consensus.keepalives import DISK_PATIENCE
+from node.consensus.keepalives import DISK_TIMEOUT
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.consensus.snapshots import EVERY_BYTES
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
@@ -520,7 +520,7 @@ async def test_leader_is_heard_while_its_disk_is_slow_but_not_for_ever(autojump_
             await consensus.submit(stack("shop"), timeout=10.0)
         heard = [began, *(at for at in transport.heard if at > began)]
         assert all(later - earlier < timeout for earlier, later in pairwise(heard))
-        assert DISK_PATIENCE - timeout < heard[-1] - began < DISK_PATIENCE + timeout
+        assert DISK_TIMEOUT - timeout < heard[-1] - began < DISK_TIMEOUT + timeout
 
 
 async def test_follower_is_told_of_a_commit_at_once_where_a_client_waits_for_it(autojump_clock: MockClock) -> None:
@@ -544,7 +544,7 @@ async def test_follower_is_told_of_a_commit_at_once_where_a_client_waits_for_it(
 
         await consensus.submit(stack("read"))
         began = trio.current_time()
-        await consensus.read_barrier(1.0)
+        await consensus.linearizable_read(1.0)
         assert trio.current_time() == began
 
 

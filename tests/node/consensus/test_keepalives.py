@@ -3,7 +3,7 @@
 import trio
 from trio.testing import MockClock
 
-from node.consensus.keepalives import DISK_PATIENCE, Keepalives
+from node.consensus.keepalives import DISK_TIMEOUT, Keepalives
 
 HEARTBEAT = 0.25
 
@@ -20,7 +20,7 @@ async def test_only_a_slow_disk_causes_keepalives_and_not_for_ever(autojump_cloc
         assert trio.lowlevel.current_statistics().seconds_to_next_deadline == float("inf")
         began = trio.current_time()
         keepalives.begin_write()
-        await trio.sleep(2 * DISK_PATIENCE)
+        await trio.sleep(2 * DISK_TIMEOUT)
         nursery.cancel_scope.cancel()
     assert sent[0] < began + HEARTBEAT
-    assert began + DISK_PATIENCE - HEARTBEAT < sent[-1] <= began + DISK_PATIENCE
+    assert began + DISK_TIMEOUT - HEARTBEAT < sent[-1] <= began + DISK_TIMEOUT

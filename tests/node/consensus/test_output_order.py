@@ -7,9 +7,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from node.consensus.driver import beside
 from node.consensus.output_order import APPLY_BYTES_PER_STEP, APPLY_PER_STEP, cut_piece, durable_before, split_sends
 from node.consensus.ports import StoreFailedError
-from node.tasks.beside import beside
 from protocol.ids import Index, Term
 from protocol.raft.messages import AppendRequest, Entry, EntryKind, SnapshotMeta, VoteReply, make_config
 from protocol.raft.vocabulary import Envelope, HardState, Output, Snapshot

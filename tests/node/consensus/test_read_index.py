@@ -20,7 +20,7 @@ CALLER = PeerCaller(OTHER, "192.0.2.2")
 async def test_read_on_a_leader_passes_at_once_when_it_is_the_only_voter(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
         start = trio.current_time()
-        await consensus.read_barrier(1.0)
+        await consensus.linearizable_read(1.0)
         assert trio.current_time() - start < 0.1
 
 
@@ -29,7 +29,7 @@ async def test_many_reads_are_one_question_to_the_core(autojump_clock: MockClock
         before = consensus.raft._asked_reads
         async with trio.open_nursery() as nursery:
             for _ in range(50):
-                nursery.start_soon(consensus.read_barrier, 1.0)
+                nursery.start_soon(consensus.linearizable_read, 1.0)
         assert consensus.raft._asked_reads == before + 1
 
 
@@ -46,7 +46,7 @@ async def test_read_without_a_leader_ends_with_the_time(autojump_clock: MockCloc
     async with running(make_consensus(two_voters())) as consensus:
         start = trio.current_time()
         with pytest.raises(Unavailable, match="no majority"):
-            await consensus.read_barrier(2.0)
+            await consensus.linearizable_read(2.0)
         assert trio.current_time() - start == pytest.approx(2.0, abs=0.1)
         with pytest.raises(Unavailable, match="does not lead"):
             await consensus._group.read_index.answer(CALLER, b"")
@@ -65,7 +65,7 @@ async def test_follower_asks_the_leader_and_waits_until_it_has_applied_as_much(a
     done = trio.Event()
 
     async def read() -> None:
-        await follower.consensus.read_barrier(10.0)
+        await follower.consensus.linearizable_read(10.0)
         done.set()
 
     async with running(follower.consensus), trio.open_nursery() as nursery:
@@ -83,7 +83,7 @@ async def test_follower_asks_again_when_the_leader_could_not_be_reached(autojump
     last = follower.disk.disk.saved.entries[-1]
     async with running(follower.consensus), trio.open_nursery() as nursery:
         await follower.append(last, (), int(last.index))
-        nursery.start_soon(follower.consensus.read_barrier, 10.0)
+        nursery.start_soon(follower.consensus.linearizable_read, 10.0)
         await trio.sleep(0.5)
 
         async def tell(kind: Kind, payload: bytes) -> bytes:

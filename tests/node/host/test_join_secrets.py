@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import AddEnvironmentKey, CreateToken, RemoveHost, SetTokenState
-from node.host.join_secrets import PATIENCE, JoinSecrets
+from node.host.join_secrets import REPLY_TIMEOUT, JoinSecrets
 from node.model import EnvironmentKey, JoinToken, State
 from node.peers.link import LinkDownError, PeerCaller
 from node.sealing import copy_key, draw_key, seal_secret, token_purpose
@@ -102,7 +102,7 @@ async def test_client_waits_a_limited_time_for_hosts_that_are_silent(autojump_cl
     hosts.silent = {node_id(1), node_id(2)}
     started = trio.current_time()
     assert await hosts.read(3) is None
-    assert trio.current_time() - started == pytest.approx(PATIENCE)
+    assert trio.current_time() - started == pytest.approx(REPLY_TIMEOUT)
 
 
 @pytest.mark.parametrize("reply", [b"another", b"", b"\xff"])

@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from node.host.machine import Machine
-from node.host.usage import FRESH, PATIENCE, Usages
+from node.host.usage import FRESH, REPLY_TIMEOUT, Usages
 from node.model import Host
 from node.peers.link import LinkDownError, PeerCaller
 from node.plan.host.machine import decode_usage, encode_usage
@@ -65,9 +65,9 @@ async def test_silent_host_holds_nobody_up_twice_and_keeps_what_was_known(autoju
     link.silent, link.gone = {node_id(1)}, {node_id(2)}
     started = trio.current_time()
     await usages.refresh(HOSTS)
-    assert trio.current_time() - started == pytest.approx(PATIENCE)
+    assert trio.current_time() - started == pytest.approx(REPLY_TIMEOUT)
     await usages.refresh(HOSTS)
-    assert trio.current_time() - started == pytest.approx(PATIENCE)
+    assert trio.current_time() - started == pytest.approx(REPLY_TIMEOUT)
     assert None not in (usages.latest(1), usages.latest(2))
 
 

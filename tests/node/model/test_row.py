@@ -1,11 +1,11 @@
 """Rows that share fields with a command."""
 
-from typing import Annotated, Any, get_type_hints
+from typing import Annotated, Any, get_args, get_type_hints
 
 import msgspec
 import pytest
 
-from node.model import Row
+from node.model import TABLES, Row, Table
 
 
 class Said(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,3 +40,7 @@ def test_row_needs_what_either_needs_and_knows_no_more() -> None:
 
 def test_marks_of_a_shared_field_are_the_rows_too() -> None:
     assert get_type_hints(Thing, include_extras=True)["size"] == Annotated[int, "marked"]
+
+
+def test_names_of_tables_are_those_of_the_state() -> None:
+    assert set(get_args(Table)) == TABLES.keys()

@@ -174,7 +174,7 @@ async def test_host_that_says_nothing_is_given_up(autojump_clock: MockClock, sce
     scene.silent.add(2)
     began = trio.current_time()
     assert texts(await read_all(scene)) == ["a", "unavailable: its host does not answer"]
-    assert merged_logs.PATIENCE <= trio.current_time() - began < 2 * merged_logs.PATIENCE
+    assert merged_logs.REPLY_TIMEOUT <= trio.current_time() - began < 2 * merged_logs.REPLY_TIMEOUT
     async with reading(scene) as reader:
         assert await reader.lines(2) == ["a", "b"]
 
