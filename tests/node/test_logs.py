@@ -185,11 +185,11 @@ def texts_in(handler: ast.ExceptHandler) -> Iterator[int]:
 
 
 def test_shell_makes_texts_of_foreign_errors_only_as_the_log_does() -> None:
-    """The command line talks to the user who typed the input, and node/state does not log."""
+    """API and command line talk to the user who typed the input, and pure code does not log."""
     found = [
         f"{path.relative_to(ROOT)}:{line}"
-        for place in ("drive", "store", "engine", "overlay", "")
-        for path in (ROOT / place).glob("*.py")
+        for path in ROOT.rglob("*.py")
+        if path.relative_to(ROOT).parts[0] not in ("api", "cli", "plan", "state", "web")
         for handler in ast.walk(ast.parse(path.read_text()))
         if isinstance(handler, ast.ExceptHandler) and handler.type is not None
         if BROAD & {getattr(each, "id", getattr(each, "attr", "")) for each in ast.walk(handler.type)}
