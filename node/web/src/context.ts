@@ -1,6 +1,6 @@
 /** What all pages share: the environment that is open, who is using it, and whether changes are possible now. */
 import { computed, effect, signal } from "@preact/signals";
-import { ApiError, get, isSignedOut } from "./api/client.ts";
+import { ApiError, continueSignedIn, get, isSignedOut, request } from "./api/client.ts";
 import { clusterNow } from "./api/clock.ts";
 import { Store } from "./api/store.ts";
 import type { Project, Schema } from "./api/types.ts";
@@ -140,3 +140,12 @@ const tick = () => {
 setInterval(tick, 10_000);
 // Also as soon as the browser's clock turns out to be wrong.
 effect(tick);
+
+/** Begin a session, whose secret stays in a cookie that no script can read, and go on with what waited for it. */
+export async function signIn(login: string, password: string): Promise<void> {
+  const code = `${login}:${password}`;
+  await request("POST", "/v1/token", { code, authProvider: "localauthconfig", cookie: true }, true);
+  if (!(await checkMe())) return;
+  continueSignedIn();
+  store.value?.live.retry();
+}

@@ -1,11 +1,12 @@
 /** Makes the first login, that of an administrator, and logs in with it.  Turns access control on if it is off. */
+
 import { useState } from "preact/hooks";
 import { ApiError, request } from "../api/client.ts";
+import { signIn } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Problem, useAction } from "./action.tsx";
 import { TextField } from "./form.tsx";
-import { signIn } from "./login.tsx";
 
 const words = speak(
   {

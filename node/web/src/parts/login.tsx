@@ -1,7 +1,7 @@
 /** The login.  It lies above the page, which goes on where it was: a form that was being filled in is still there. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { ApiError, continueSignedIn, request } from "../api/client.ts";
-import { checkMe, me, store } from "../context.ts";
+import { ApiError } from "../api/client.ts";
+import { checkMe, me, signIn } from "../context.ts";
 import { speak } from "../words/index.ts";
 import { Problem, useAction } from "./action.tsx";
 import { FirstLogin } from "./first-login.tsx";
@@ -87,15 +87,6 @@ export function Login() {
       </form>
     </dialog>
   );
-}
-
-/** Begin a session, whose secret stays in a cookie that no script can read, and go on with what waited for it. */
-export async function signIn(login: string, password: string): Promise<void> {
-  const code = `${login}:${password}`;
-  await request("POST", "/v1/token", { code, authProvider: "localauthconfig", cookie: true }, true);
-  if (!(await checkMe())) return;
-  continueSignedIn();
-  store.value?.live.retry();
 }
 
 /** Count seconds down to 0. */

@@ -2,12 +2,11 @@
 import { useState } from "preact/hooks";
 import { ApiError, get, post } from "../api/client.ts";
 import type { Password } from "../api/types.ts";
-import { me } from "../context.ts";
+import { me, signIn } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Ask } from "./dialog.tsx";
 import { TextField } from "./form.tsx";
-import { signIn } from "./login.tsx";
 
 const words = speak(
   {
