@@ -218,8 +218,8 @@ class Swim:
     def _look_into(self, suspect: GossipMember) -> None:
         # Not in the papers: some members probe a suspect next, so that it is confirmed or refuted before its turn
         # comes in their rounds.
-        others = max(1, self._group.table.healthy_others())
-        if self._rng.random() * others < SECOND_OPINIONS:
+        healthy = max(1, self._group.table.healthy_others())
+        if self._rng.random() * healthy < SECOND_OPINIONS:
             self._prober.probe_next(suspect.node, self._now)
 
     def _notice_stall(self, now: float) -> None:
@@ -288,12 +288,12 @@ class Swim:
 
     def _gossip(self, now: float) -> None:
         self._gossip_at = now + self._timing.gossip_interval
-        others = max(1, len(self.alive) - 1)
+        healthy = max(1, len(self.alive) - 1)
         # Not in the papers: tell suspects directly and often, so that they can refute.  Send no broadcasts along: they
         # would count as sent although the suspect may be dead.
         accused = self._accused(now)
         for node in self._rng.sample(accused, min(self._timing.gossip_fanout, len(accused))):
-            if self._rng.random() * others < ACCUSERS_PER_TICK:
+            if self._rng.random() * healthy < ACCUSERS_PER_TICK:
                 self._post(self.members[node].address, node, [], with_news=False)
         others = self._group.table.others()
         for row in self._rng.sample(others, min(self._timing.gossip_fanout, len(others))):
