@@ -17,7 +17,7 @@ from node.config import sends_keys_in_clear
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
 from node.ports import EngineError, Unavailable
-from node.state.audit import LEAVE
+from node.state.tables.audit import LEAVE
 from protocol.ids import NodeId
 from protocol.join import Finding
 

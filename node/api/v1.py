@@ -57,7 +57,7 @@ from node.commands import AnyCommand, Batch
 from node.config import PlainHttp
 from node.model import AuditEntry, RefusedError, host_of_node
 from node.plan.leader.features import outdated_members
-from node.plan.leader.quotas import QuotaAlarm
+from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import Offload, Replica, Unavailable
 from protocol.ids import NodeId
 

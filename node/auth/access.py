@@ -13,7 +13,7 @@ from typing import Literal
 from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
 from node.model import Account, ApiKey, AuthType, MemberRole, State
-from node.state.members import find_account
+from node.state.tables.members import find_account
 
 MAX_AUTHORIZATION_CHARS = 4096
 BEARER_USER = "X-API-BEARER="

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import msgspec
 
 from node.model import Account, State
-from node.state.members import find_account
+from node.state.tables.members import find_account
 
 SESSION_MS = 57_600_000
 MAX_TOKEN_CHARS = 2048

@@ -113,7 +113,7 @@ def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = Mappi
 
 
 def check_name(name: str, noun: str) -> str:
-    """Return the name if the cluster would accept it, else raise an error (node/state/rules has the real rules)."""
+    """Return the name if the cluster would accept it, else raise an error (node/state/rules has the real ones)."""
     pattern, signs = (_CONTAINER, "hyphens and underscores") if noun == "container" else (_NAME, "hyphens")
     if not pattern.match(name) or len(name) > NAME_CHARS:
         raise click.UsageError(

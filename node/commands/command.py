@@ -42,7 +42,7 @@ class Command(
     """The table to which it adds one row, if that row has only the command's fields and planners add nothing."""
     CHANGES: ClassVar[Table | None] = None
     """The table in which it changes fields of the row `id`.  The quotas derive the needed room from these two, unless
-    node.plan.leader.quota_growth has a rule for the command."""
+    node.plan.leader.quotas.growth has a rule for the command."""
 
     if TYPE_CHECKING:
         who: str = ""

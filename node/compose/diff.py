@@ -11,8 +11,8 @@ import msgspec
 from node.compose.project import HASH, ComposeService
 from node.compose.write import UNSAID, launch_keys, rancher_keys
 from node.model import LaunchConfig, ServiceConfig
-from node.state.affinity import is_global
-from node.state.service_ports import keep_public_ports
+from node.state.resources.service_ports import keep_public_ports
+from node.state.rules.affinity import is_global
 
 Effect = Literal["upgrade", "update", "scale", "links", "recreate"]
 """What a change takes: new containers; a change of the service, its scale or its links; or a new service."""

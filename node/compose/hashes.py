@@ -13,7 +13,7 @@ import msgspec
 
 from node.compose.project import HASH
 from node.model import LaunchConfig, ServiceConfig, Sidekick
-from node.state.published import parse_port
+from node.state.rules.published import parse_port
 
 _UNHASHED = frozenset({HASH, "links", "scale", "selector_container", "selector_link", "environment_id"})
 """Keys that count at no depth."""

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from node.compose.document import Value
 from node.compose.keys import known, required
 from node.compose.values import one_of
-from node.state.ports import LAST_PORT
-from node.state.rules import MAX_PORTS
+from node.state.resources.ports import LAST_PORT
+from node.state.rules.configs import MAX_PORTS
 
 PORT_WEIGHT = 16
 """A port counts as so many values: every replica checks it against those of others."""

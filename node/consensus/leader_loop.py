@@ -20,7 +20,7 @@ from node.plan.leader.builder import Failure
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.hosts import next_down_in
 from node.plan.leader.members import drained_nodes, plan_members
-from node.plan.leader.quotas import fitting
+from node.plan.leader.quotas.limits import fitting
 from node.plan.leader.rounds import ClusterView, Planner, Round
 from node.ports import Unavailable
 from node.tasks.slices import in_slices

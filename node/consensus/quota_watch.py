@@ -1,6 +1,6 @@
 """Keeps count of how much of its quotas the state uses, in short steps, and warns before a quota is full.
 
-node.plan.leader.quotas decides what there is room for; the leader asks it before it proposes.
+node.plan.leader.quotas.limits decides what there is room for; the leader asks it before it proposes.
 """
 
 from collections.abc import Sequence
@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import trio
 
 from node.model import Change, State
-from node.plan.leader.quota_usage import QuotaUsage
-from node.plan.leader.quotas import QuotaAlarm, alarms
+from node.plan.leader.quotas.limits import QuotaAlarm, alarms
+from node.plan.leader.quotas.usage import QuotaUsage
 
 COUNT_AFTER = 5.0
 """Seconds after which changes are counted without a request; so a row that changes often is counted once."""

@@ -1,6 +1,6 @@
 """Makes snapshots of this node's state, loads the latest for followers, and reads those of a leader.
 
-While no snapshot can be made the log grows; node.plan.leader.log_limit decides what follows.
+While no snapshot can be made the log grows; node.plan.leader.quotas.log_limit decides what follows.
 
 Making and installing a snapshot exclude each other: a snapshot of a wrong state must not reach the disk after the one
 that replaced that state.  A leader's snapshot is decoded before it is saved: with one that this release cannot read
@@ -22,7 +22,7 @@ from node.consensus.ports import NoRoomError, Storage, StoreFailedError
 from node.logs import tell_error
 from node.model import Refused, State
 from node.plan.host.troubles import Trouble
-from node.plan.leader.log_limit import ENTRY_BYTES, LogLimit
+from node.plan.leader.quotas.log_limit import ENTRY_BYTES, LogLimit
 from node.ports import Offload
 from node.state import decode_state, encode_state
 from node.store.errors import NewerStateError

@@ -18,7 +18,7 @@ from node.consensus.quota_watch import QuotaWatch
 from node.failpoints import failpoint
 from node.logs import tell_error, trace_error
 from node.model import Change, Refused, Result, State
-from node.plan.leader.quotas import why_over
+from node.plan.leader.quotas.limits import why_over
 from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, rehearse
 from node.state.clock import next_time
 from node.tasks.notify import notify

@@ -11,7 +11,7 @@ from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER
 from node.engine.secret_folder import SecretFolder
 from node.engine.volumes import KEPT_LABEL, ensure_volumes, kept_by, kept_mounts
 from node.ports import ContainerSpec
-from node.state.engine_rules import OPEN_SYSTEM_PATHS
+from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
 UUID_LABEL = "io.rancher.container.uuid"
 LEAST_SHARES, MOST_SHARES = 2, 262_144

@@ -1,7 +1,7 @@
 """Writes audit entries to the state, after the requests were answered and many entries at a time.
 
 The backlog is bounded: refusals of one kind are counted together, and lost entries are counted and reported.
-node.api.audit decides what is logged, node.state.audit how long it is kept.
+node.api.audit decides what is logged, node.state.tables.audit how long it is kept.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """Claims each start of this node, so that of two machines with the same data folder only one is the host.
 
 `before_part` runs before the node does anything as its host, `run` afterwards.  Every node answers the claims of
-others; the leader decides.  node.plan.host.claims and node.state.hosts have the rules.
+others; the leader decides.  node.plan.host.claims and node.state.tables.hosts have the rules.
 """
 
 import hashlib
@@ -23,7 +23,7 @@ from node.peers.link import PeerCaller
 from node.plan.host.claims import CLAIMS_SINCE, explain_copy, judge_replies, remember
 from node.plan.host.troubles import Trouble
 from node.ports import Unavailable
-from node.state.hosts import may_follow
+from node.state.tables.hosts import may_follow
 from node.store.files import CorruptFileError, read_checked, write_checked
 from node.tasks.supervisor import CannotRunError
 from node.tasks.wakeup import Wakeup

@@ -18,8 +18,8 @@ from node.consensus.driver import Consensus
 from node.model import HealthCheck, RefusedError
 from node.plan.host.health_checks import FIRST_WAIT, CheckTarget, Schedule
 from node.ports import Unavailable
-from node.state.health import MAX_VERDICTS
-from node.state.health_rules import judge_status, read_request_line
+from node.state.rules.health_checks import judge_status, read_request_line
+from node.state.tables.health import MAX_VERDICTS
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 

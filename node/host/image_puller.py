@@ -17,7 +17,7 @@ from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import find_login
 from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG, pulls_of_host
 from node.ports import Engine, EngineError, Unavailable
-from node.state.pull_tasks import MAX_ERROR
+from node.state.tables.pull_tasks import MAX_ERROR
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 

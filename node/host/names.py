@@ -19,7 +19,7 @@ from node.consensus.driver import Consensus
 from node.host.resolvers import HostResolvers
 from node.model import host_of_node
 from node.plan.host.names import NameRenderer, bridge_clients
-from node.state.service_links import MAX_ENVIRONMENT_LINKS
+from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 

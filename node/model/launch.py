@@ -92,7 +92,7 @@ class LaunchConfig(
     """Bytes."""
     memory_swap: int | None = None
     memory_reservation: Annotated[int | None, Since(3)] = None
-    """Bytes that its host keeps for it: node.state.reservations."""
+    """Bytes that its host keeps for it: node.state.resources.reservations."""
     milli_cpu_reservation: Annotated[int | None, Since(3)] = None
     """The same for processors, in thousandths of one."""
     cpu_shares: int | None = None

@@ -336,7 +336,7 @@ class ContainerStatus(
     out_of_memory: Annotated[bool, Since(3)] = False
     """Whether the kernel has ended it because it used too much memory."""
     secrets_version: Annotated[int, Since(3)] = 0
-    """That of the files with which it has started: `secrets_version` in node.state.secret_files."""
+    """That of the files with which it has started: `secrets_version` in node.state.tables.secret_files."""
     step_failed: Annotated[bool, Since(3)] = False
     """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
 
@@ -554,7 +554,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     api_keys: dict[int, ApiKey] = {}
     tokens: dict[int, JoinToken] = {}
     accounts: dict[int, Account] = {}
-    """Accounts that were created or changed; `node.state.accounts` also knows the fixed ones."""
+    """Accounts that were created or changed; `node.state.tables.accounts` also knows the fixed ones."""
     passwords: dict[int, Password] = {}
     members: dict[int, ProjectMember] = {}
     pull_tasks: dict[int, PullTask] = {}
@@ -566,7 +566,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
-    """By session id, limited per account: see node/state/accounts.py."""
+    """By session id, limited per account: see node/state/tables/accounts.py."""
     audit_log: dict[int, AuditRow] = {}
     """In the order of ids."""
     histories: Annotated[dict[int, History], Since(3)] = {}

@@ -6,7 +6,7 @@ Pure: turns rows into the records of protocol.admission.
 from collections.abc import Collection
 
 from node.model import AuditEntry, JoinToken, State
-from node.state.audit import JOIN
+from node.state.tables.audit import JOIN
 from protocol.admission import ClusterFacts, KnownHost, TokenState
 from protocol.ids import NodeId
 from protocol.join import TokenProof

@@ -13,7 +13,7 @@ import msgspec
 
 from node.model import JoinToken, State
 from node.plan.facts import token_states
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from protocol.admission import NEW_TOKEN, check_token
 from protocol.join import JoinRefused, TokenProof
 

@@ -3,7 +3,6 @@
 Pure: equal histories give equal states on every replica.  Nothing here reads a clock or draws a number.
 """
 
-from node.state.allocations import Allocations
 from node.state.apply import (
     FAULTY,
     TOO_OLD,
@@ -18,6 +17,7 @@ from node.state.apply import (
 from node.state.codec import DIGEST_FORMAT, decode_state, encode_state, state_digest
 from node.state.indexes import Indexes
 from node.state.recent import MAX_RECENT, count_results, find_result
+from node.state.resources.allocations import Allocations
 from node.state.txn import TOO_MUCH
 
 __all__ = [

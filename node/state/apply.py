@@ -15,7 +15,11 @@ import msgspec
 from node import commands as c
 from node.commands import AnyCommand, Batch, InitCluster, Proposal, SingleCommand
 from node.model import Change, Done, Refused, RefusedError, Result, State
-from node.state import (  # Each registers its handlers.
+from node.state.clock import next_time
+from node.state.handlers import HANDLERS
+from node.state.history_events import note_history
+from node.state.indexes import Indexes
+from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
     audit as audit,
     containers as containers,
@@ -35,10 +39,6 @@ from node.state import (  # Each registers its handlers.
     stacks as stacks,
     upgrades as upgrades,
 )
-from node.state.clock import next_time
-from node.state.handlers import HANDLERS
-from node.state.history_events import note_history
-from node.state.indexes import Indexes
 from node.state.txn import MAX_WRITES, TOO_MUCH, Txn
 
 TOO_OLD = Refused(code="TooOld", message="it was sent so long ago that its result is not known any more")

@@ -18,10 +18,10 @@ from node.model import (
     Stack,
     StackConfig,
 )
-from node.state.drains import runs_nothing
-from node.state.health import START_ONCE, complaint, container_health
 from node.state.history import Notes, is_moving
 from node.state.service_states import STAGES
+from node.state.tables.drains import runs_nothing
+from node.state.tables.health import START_ONCE, complaint, container_health
 from node.state.txn import Mark, Txn
 
 _COMPARED: Mapping[type[Any], tuple[str, ...]] = {

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from node.model import AnyRow, Container, History, Service, Stack, State
-from node.state.allocations import Allocations
 from node.state.recent import KnownResults
-from node.state.service_ports import ServicePorts
+from node.state.resources.allocations import Allocations
+from node.state.resources.service_ports import ServicePorts
 
 Rows = dict[int, Any]
 

@@ -9,7 +9,7 @@ from node.model import TABLES, AuditRow, EnvironmentKey, History, State, Table
 from node.state.txn import Txn
 
 _KEPT = (AuditRow, EnvironmentKey, History)
-"""Rows that are never `removed`: node.state.audit, node.state.secrets and node.state.history drop them directly."""
+"""Rows that are never `removed`: the modules for audit, secrets and history drop them directly."""
 
 
 def _references() -> Mapping[Table, tuple[tuple[Table, str], ...]]:

@@ -32,10 +32,10 @@ from node.model import (
     State,
     Table,
 )
-from node.state.allocations import Allocations
 from node.state.indexes import Indexes, Named
 from node.state.recent import RecentResults
-from node.state.service_ports import ServicePorts
+from node.state.resources.allocations import Allocations
+from node.state.resources.service_ports import ServicePorts
 from protocol.ids import NodeId
 
 MAX_WRITES = 10_000

@@ -12,8 +12,8 @@ from typing import TypeVar
 import msgspec
 
 from node.model import LaunchConfig, RefusedError, Sidekick
-from node.state.published import wanted_ports
-from node.state.rules import check_name, check_ports
+from node.state.rules.configs import check_name, check_ports
+from node.state.rules.published import wanted_ports
 
 MAX_SIDEKICKS = 10
 PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"

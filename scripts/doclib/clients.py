@@ -1,7 +1,7 @@
 """The table of what Rancher's clients can do here: why something cannot be done is what the definitions say."""
 
 from node.api.definitions import BY_ID
-from node.state.rules import LABELS_LATER
+from node.state.rules.configs import LABELS_LATER
 
 WORKS = "works"
 ROWS = (

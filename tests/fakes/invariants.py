@@ -8,13 +8,13 @@ import msgspec
 
 from node.model import ApiKey, Container, Password, PortBinding, State
 from node.state import Allocations, Indexes
-from node.state.accounts import PROVIDER
-from node.state.addresses import parse_subnet
 from node.state.history import EVENT_BYTES, MAX_EVENTS
 from node.state.indexes import indexes_of
 from node.state.launch_history import MAX_VERSIONS, versions_of
-from node.state.members import find_account
-from node.state.ports import HostPorts
+from node.state.resources.addresses import parse_subnet
+from node.state.resources.ports import HostPorts
+from node.state.tables.accounts import PROVIDER
+from node.state.tables.members import find_account
 
 
 def check_invariants(state: State) -> None:

@@ -9,7 +9,7 @@ from node.plan.leader.hosts import plan_hosts
 from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
 from node.plan.leader.rounds import ClusterView
-from node.plan.leader.services import plan_container, plan_service, plan_stacks
+from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
 
 
 def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[SingleCommand, ...]:

@@ -4,8 +4,8 @@ from random import Random
 
 from node.commands import AnyCommand, Batch, Proposal
 from node.model import Refused, Result, State
-from node.plan.leader.quota_usage import QuotaUsage
-from node.plan.leader.quotas import DEFAULT_QUOTAS, Quotas, fitting, why_over
+from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, Quotas, fitting, why_over
+from node.plan.leader.quotas.usage import QuotaUsage
 from node.plan.leader.rounds import ClusterView
 from node.state import apply_proposals
 from tests.fakes.planning import plan

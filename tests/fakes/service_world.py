@@ -14,8 +14,8 @@ from node.model import Container, ContainerStatus, Done, EngineTrouble, Host, Se
 from node.plan.engine_health import GRACE, answers
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply
-from node.state.drains import as_its_host_runs_it
-from node.state.secret_files import secrets_by_name, secrets_version
+from node.state.tables.drains import as_its_host_runs_it
+from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import done
 

@@ -19,7 +19,7 @@ from node.config import FEATURE_LEVEL
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, Done, Host, LaunchConfig, State
 from node.plan.leader.pull_tasks import pulls_of_host
 from node.state import apply
-from node.state.drains import as_its_host_runs_it
+from node.state.tables.drains import as_its_host_runs_it
 from protocol.ids import NodeId, new_node_id
 
 CLUSTER_ID = "c0" * 16

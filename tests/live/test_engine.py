@@ -17,14 +17,14 @@ from node.engine.dockerd import DockerEngine
 from node.model import HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
 from node.ports import Engine, EngineError, NetworkSpec
-from node.state.addresses import gateway_of
+from node.state.resources.addresses import gateway_of
 from scripts.lablib import Lab
 from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
 from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
 from tests.node.engine.streams_contract import read_log
-from tests.node.plan.leader.test_services import planned
+from tests.node.plan.leader.services.test_lifecycle import planned
 
 pytestmark = pytest.mark.live
 

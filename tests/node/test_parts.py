@@ -37,9 +37,9 @@ from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError
-from node.plan.leader.quota_usage import PIECE_ROWS
-from node.state.health import container_health
+from node.plan.leader.quotas.usage import PIECE_ROWS
 from node.state.secrets import keys_of
+from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
 from node.store.files import CorruptFileError
 from node.tasks.supervisor import PartName, Supervisor
@@ -76,8 +76,8 @@ from tests.node.host.test_names import METADATA, FakeServer
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
-from tests.node.state import test_health
-from tests.node.state.test_pull_tasks import ask as ask_pull
+from tests.node.state.tables import test_health
+from tests.node.state.tables.test_pull_tasks import ask as ask_pull
 
 STACK = CreateStack(uuid="stack", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop")
 

@@ -31,7 +31,7 @@ CLUSTER, GOSSIP, ENTRY = ("cluster",), ("gossip",), ("entry",)
 DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
 SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
-UPGRADES, RECOVERY = "node.plan.leader.upgrades", "node.plan.leader.recovery"
+UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
 
 BUGS: tuple[Bug, ...] = (
     # Elections.
@@ -258,7 +258,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "address freed before the container is gone",
-        "node.state.allocations",
+        "node.state.resources.allocations",
         "            self._hold_address(host_id, container.address, container)\n",
         "            if container.desired != 'removed':\n"
         "                self._hold_address(host_id, container.address, container)\n",
@@ -266,7 +266,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "port given twice",
-        "node.state.ports",
+        "node.state.resources.ports",
         "            return binds is None\n",
         "            return True\n",
         STATE,
@@ -354,7 +354,7 @@ BUGS: tuple[Bug, ...] = (
     Bug("certificate never renewed", "protocol.pki", "(end - begin) * 2 / 3", "(end - begin) * 2", ENTRY),
     Bug(
         "CA key sealed to a host that was removed",
-        "node.state.keys",
+        "node.state.tables.keys",
         "host.node == command.node and host.removed is None",
         "host.node == command.node",
         ENTRY,
@@ -398,28 +398,28 @@ BUGS: tuple[Bug, ...] = (
     # Who may do what.
     Bug(
         "ended session forgotten by the fastest clock",
-        "node.state.accounts",
+        "node.state.tables.accounts",
         "in txn.ended_sessions.items() if find_account(txn, row.account_id) is not None}",
         "in txn.ended_sessions.items() if row.ends > txn.at}",
         STATE,
     ),
     Bug(
         "sessions outlive a new password",
-        "node.state.accounts",
+        "node.state.tables.accounts",
         "    if not command.is_same:\n",
         "    if command.is_same:\n",
         STATE,
     ),
     Bug(
         "last administrator locked out",
-        "node.state.accounts",
+        "node.state.tables.accounts",
         'if row.kind != "admin" or txn.settings.get(PROVIDER) is None:',
         "if True:",
         STATE,
     ),
     Bug(
         "link into another environment",
-        "node.state.service_links",
+        "node.state.tables.service_links",
         "target is None or target.environment_id != row.environment_id or",
         "target is None or",
         STATE,
@@ -556,7 +556,7 @@ BUGS: tuple[Bug, ...] = (
     # Well-typed nonsense in the log.
     Bug(
         "account's number with thousands of digits",
-        "node.state.members",
+        "node.state.tables.members",
         'r"1a(0|[1-9][0-9]{0,18})\\Z"',
         'r"1a([0-9]+)\\Z"',
         LIMITS,
@@ -642,7 +642,7 @@ BUGS: tuple[Bug, ...] = (
     # Copies of a host.
     Bug(
         "copy of a host may follow any start",
-        "node.state.hosts",
+        "node.state.tables.hosts",
         'return row.start in ("", command.start, *command.known) or row.place == command.place',
         "return True",
         COPIES,
@@ -671,49 +671,49 @@ BUGS: tuple[Bug, ...] = (
     # Upgrades of services.
     Bug(
         "rollback leaves new containers that were stopped",
-        "node.plan.leader.upgrades",
+        "node.plan.leader.services.upgrades",
         """(not slot.runs_other and service.state != "rolling-back")""",
         "not slot.runs_other",
         STATE_AND_SERVICES,
     ),
     Bug(
         "rollback gives up at once and leaves the new containers",
-        "node.plan.leader.upgrades",
+        "node.plan.leader.services.upgrades",
         """        case "rolling-back" if _is_broken_as_before(plan, slots):\n""",
         """        case "rolling-back" if not (slots := []):\n""",
         ONLY_STATE,
     ),
     Bug(
         "old containers not kept for a rollback",
-        "node.plan.leader.upgrades",
+        "node.plan.leader.services.upgrades",
         """    if service.state == "rolling-back":\n        return removal(""",
         """    if True:\n        return removal(""",
         STATE_AND_SERVICES,
     ),
     Bug(
         "rollback keeps the new launch config",
-        "node.state.upgrades",
+        "node.state.tables.upgrades",
         "with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)",
         "moved",
         STATE_AND_SERVICES,
     ),
     Bug(
         "stack finished while one of its services is upgraded",
-        "node.state.upgrades",
+        "node.state.tables.upgrades",
         """command.move == "finishupgrade" and busy is not None""",
         "False",
         STATE_AND_SERVICES,
     ),
     Bug(
         "upgrade rolls back by itself after people have canceled it",
-        "node.state.upgrades",
+        "node.state.tables.upgrades",
         """row.state != "upgrading" or row.upgrade is None""",
         "row.upgrade is None",
         STATE_AND_SERVICES,
     ),
     Bug(
         "address given on while the old container still uses it",
-        "node.state.containers",
+        "node.state.tables.containers",
         "if not service.retain_ip or service.upgrade is None or service.upgrade.start_first:",
         "if service.upgrade is None:",
         STATE_AND_SERVICES,
@@ -727,7 +727,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "container leaves a dead host without its data",
-        "node.plan.leader.moving",
+        "node.plan.leader.services.moving",
         " or why_unit_stays(plan, row) is not None:",
         ":",
         STATE_AND_SERVICES,
@@ -806,35 +806,35 @@ BUGS: tuple[Bug, ...] = (
     # Placement and health.
     Bug(
         "placement ignores labels of hosts",
-        "node.plan.leader.placement_rules",
+        "node.plan.leader.placement.rules",
         "return HostLabels(texts, are_wanted)",
         "return None",
         STATE,
     ),
     Bug(
         "placement ignores neighbours",
-        "node.plan.leader.placement_rules",
+        "node.plan.leader.placement.rules",
         "missing -= self._texts_of(row)",
         "pass",
         STATE,
     ),
     Bug(
         "placement of a global service heeds its scale",
-        "node.plan.leader.global_services",
+        "node.plan.leader.services.global_services",
         "return len(hosts), counting",
         "return service.scale, counting",
         STATE_AND_SERVICES,
     ),
     Bug(
         "replacement of unhealthy containers ignores the strategy",
-        "node.plan.leader.recovery",
+        "node.plan.leader.services.recovery",
         "if _may_go(each, healthy)]",
         "]",
         STATE_AND_SERVICES,
     ),
     Bug(
         "replacement of containers that are still starting",
-        "node.plan.leader.recovery",
+        "node.plan.leader.services.recovery",
         'is_unhealthy = "unhealthy" in',
         'is_unhealthy = row.seen.health == "starting" or "unhealthy" in',
         STATE_AND_SERVICES,
@@ -891,7 +891,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "failed upgrade never rolls back by itself",
-        "node.plan.leader.failed_upgrades",
+        "node.plan.leader.services.failed_upgrades",
         "    if late:\n",
         "    if False:\n",
         SERVICES,
@@ -905,35 +905,35 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "container counts before it is healthy",
-        "node.plan.leader.service_steps",
+        "node.plan.leader.services.steps",
         'return container_health(row) in (None, "healthy")',
         "return True",
         SERVICES,
     ),
     Bug(
         "restart takes all containers in one batch",
-        "node.plan.leader.restarts",
+        "node.plan.leader.services.restarts",
         "waiting[: restart.batch_size]",
         "waiting",
         SERVICES,
     ),
     Bug(
         "restart goes on before the last batch serves",
-        "node.plan.leader.restarts",
+        "node.plan.leader.services.restarts",
         "if busy or kept.is_lacking:",
         "if kept.is_lacking:",
         SERVICES,
     ),
     Bug(
         "service shrinks before its successor serves",
-        "node.plan.leader.successions",
+        "node.plan.leader.services.successions",
         "if not is_ready or _shrinks(plan, going):",
         "if _shrinks(plan, going):",
         SERVICES,
     ),
     Bug(
         "successor grows before the old service has shrunk",
-        "node.plan.leader.successions",
+        "node.plan.leader.services.successions",
         "if new < final and old + new <= final:",
         "if new < final:",
         SERVICES,
@@ -947,7 +947,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "containers stay on a dead host",
-        "node.plan.leader.moving",
+        "node.plan.leader.services.moving",
         "if host.up else plan.is_lost(row)",
         "if host.up else False",
         SERVICES,
@@ -961,28 +961,28 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "rollback that waits names no way out",
-        "node.plan.leader.failed_upgrades",
+        "node.plan.leader.services.failed_upgrades",
         """    if service.state != "rolling-back":\n""",
         "    if True:\n",
         SERVICES,
     ),
     Bug(
         "upgrade ends a rollback that is on its way",
-        "node.state.upgrades",
+        "node.state.tables.upgrades",
         "    if rolls_back_well(row):\n",
         "    if False:\n",
         SERVICES,
     ),
     Bug(
         "rollback that is given up loses what serves",
-        "node.state.upgrades",
+        "node.state.tables.upgrades",
         "sorted(new if is_back else old,",
         "sorted(new,",
         SERVICES,
     ),
     Bug(
         "server that starts again on failure stays on a drained host",
-        "node.plan.leader.staying",
+        "node.plan.leader.placement.staying",
         "    if has_ended(row) or not (",
         "    if True or not (",
         SERVICES,
@@ -996,35 +996,35 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "container stays on a host that cannot start it",
-        "node.plan.leader.failing",
+        "node.plan.leader.services.failing",
         "return turn > 0 and turn & (turn - 1) == 0",
         "return False",
         SERVICES,
     ),
     Bug(
         "error of Docker kept from the service",
-        "node.plan.leader.service_steps",
+        "node.plan.leader.services.steps",
         "if row.seen.message and not _was_stopped(plan, row)]",
         "if False]",
         SERVICES,
     ),
     Bug(
         "drain moves all containers at once",
-        "node.plan.leader.migration",
+        "node.plan.leader.services.migration",
         "max(1, service.scale // SHARE) - len(moving))",
         "service.scale)",
         SERVICES,
     ),
     Bug(
         "host that returns gets no share",
-        "node.plan.leader.balancing",
+        "node.plan.leader.services.balancing",
         "STEADY_MS <= now - host.since < RECENT_MS",
         "False",
         SERVICES,
     ),
     Bug(
         "one observer decides on health",
-        "node.state.health",
+        "node.state.tables.health",
         "if 2 * (len(said) - up) > len(observers):",
         "if len(said) > up:",
         SERVICES,
@@ -1053,14 +1053,14 @@ BUGS: tuple[Bug, ...] = (
     # What compose files ask for.
     Bug(
         "service starts before its dependency",
-        "node.plan.leader.services",
+        "node.plan.leader.services.lifecycle",
         "    if waits is not None:\n",
         "    if False:\n",
         ONLY_STATE,
     ),
     Bug(
         "container placed away from its volume",
-        "node.plan.leader.volume_homes",
+        "node.plan.leader.placement.volume_homes",
         "return None if host.id in self.hosts else",
         "return None if self.hosts else",
         STATE_AND_SERVICES,
@@ -1068,21 +1068,21 @@ BUGS: tuple[Bug, ...] = (
     # Drained hosts.
     Bug(
         "drained container removed before its replacement runs",
-        "node.plan.leader.migration",
+        "node.plan.leader.services.migration",
         "return old if has_settled(plan, new) else None",
         "return old",
         STATE_AND_SERVICES,
     ),
     Bug(
         "drained host runs containers past its deadline",
-        "node.state.drains",
+        "node.state.tables.drains",
         'replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row',
         "replace(row)",
         STATE_AND_SERVICES,
     ),
     Bug(
         "reservations not checked",
-        "node.state.containers",
+        "node.state.tables.containers",
         "    _check_reservation(txn, host, launch, predecessors)\n",
         "",
         (*SERVICES, *STATE),
@@ -1105,14 +1105,14 @@ BUGS: tuple[Bug, ...] = (
     # Secrets in containers.
     Bug(
         "containers keep the old value of a secret",
-        "node.plan.leader.rotation",
+        "node.plan.leader.services.rotation",
         "    if not waiting:\n",
         "    if len(waiting) <= 1:\n",
         STATE_AND_SERVICES,
     ),
     Bug(
         "all containers restart at once for a secret",
-        "node.plan.leader.rotation",
+        "node.plan.leader.services.rotation",
         "outdated[(following or waiting[0]).id]",
         "sum(outdated.values(), [])",
         ONLY_STATE,
@@ -1120,7 +1120,7 @@ BUGS: tuple[Bug, ...] = (
     # Units.
     Bug(
         "sidekicks left when their container goes",
-        "node.state.containers",
+        "node.state.tables.containers",
         "    unit = txn.allocations.unit_of(row)\n",
         "    unit = (row,)\n",
         STATE_AND_SERVICES,
@@ -1134,7 +1134,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "scale counted with sidekicks",
-        "node.plan.leader.service_steps",
+        "node.plan.leader.services.steps",
         "found = {row.deployment_unit or row.uuid: row for",
         "found = {row.uuid: row for",
         STATE_AND_SERVICES,

@@ -9,7 +9,7 @@ from node.joining.admission import Renewal
 from node.peers.link import LinkDownError, RequestFailedError
 from node.plan.api_names import API_NAMES_LABEL
 from node.ports import Unavailable
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.pki import certificate_from_der, names_of, new_csr, new_key, node_id_of, role_of

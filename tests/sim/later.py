@@ -43,7 +43,7 @@ class PaintStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     id: int
     colour: str
 """,
-    "node.state.stacks": f"""
+    "node.state.tables.stacks": f"""
 from node.commands import PaintStack
 from node.state.handlers import HANDLERS
 

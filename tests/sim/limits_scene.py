@@ -16,7 +16,7 @@ from node.commands import AnyCommand, Batch, Proposal, SingleCommand, decode_pro
 from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, AuditEntry, Refused, State, WantedLink
 from node.plan.authorization import authorize_command
 from node.plan.host.spec import HOSTNAME_OVERRIDE
-from node.plan.leader.quotas import RESULT_BYTES
+from node.plan.leader.quotas.limits import RESULT_BYTES
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply_proposals
 from node.state.indexes import indexes_of

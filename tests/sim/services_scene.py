@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state.affinity import GLOBAL_LABEL
-from node.state.health import START_ONCE
+from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.tables.health import START_ONCE
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done
 from tests.sim.cluster import run_seeded

@@ -30,7 +30,7 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError
 from node.sealing import copy_key, draw_key
 from node.state import apply
-from node.state.health import ObserverRing, health_now, observing_hosts
+from node.state.tables.health import ObserverRing, health_now, observing_hosts
 from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import admit, done, grown, node_id, with_stack

@@ -13,7 +13,7 @@ from node.plan.host.logins import pull_login
 from node.plan.host.names import DOMAIN, MAX_LABEL, NameRenderer, is_preferred, render_names
 from node.state import apply_proposal, state_digest
 from node.state.clock import MAX_BACK_MS
-from node.state.drains import runs_nothing
+from node.state.tables.drains import runs_nothing
 from node.state.units import uses_of
 from protocol.ids import NodeId
 from tests.fakes.invariants import check_invariants

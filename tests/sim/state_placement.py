@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from node.commands import AddContainer, SetContainerDesired, SingleCommand
 from node.model import Container, Service, State
-from node.state.affinity import GLOBAL_LABEL, HOST_LABEL
+from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL
 
 EVERYWHERE = {GLOBAL_LABEL: "true"}
 ON_LABELLED = {HOST_LABEL: "a=b"}

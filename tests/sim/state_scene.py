@@ -48,7 +48,7 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import EngineError
 from node.state import apply_proposals, decode_state, encode_state, state_digest
 from node.state.indexes import Indexes
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from protocol.ids import NodeId
 from tests.sim.cluster import run_seeded
 from tests.sim.mangling import mangle

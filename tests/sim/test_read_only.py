@@ -7,7 +7,7 @@ import trio
 
 from node.commands import SetSetting
 from node.plan.host.troubles import WELL_AFTER
-from node.plan.leader.log_limit import LAST_RETRY
+from node.plan.leader.quotas.log_limit import LAST_RETRY
 from protocol.ids import NodeId
 from protocol.raft.voters import REPLACE_AFTER
 from tests.sim.cluster import Cluster, SimHost

@@ -24,8 +24,8 @@ from node.api.resources.output import link_named
 from node.api.resources.parse import ResourcePath, parse_body
 from node.auth.access import ANONYMOUS, Caller
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, State
-from node.state.audit import LOGIN, LOGOUT, MAX_TEXT, MAX_WORD
-from node.state.members import find_account
+from node.state.tables.audit import LOGIN, LOGOUT, MAX_TEXT, MAX_WORD
+from node.state.tables.members import find_account
 
 UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""

@@ -21,9 +21,9 @@ from node.commands import CreateOwnEnvironment, EndSession, SetPassword
 from node.model import Account, Password, RefusedError, SealedSecret, State
 from node.ports import Replica, Unavailable
 from node.sealing import seal_secret
-from node.state.accounts import MAX_LOGIN, PROVIDER
-from node.state.members import find_account, is_member
 from node.state.secrets import keys_of
+from node.state.tables.accounts import MAX_LOGIN, PROVIDER
+from node.state.tables.members import find_account, is_member
 
 MIN_PASSWORD_CHARS = 1
 MAX_PASSWORD_CHARS = 1024

@@ -16,7 +16,7 @@ from node.config import PlainHttp
 from node.model import Container, Host, JoinToken, Secret, State
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
-from node.plan.leader.quotas import QuotaAlarm
+from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import ConsensusView, MemberView, Replica
 from protocol.ids import NodeId
 

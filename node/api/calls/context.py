@@ -15,7 +15,7 @@ from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Request
 from node.auth.access import Caller, Credentials, decide
 from node.model import State
-from node.state.members import roles_in
+from node.state.tables.members import roles_in
 
 CHALLENGE = ("WWW-Authenticate", 'Basic realm="Enter API access key and secret key as username and password"')
 

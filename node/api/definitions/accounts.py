@@ -32,8 +32,8 @@ from node.commands import (
     UpdatePassword,
 )
 from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password, State
-from node.state.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER
-from node.state.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed
+from node.state.tables.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER
+from node.state.tables.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed
 
 _STATE = Literal["active", "inactive", "removed", "purged"]
 _ACTIVE = frozenset({"active"})

@@ -5,8 +5,8 @@ from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.definitions.common import account_of, find_in
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.model import AuditRow
-from node.state.audit import LOGIN
-from node.state.members import ACCOUNT_TYPE, find_account
+from node.state.tables.audit import LOGIN
+from node.state.tables.members import ACCOUNT_TYPE, find_account
 
 
 def _may_see(call: Call, row: AuditRow) -> bool:

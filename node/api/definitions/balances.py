@@ -7,10 +7,10 @@ from node.api.derived.index import Index
 from node.api.http_server.errors import ApiError
 from node.commands import MoveContainer
 from node.model import Container
-from node.plan.leader.balancing import Move, find_moves
 from node.plan.leader.builder import Steps
-from node.plan.leader.explaining import allocations_of
-from node.plan.leader.staying import AwaitedJobs, why_none_moves
+from node.plan.leader.placement.explaining import allocations_of
+from node.plan.leader.placement.staying import AwaitedJobs, why_none_moves
+from node.plan.leader.services.balancing import Move, find_moves
 
 
 def _moves(index: Index, environment_id: int, service_id: int | None) -> Steps[tuple[Move, ...]]:

@@ -36,9 +36,9 @@ from node.commands import AnyCommand, CreateContainer, RestartContainer, SetCont
 from node.model import Container, Host, Service
 from node.plan.engine_health import answers, tell_engine
 from node.plan.host.spec import render_labels
-from node.state.drains import as_its_host_runs_it, runs_nothing
-from node.state.health import container_health
-from node.state.published import mapping_text, wanted_ports
+from node.state.rules.published import mapping_text, wanted_ports
+from node.state.tables.drains import as_its_host_runs_it, runs_nothing
+from node.state.tables.health import container_health
 
 
 def _values(call: Call, row: Container) -> Values:

@@ -28,7 +28,7 @@ from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, tell_engine
 from node.plan.host.troubles import trouble_text
-from node.state.reservations import amounts_of, reserved_on
+from node.state.resources.reservations import amounts_of, reserved_on
 
 COMPUTE_TOTAL = 1_000_000
 """Rancher reports this for all hosts; it has no meaning."""

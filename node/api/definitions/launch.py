@@ -13,8 +13,8 @@ from node.api.definitions.definition import Definition, Field, Input, Values, de
 from node.api.http_server.errors import ApiError
 from node.model import HealthCheck, LaunchConfig, Sidekick
 from node.model.launch import CAPABILITIES
-from node.state.rules import check_labels
-from node.state.secret_files import MAX_MOUNTS
+from node.state.rules.configs import check_labels
+from node.state.tables.secret_files import MAX_MOUNTS
 
 _TEXTS = "array[string]"
 _SIDEKICKS = "only a service's containers share volumes or a network: make a service with sidekicks"

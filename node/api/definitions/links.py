@@ -24,7 +24,7 @@ from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import filter_rows
 from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
 from node.model import Service, ServiceLink, State, WantedLink
-from node.state.service_links import MAX_ENVIRONMENT_LINKS
+from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 
 SORTED_AT_ONCE = 8192
 """Ids of links that are sorted, or merged, between two pauses."""

@@ -10,7 +10,7 @@ from node.api.definitions.definition import Definition, Relationship, Values, de
 from node.api.http_server.errors import ApiError
 from node.commands import Member
 from node.model import ProjectMember
-from node.state.members import ACCOUNT_TYPE, roles_in
+from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 _TYPES = (
     "github_user", "github_org", "github_team", "rancher_id", "ldap_user", "ldap_group", "openldap_user",

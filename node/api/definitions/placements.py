@@ -5,7 +5,7 @@ from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.derived.index import Index
 from node.plan.leader.builder import Steps
-from node.plan.leader.explaining import MAX_EXPLAINED, Candidate, Explanation, Placed, explain
+from node.plan.leader.placement.explaining import MAX_EXPLAINED, Candidate, Explanation, Placed, explain
 
 
 def _explanation(index: Index, service_id: int) -> Steps[Explanation]:

@@ -10,8 +10,8 @@ from node.api.calls.ids import format_id
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
 from node.commands import SetPreference
 from node.model import ADMIN_ACCOUNT_ID
-from node.state.accounts import MAX_PREFERENCES
-from node.state.members import find_account
+from node.state.tables.accounts import MAX_PREFERENCES
+from node.state.tables.members import find_account
 
 NAME_CHARS = "a-zA-Z0-9._-"
 

@@ -41,7 +41,7 @@ from node.commands import (
     UpdateEnvironment,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
-from node.state.members import ACCOUNT_TYPE, roles_in
+from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 Follow = Callable[[Call, Environment], Iterable[Any]]
 

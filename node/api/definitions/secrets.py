@@ -25,9 +25,9 @@ from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Secret
 from node.ports import Unavailable
 from node.sealing import file_purpose
-from node.state.engine_rules import LAST_USER
-from node.state.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS, uses_of
+from node.state.rules.engine import LAST_USER
 from node.state.secrets import MAX_VALUE_BYTES
+from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS, uses_of
 
 NO_VALUE = "its value is lost, because the last host that could read it is gone: set it again"
 _MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4

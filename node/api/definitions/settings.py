@@ -9,8 +9,8 @@ from node.api.definitions.definition import Creation, Definition, Input, Values,
 from node.api.http_server.errors import ApiError
 from node.commands import SetSetting
 from node.plan import docker_access
-from node.plan.leader import quotas
-from node.state.accounts import ACCESS_MODE, PROVIDER, SECURITY
+from node.plan.leader.quotas import limits as quotas
+from node.state.tables.accounts import ACCESS_MODE, PROVIDER, SECURITY
 
 PLATFORMS = ("linux", "darwin", "windows")
 """Of rancher-compose, in the names of settings and in the paths of downloads."""

@@ -18,7 +18,7 @@ from node.api.http_server.turns import with_checkpoints
 from node.commands import CreateStack, StackService, UpdateService, UpgradeService, UpgradeStack
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described
 from node.model import Service, Stack, StackFiles
-from node.state.published import wanted_ports
+from node.state.rules.published import wanted_ports
 from node.state.units import launches_of
 
 MAX_SERVICES = 200

@@ -18,10 +18,10 @@ from node.api.http_server.turns import finish
 from node.commands import AnyCommand, CreateStack, UpgradeStack
 from node.compose.project import described
 from node.model import Refused, RefusedError, Service, State
-from node.plan.leader.explaining import allocations_of
-from node.plan.leader.scheduler import NoPlace, Scheduler
-from node.state.affinity import is_global
+from node.plan.leader.placement.explaining import allocations_of
+from node.plan.leader.placement.scheduler import NoPlace, Scheduler
 from node.state.apply import apply
+from node.state.rules.affinity import is_global
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
 _PLANNERS = trio.CapacityLimiter(1)

@@ -17,7 +17,7 @@ from node.auth import tickets
 from node.auth.access import Caller, still
 from node.model import Container, Host, State, Table
 from node.plan import docker_access
-from node.state.members import roles_in
+from node.state.tables.members import roles_in
 from node.state.units import uses_of
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from node.api.definitions.common import api_name
 from node.model import Container
-from node.state.engine_rules import DNS_LABEL, uses_names
-from node.state.health import START_ONCE, has_ended
+from node.state.rules.engine import DNS_LABEL, uses_names
+from node.state.tables.health import START_ONCE, has_ended
 
 _RUNNING = {"none": "creating", "pulling": "creating", "gone": "creating", "created": "starting"}
 

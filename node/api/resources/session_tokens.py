@@ -23,8 +23,8 @@ from node.auth import devices
 from node.auth.sessions import SESSION_MS
 from node.model import Account, State
 from node.ports import Unavailable
-from node.state.accounts import PROVIDER
-from node.state.members import find_account
+from node.state.tables.accounts import PROVIDER
+from node.state.tables.members import find_account
 
 Headers = tuple[tuple[str, str], ...]
 

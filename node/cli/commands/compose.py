@@ -26,7 +26,7 @@ from node.compose.keys import NO_BUILD
 from node.compose.syntax import render_yaml
 from node.compose.write import resolved
 from node.config import VERSION
-from node.state.rules import MAX_SCALE
+from node.state.rules.configs import MAX_SCALE
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -18,7 +18,7 @@ from node.cli.waiting import is_global
 from node.compose.diff import upgraded
 from node.compose.document import suggest
 from node.compose.project import Project
-from node.state.affinity import HOST_LABEL
+from node.state.rules.affinity import HOST_LABEL
 from node.state.units import launches_of
 
 Json = dict[str, Any]

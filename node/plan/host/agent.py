@@ -36,8 +36,8 @@ from node.plan.host.secret_files import HostSecrets
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import ContainerSpec, EngineContainer
-from node.state.drains import as_its_host_runs_it
-from node.state.health import starts_again
+from node.state.tables.drains import as_its_host_runs_it
+from node.state.tables.health import starts_again
 
 STEADY_MS = 30_000
 """After a run of this length, earlier quick exits no longer count."""

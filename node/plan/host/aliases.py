@@ -12,7 +12,7 @@ from typing import TypeVar
 from dns.frozenmap import Mutation
 from dns.zone import DEFAULT_DOMAIN, MAX_TARGETS, Aname, Record, is_name
 from node.model import ServiceLink
-from node.state.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS, lookup_name
+from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS, lookup_name
 
 PIECE = 1000
 """Rows read, or addresses and aliases rendered, between two pauses: a few milliseconds."""

@@ -11,7 +11,7 @@ import msgspec
 
 from node.model import Container
 from node.ports import USES_LABEL, ContainerSpec, EngineContainer
-from node.state.engine_rules import uses_names
+from node.state.rules.engine import uses_names
 from node.state.units import part_named, uses_of
 
 

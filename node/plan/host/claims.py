@@ -1,7 +1,7 @@
 """Who is a host, if two machines have the same data folder: at most one of them takes part in the cluster.
 
-The state has the last start of each host's node, and the place where that was (`node.state.hosts.may_follow`).  Here is
-what a node does with the replies to its claim.  docs/architecture.md, "Copies of a host", has the whole protocol.
+The state has the last start of each host's node, and the place where that was (`node.state.tables.hosts.may_follow`).
+Here is what a node does with the replies to its claim.  docs/architecture.md, "Copies of a host", has the protocol.
 """
 
 from collections.abc import Iterable

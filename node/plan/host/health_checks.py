@@ -14,7 +14,7 @@ import msgspec
 from node.commands import HealthVerdict
 from node.model import Container, HealthCheck, State, host_of_node
 from node.plan.host.names import address_of
-from node.state.health import ObserverRing, decide, health_now, observing_hosts
+from node.state.tables.health import ObserverRing, decide, health_now, observing_hosts
 from protocol.ids import NodeId
 
 FIRST_WAIT = 0.25

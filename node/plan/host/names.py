@@ -19,10 +19,10 @@ from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Record, 
 from node.model import Container, Host, Service, State
 from node.plan.host.aliases import PIECE, Groups, ServiceNames
 from node.plan.host.net_aliases import NetAliases, bare_alias
-from node.state.engine_rules import uses_names
-from node.state.health import container_health
+from node.state.rules.engine import uses_names
 from node.state.service_kinds import KINDS
 from node.state.service_states import STAGES
+from node.state.tables.health import container_health
 from protocol.ids import NodeId
 
 DOMAIN = DEFAULT_DOMAIN

@@ -6,7 +6,7 @@ without a valid WireGuard key is left out too, so that it cannot break the tunne
 
 from node.model import Host, State
 from node.plan.host.overlay_model import OverlayConfig, Peer, gateway_of
-from node.state.hosts import KEY_BYTES
+from node.state.tables.hosts import KEY_BYTES
 
 
 def render_overlay(state: State, host: Host, private_key: bytes, listen_address: str) -> OverlayConfig:

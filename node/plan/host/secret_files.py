@@ -9,7 +9,7 @@ from functools import cached_property
 import msgspec
 
 from node.model import Container, Host, Secret, SecretMount, State
-from node.state.secret_files import secrets_by_name, secrets_version
+from node.state.tables.secret_files import secrets_by_name, secrets_version
 
 
 @dataclass(frozen=True, slots=True)

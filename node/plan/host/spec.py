@@ -10,7 +10,7 @@ import msgspec
 from node.model import Container, LaunchConfig, State
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
-from node.state.engine_rules import MAX_HOSTNAME, uses_names
+from node.state.rules.engine import MAX_HOSTNAME, uses_names
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 
 OVERLAY_NETWORK = "corral"

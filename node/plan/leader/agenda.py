@@ -10,7 +10,7 @@ from itertools import islice
 import msgspec
 
 from node.plan.host.agent_steps import LAST_RETRY_MS, backoff_ms
-from node.plan.leader.service_steps import Awaits
+from node.plan.leader.services.steps import Awaits
 
 
 class Tries:

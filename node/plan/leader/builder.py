@@ -9,8 +9,8 @@ import msgspec
 
 from node.commands import Placement, SingleCommand, encode_command
 from node.model import Container, Service, State
-from node.plan.leader.scheduler import Scheduler
-from node.plan.leader.staying import AwaitedJobs
+from node.plan.leader.placement.scheduler import Scheduler
+from node.plan.leader.placement.staying import AwaitedJobs
 from node.state import Allocations
 from node.state.indexes import Named
 from protocol.ids import NodeId

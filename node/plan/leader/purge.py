@@ -5,9 +5,9 @@ from collections import Counter
 from node.commands import PurgeRows
 from node.model import State
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.state.purge import ended_at
 from node.state.references import CHILDREN_FIRST, referred_to
-from node.state.service_links import MAX_ENVIRONMENT_LINKS
+from node.state.tables.purge import ended_at
+from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 
 SHOWN_MS = 300_000
 """How long a row stays visible after its end."""

@@ -16,16 +16,16 @@ from node.commands import FinishStackRemoval, SingleCommand
 from node.model import Container, Host, Row, Service, State
 from node.plan.engine_health import is_given_up
 from node.plan.leader.agenda import Agenda, Outcome, Tries
-from node.plan.leader.balancing import plan_balance
 from node.plan.leader.builder import Failure, MoveBudget, PlanBuilder, Steps, finish
 from node.plan.leader.hosts import plan_hosts
-from node.plan.leader.placement_rules import needs_neighbours
+from node.plan.leader.placement.rules import needs_neighbours
 from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
-from node.plan.leader.services import plan_container, plan_service, plan_stacks
+from node.plan.leader.services.balancing import plan_balance
+from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
 from node.state import Allocations
-from node.state.affinity import is_global
-from node.state.reservations import amounts_of
+from node.state.resources.reservations import amounts_of
+from node.state.rules.affinity import is_global
 from node.state.units import launches_of
 from protocol.ids import NodeId
 

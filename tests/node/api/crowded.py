@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, PortBinding, ServiceLink, State, Table
-from node.state.rules import MAX_PORTS, MAX_SCALE
-from node.state.service_links import MAX_LINKS
+from node.state.rules.configs import MAX_PORTS, MAX_SCALE
+from node.state.tables.service_links import MAX_LINKS
 
 COUNTS: Mapping[Table, int] = {
     "containers": 50_000,

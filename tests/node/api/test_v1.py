@@ -10,7 +10,7 @@ import trio
 from node.api.http_server.errors import ApiError
 from node.commands import CreateStack, SetSetting, UpdateStack
 from node.model import Host
-from node.plan.leader.quotas import SETTING
+from node.plan.leader.quotas.limits import SETTING
 from node.ports import MemberView, Unavailable
 from protocol.ids import NodeId
 from tests.fakes.replica import ME, START, FakeReplica

@@ -13,7 +13,7 @@ from node.api.definitions.definition import Definition
 from node.auth.sessions import issue_session
 from node.commands import CreateAccount, CreateEnvironment, Member, RecordAudit, SetMembers
 from node.model import MemberRole
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import give_key
 from tests.node.api.client import Client, make_service

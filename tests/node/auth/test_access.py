@@ -11,7 +11,7 @@ from node.auth.access import ANONYMOUS, Caller, Credentials, decide, still
 from node.auth.keys import ApiKeySecret, new_api_key
 from node.auth.sessions import issue_session
 from node.model import ApiKey, State
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from tests.fakes.replica import START, FakeReplica
 from tests.fakes.states import done
 

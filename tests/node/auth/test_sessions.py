@@ -10,7 +10,7 @@ from hypothesis import given, strategies as st
 from node import commands as c
 from node.auth.sessions import MAX_AHEAD_MS, SESSION_MS, Session, account_of, issue_session, read_session
 from node.model import State
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from tests.fakes.states import done, found
 
 KEYS = (bytes(32), b"1" * 32)

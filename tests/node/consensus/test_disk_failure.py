@@ -10,7 +10,7 @@ from node.commands import CreateStack, RemoveStack, ReportHost
 from node.consensus.disk_failure import FIRST_RETRY, LAST_RETRY, STEADY, DiskFailure
 from node.consensus.driver import Consensus
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError
-from node.plan.leader.log_limit import LAST_RETRY as LAST_SNAPSHOT_RETRY
+from node.plan.leader.quotas.log_limit import LAST_RETRY as LAST_SNAPSHOT_RETRY
 from node.ports import Unavailable
 from node.tasks.supervisor import FIRST_WAIT
 from protocol.ids import Index, Term

@@ -12,8 +12,8 @@ from node.consensus.driver import Consensus
 from node.consensus.proposals import decode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, Refused, RefusedError, Result, State
 from node.peers.link import PeerCaller
-from node.plan.leader.quota_growth import ESTIMATES
-from node.plan.leader.quota_usage import Growth
+from node.plan.leader.quotas.growth import ESTIMATES
+from node.plan.leader.quotas.usage import Growth
 from node.state import FAULTY
 from node.state.handlers import HANDLERS, Handler
 from node.state.txn import Txn

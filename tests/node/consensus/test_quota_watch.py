@@ -7,7 +7,7 @@ import trio.testing
 from node.commands import CreateContainer, CreateStack, UpdateStack
 from node.consensus.quota_watch import COUNT_AFTER, QuotaWatch
 from node.model import State
-from node.plan.leader.quota_usage import PIECE_ROWS, QuotaUsage
+from node.plan.leader.quotas.usage import PIECE_ROWS, QuotaUsage
 from node.state import apply
 from tests.fakes.consensus import leading_alone
 from tests.fakes.states import done, grown, launch, with_stack

@@ -12,7 +12,7 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import CATCH_UP_TIMEOUT, CATCH_UP_WITH_LEADER, Agent
 from tests.fakes.states import grown, node_id, with_service, with_stack
 from tests.node.host.test_image_puller import Replica
-from tests.node.plan.leader.test_services import planned
+from tests.node.plan.leader.services.test_lifecycle import planned
 
 
 class Returning(Replica):

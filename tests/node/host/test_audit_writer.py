@@ -20,7 +20,7 @@ from node.host.audit_writer import (
     Backlog,
 )
 from node.model import AuditEntry, AuditRow, Done
-from node.state.audit import MAX_TEXT, MAX_WORD
+from node.state.tables.audit import MAX_TEXT, MAX_WORD
 from node.tasks.supervisor import Supervisor
 from tests.fakes.replica import ME, START, FakeReplica
 

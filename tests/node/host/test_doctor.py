@@ -23,7 +23,7 @@ from node.joining.probes import ProbeListener, ProbeService
 from node.model import State
 from node.peers.link import LinkDownError, PeerCaller
 from node.plan.host.overlay_model import OverlayReport, PeerReport
-from node.plan.leader.quotas import SETTING
+from node.plan.leader.quotas.limits import SETTING
 from node.ports import MemberView
 from node.store.identity import Identity
 from protocol.errors import DecodeError

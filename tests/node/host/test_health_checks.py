@@ -11,11 +11,11 @@ from trio.testing import MockClock
 from node.consensus.driver import Consensus
 from node.host.health_checks import COMPARE_EVERY, MAX_AT_ONCE, HealthChecks, check_health
 from node.model import HealthCheck
-from node.state.health import container_health
+from node.state.tables.health import container_health
 from tests.fakes.states import node_id
 from tests.node.host.test_agent import until
 from tests.node.host.test_image_puller import Replica
-from tests.node.state.test_health import checked, observers
+from tests.node.state.tables.test_health import checked, observers
 
 
 @asynccontextmanager

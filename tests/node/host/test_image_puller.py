@@ -18,7 +18,7 @@ from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG
 from node.ports import Login
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, node_id
-from tests.node.state.test_pull_tasks import ask
+from tests.node.state.tables.test_pull_tasks import ask
 
 MINUTE = 60.0
 

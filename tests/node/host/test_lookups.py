@@ -21,7 +21,7 @@ from tests.dns.questions import addresses_in, ask
 from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
-from tests.node.plan.leader.test_services import settled, shop
+from tests.node.plan.leader.services.test_lifecycle import settled, shop
 
 
 @dataclass(eq=False)

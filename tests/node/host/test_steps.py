@@ -23,8 +23,8 @@ from node.host.usage import Usages
 from node.model import AuditRow, HostPull, PullTask, State
 from node.plan.host.machine import encode_usage
 from node.state import DIGEST_FORMAT, state_digest
-from node.state.audit import MAX_ROWS, MAX_TEXT
-from node.state.pull_tasks import MAX_PULLS
+from node.state.tables.audit import MAX_ROWS, MAX_TEXT
+from node.state.tables.pull_tasks import MAX_PULLS
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.raft.messages import make_config

@@ -15,8 +15,8 @@ from node.state import decode_state, encode_state, state_digest
 from node.state.codec import PER_PIECE
 from node.state.recent import join_results, split_results
 from tests.fakes.states import done, found, grown, with_stack
-from tests.node.state.test_containers import filled, standalone
-from tests.node.state.test_registries import kept
+from tests.node.state.tables.test_containers import filled, standalone
+from tests.node.state.tables.test_registries import kept
 
 
 def test_state_reads_back_as_it_was_written() -> None:

@@ -20,10 +20,10 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.model import Done, Environment, RefusedError, ServiceLink, State
-from node.plan.leader.filters import MAX_ON_HOST
+from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.state import Indexes, apply_proposals, rehearse
 from node.state.indexes import indexes_of
-from node.state.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
+from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
 from tests.fakes.consensus import leading_alone
 from tests.fakes.crowds import STEP, full_cluster
 from tests.fakes.invariants import check_indexes

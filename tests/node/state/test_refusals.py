@@ -10,7 +10,7 @@ import pytest
 
 from node.commands import CreateApiKey, CreatePassword, Proposal, SingleCommand
 from node.model import ADMIN_ACCOUNT_ID, MAX_MESSAGE, Done, Refused, RefusedError
-from node.plan.leader.quotas import RESULT_BYTES
+from node.plan.leader.quotas.limits import RESULT_BYTES
 from node.state import apply, apply_proposal
 from node.state.recent import join_results
 from protocol.messages import MAX_PROPOSAL
@@ -55,7 +55,7 @@ def test_short_refusal_stays_as_it_is() -> None:
     assert RefusedError("Conflict", text).refused.message == text
 
 
-@pytest.mark.parametrize("path", sorted(Path("node/state").glob("*.py")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", sorted(Path("node/state").rglob("*.py")), ids=lambda path: path.stem)
 def test_no_result_depends_on_which_characters_an_interpreter_knows(path: Path) -> None:
     """Hosts may run several releases of Python: each has another Unicode, and `repr` escapes what it does not know."""
     assert re.findall(r"![rs]\}|\brepr\(|\.is(?:printable|alpha|alnum)\(|\\w", path.read_text()) == []

@@ -14,7 +14,7 @@ from node.commands import (
 )
 from node.model import State
 from tests.fakes.states import admit, carried_out, done, grown, with_service, with_stack
-from tests.node.state.test_containers import filled
+from tests.node.state.tables.test_containers import filled
 
 
 def test_service_notes_when_its_state_changes_and_nothing_else() -> None:

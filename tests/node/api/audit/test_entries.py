@@ -8,7 +8,7 @@ import pytest
 
 from node.commands import RecordAudit
 from node.model import AuditEntry
-from node.state.audit import MAX_TEXT
+from node.state.tables.audit import MAX_TEXT
 from tests.fakes.replica import ME, FakeReplica
 from tests.node.api.client import Client, make_service, make_stack
 from tests.node.api.definitions.test_accounts import enabled, logged_in, member

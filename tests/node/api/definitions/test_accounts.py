@@ -7,7 +7,7 @@ import pytest
 
 from node.api.http_server.messages import Request, Response
 from node.api.v1 import Api
-from node.state.accounts import PROVIDER
+from node.state.tables.accounts import PROVIDER
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client
 from tests.node.api.resources.test_methods import admit

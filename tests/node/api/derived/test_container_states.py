@@ -7,7 +7,7 @@ import pytest
 
 from node.api.derived.container_states import container_message, container_state
 from node.model import Container, ContainerStatus, LaunchConfig
-from node.state.engine_rules import DNS_LABEL
+from node.state.rules.engine import DNS_LABEL
 
 PLACED = Container(
     id=1, uuid="u", created=0, environment_id=5, name="c", launch=LaunchConfig(image_uuid="docker:x"), host_id=1

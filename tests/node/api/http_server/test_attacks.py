@@ -17,7 +17,7 @@ from node.auth import tickets
 from node.auth.keys import secret_matches
 from node.auth.ring import ClusterKeys, derive_keys
 from node.auth.sessions import SESSION_MS, issue_session
-from node.state.members import find_account
+from node.state.tables.members import find_account
 from protocol.seal import Keyring
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import KEYS, Client

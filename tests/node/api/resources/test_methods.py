@@ -13,7 +13,7 @@ from node.commands import (
     SetServiceState,
 )
 from node.model import ContainerStatus, HostFacts, PortBinding
-from node.state.published import wanted_ports
+from node.state.rules.published import wanted_ports
 from protocol.ids import NodeId
 from tests.fakes.replica import START, FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack

@@ -48,9 +48,9 @@ from node.plan.host.spec import HEALTHCHECK_LABEL, render_spec
 from node.plan.leader.builder import MAX_MESSAGE
 from node.ports import EngineContainer
 from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
-from tests.node.plan.leader.test_services import planned, settled, shop
-from tests.node.state.test_containers import standalone
-from tests.node.state.test_registries import kept
+from tests.node.plan.leader.services.test_lifecycle import planned, settled, shop
+from tests.node.state.tables.test_containers import standalone
+from tests.node.state.tables.test_registries import kept
 
 NOW = 1_000_000
 FRESH = AgentMemory()

@@ -8,10 +8,10 @@ import pytest
 from node.commands import ReportHealth, SetContainerDesired
 from node.model import HealthCheck, State
 from node.plan.host.health_checks import FIRST_WAIT, Run, Schedule, begin
-from node.state.health import container_health, health_now
-from node.state.health_rules import judge_status, read_request_line
+from node.state.rules.health_checks import judge_status, read_request_line
+from node.state.tables.health import container_health, health_now
 from tests.fakes.states import done, node_id
-from tests.node.state.test_health import checked, judged, observers
+from tests.node.state.tables.test_health import checked, judged, observers
 
 CHECK = HealthCheck(port=80, healthy_threshold=2, unhealthy_threshold=3)
 

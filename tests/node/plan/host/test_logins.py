@@ -9,7 +9,7 @@ from node.commands import CreateRegistry, CreateRegistryCredential, UpdateRegist
 from node.model import DEFAULT_ENVIRONMENT_ID, SealedSecret, State
 from node.plan.host.logins import SealedLogin, explain_pull, find_login, how_to_log_in
 from tests.fakes.states import done
-from tests.node.state.test_registries import kept
+from tests.node.state.tables.test_registries import kept
 
 DEV = DEFAULT_ENVIRONMENT_ID
 IMAGE = "quay.io/shop/web:1"

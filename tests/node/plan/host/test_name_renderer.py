@@ -12,7 +12,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, Host,
 from node.plan.host import aliases
 from node.plan.host.names import NameRenderer, NameTable, render_names
 from node.plan.leader.builder import Steps
-from node.state.service_links import MAX_LINKS
+from node.state.tables.service_links import MAX_LINKS
 from protocol.ids import NodeId
 from tests.fakes.crowds import STEP, timed
 from tests.fakes.states import found, launch, node_id

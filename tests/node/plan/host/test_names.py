@@ -28,9 +28,9 @@ from node.plan.host.names import NameRenderer, NameTable, bridge_clients, render
 from node.plan.host.spec import render_spec
 from node.state.service_kinds import NO_LAUNCH
 from tests.fakes.states import admit, carried_out, done, grown, launch, node_id, with_service, with_stack
-from tests.node.plan.leader.test_services import planned, settled, shop
-from tests.node.state.test_containers import standalone
-from tests.node.state.test_health import checked, judged
+from tests.node.plan.leader.services.test_lifecycle import planned, settled, shop
+from tests.node.state.tables.test_containers import standalone
+from tests.node.state.tables.test_health import checked, judged
 
 
 def rendered(state: State, *, environment: int = 5, dead: tuple[int, ...] = (), local: int = 1) -> NameTable:

@@ -8,7 +8,7 @@ from node.commands import RemoveService, SetServiceLinks, UpdateService, UpdateS
 from node.model import ContainerStatus, Sidekick, State, WantedLink
 from node.plan.host.names import NameRenderer, render_names
 from tests.fakes.states import done, launch, with_service, with_stack
-from tests.node.plan.leader.test_services import report, settled, shop
+from tests.node.plan.leader.services.test_lifecycle import report, settled, shop
 
 
 class Asker:

@@ -16,7 +16,7 @@ from node.ports import EngineError, SecretFiles
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
 from tests.node.host.test_join_secrets import private_of
-from tests.node.plan.leader.test_rotation import LAUNCH, sealed, with_secret
+from tests.node.plan.leader.services.test_rotation import LAUNCH, sealed, with_secret
 
 
 def placed(host: int = 1, policy: str | None = None) -> State:

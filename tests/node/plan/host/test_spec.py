@@ -3,8 +3,8 @@
 from node.commands import UpdateStack
 from node.plan.host.spec import render_spec
 from tests.fakes.states import CLUSTER_ID, done, grown, launch, with_service, with_stack
-from tests.node.plan.leader.test_services import planned, settled, shop
-from tests.node.state.test_containers import standalone
+from tests.node.plan.leader.services.test_lifecycle import planned, settled, shop
+from tests.node.state.tables.test_containers import standalone
 
 
 def test_service_container_carries_ranchers_labels_and_the_clusters() -> None:

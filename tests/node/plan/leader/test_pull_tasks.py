@@ -9,7 +9,7 @@ from node.plan.leader.purge import SHOWN_MS
 from node.plan.leader.rounds import ClusterView
 from tests.fakes.planning import plan
 from tests.fakes.states import done, grown, node_id
-from tests.node.state.test_pull_tasks import ask, statuses
+from tests.node.state.tables.test_pull_tasks import ask, statuses
 
 
 def planned(state: State, now: int = 1001) -> tuple[AnyCommand, ...]:

@@ -11,7 +11,7 @@ from node.plan.leader.rounds import ClusterView
 from tests.fakes.crowds import crowd, make_service
 from tests.fakes.planning import plan
 from tests.fakes.states import done, grown
-from tests.node.plan.leader.test_services import NOW, settled, shop
+from tests.node.plan.leader.services.test_lifecycle import NOW, settled, shop
 
 
 def test_removed_rows_go_after_five_minutes_and_what_they_refer_to_after_them() -> None:

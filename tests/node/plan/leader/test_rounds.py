@@ -27,13 +27,13 @@ from node.consensus.output_order import APPLY_BYTES_PER_STEP
 from node.model import Drain, State
 from node.plan.leader import rounds
 from node.plan.leader.rounds import ClusterView, Planner
-from node.plan.leader.services import CANNOT_PLAN
+from node.plan.leader.services.lifecycle import CANNOT_PLAN
 from node.state import Allocations, apply
-from node.state.rules import MAX_PORTS
+from node.state.rules.configs import MAX_PORTS
 from tests.fakes.invariants import contents
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
-from tests.node.plan.leader.test_services import NOW, commands_of_a_day, live, settled, shop
+from tests.node.plan.leader.services.test_lifecycle import NOW, commands_of_a_day, live, settled, shop
 
 ROUNDS = 300
 

@@ -16,12 +16,12 @@ from node.plan.leader.builder import Steps
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import EVERYTHING_EVERY_MS, ClusterView, Planner, Round
 from node.ports import EngineContainer
-from node.state.rules import MAX_PORTS, MAX_SCALE
+from node.state.rules.configs import MAX_PORTS, MAX_SCALE
 from protocol.raft.messages import Config, make_config
 from tests.fakes.crowds import HOSTS, STEP, crowd, full_cluster, make_alone, make_service, timed
 from tests.fakes.states import launch, node_id
 from tests.node.plan.host.test_agent import make
-from tests.node.plan.leader.test_services import NOW
+from tests.node.plan.leader.services.test_lifecycle import NOW
 
 MOST_PORTS = launch(ports=tuple(map(str, range(1, MAX_PORTS + 1))))
 ALIVE = ClusterView()

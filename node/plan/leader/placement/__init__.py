@@ -1,0 +1,1 @@
+"""On which host a container runs, and why."""

@@ -1,0 +1,304 @@
+"""What a container needs of its host: each filter says which hosts it excludes, why, and what to do about it.
+
+A filter is a value: containers with equal filters fit on the same hosts and get the same refusal.  A host that is
+excluded stays excluded while more containers are placed.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import ClassVar
+
+from node.model import Host, LaunchConfig, PortBinding
+from node.plan.engine_health import answers
+from node.state import Allocations
+from node.state.resources.addresses import parse_subnet
+from node.state.resources.ports import (
+    ANY_ADDRESS,
+    FIRST_CHOSEN_PORT,
+    LAST_PORT,
+    HostPorts,
+    count_free,
+    lowest_port,
+    port_bit,
+)
+from node.state.resources.reservations import NOTHING, Amounts, amounts_of, reserved_by, reserved_on
+from node.state.rules.published import (
+    HOW_TO_SERVE_NAMES,
+    PortSpec,
+    has_address,
+    meets_names,
+    own_ports,
+    port_text,
+    wanted_ports,
+)
+from node.state.units import join_ports
+
+MAX_ON_HOST = 4096
+"""Containers of one host.  When the host is removed they all are, in one step of every daemon."""
+MAX_NAME = 64
+"""Characters of a name in a message that names several."""
+
+
+def brief(name: str) -> str:
+    """Return a name, shortened if it is long."""
+    return name if len(name) <= MAX_NAME else f"{name[: MAX_NAME - 1]}…"
+
+
+@dataclass(frozen=True)
+class Filter:
+    """Hosts that are excluded for the same reason are counted together."""
+
+    remedy: ClassVar[str]
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        """Return why `host` cannot have the container, None if it can."""
+        raise NotImplementedError
+
+    def detail(self, allocations: Allocations, host: Host) -> str:
+        """Return the name of an excluded host, with details."""
+        return brief(host.name)
+
+
+@dataclass(frozen=True)
+class RequestedHost(Filter):
+    """The launch config names the host."""
+
+    remedy = "request another host"
+    host_id: int
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return None if host.id == self.host_id else f"not the requested host 1h{self.host_id}"
+
+
+@dataclass(frozen=True)
+class Active(Filter):
+    """The host takes new containers."""
+
+    remedy = "activate it"
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return None if host.state == "active" else "drained" if host.drain else host.state
+
+
+@dataclass(frozen=True)
+class Up(Filter):
+    """The host answers."""
+
+    remedy = "bring it back"
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return None if host.up else "down"
+
+
+@dataclass(frozen=True)
+class WorkingEngine(Filter):
+    """The host's Docker answers, and can publish ports if the container has some."""
+
+    remedy = "repair Docker there: see `node host ls`"
+    publishes: bool
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        if not answers(host):
+            return "without a working Docker"
+        return "without Docker's firewall rules" if self.publishes and host.engine_trouble else None
+
+
+@dataclass(frozen=True)
+class Room(Filter):
+    """The host has no more containers than one may have."""
+
+    remedy = "remove containers or add a host"
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return (
+            None
+            if len(allocations.rows_on_host.get(host.id, ())) < MAX_ON_HOST
+            else f"at the most of {MAX_ON_HOST} containers"
+        )
+
+
+@dataclass(frozen=True)
+class Unreserved(Filter):
+    """The host has as much memory and as many processors as all its containers reserve, with the new ones."""
+
+    remedy = "reserve less, remove containers or add a host"
+    amounts: Amounts
+    replaced: str | None = None
+    """The unit whose place the new one takes: it does not count."""
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        lacks = self._lacks(allocations, host)
+        return None if lacks is None else f"without {lacks[0]}"
+
+    def detail(self, allocations: Allocations, host: Host) -> str:
+        lacks = self._lacks(allocations, host)
+        return brief(host.name) if lacks is None else f"{brief(host.name)}: {lacks[1]}"
+
+    def _lacks(self, allocations: Allocations, host: Host) -> tuple[str, str] | None:
+        """Return what the host lacks, and how much of it is reserved."""
+        rows = allocations.rows_on_host.get(host.id, {}).values()
+        has, held = amounts_of(host), reserved_on(row for row in rows if row.deployment_unit != self.replaced)
+        if self.amounts.memory and held.memory + self.amounts.memory > has.memory:
+            told = f"{memory_text(held.memory)} of {memory_text(has.memory)} reserved"
+            return f"{memory_text(self.amounts.memory)} of unreserved memory", told
+        if self.amounts.milli_cpu and held.milli_cpu + self.amounts.milli_cpu > has.milli_cpu:
+            told = f"{cpu_text(held.milli_cpu)} of {cpu_text(has.milli_cpu)} reserved"
+            return f"{cpu_text(self.amounts.milli_cpu)} unreserved CPUs", told
+        return None
+
+
+def memory_text(size: int) -> str:
+    """Return an amount of memory as people say it."""
+    return f"{size / 2**30:.1f} GiB" if size >= 2**30 else f"{size / 2**20:.0f} MiB"
+
+
+def cpu_text(milli_cpu: int) -> str:
+    """Return a number of processors without trailing zeros."""
+    return f"{milli_cpu / 1000:g}"
+
+
+@dataclass(frozen=True)
+class HasAddress(Filter):
+    """A port is published on one address, which the host has."""
+
+    remedy = "publish the port on an address of a host, or on all"
+    bind: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return None if has_address(host, self.bind) else f"without the address {self.bind}"
+
+
+@dataclass(frozen=True)
+class FreePorts(Filter):
+    """Each requested public port is free, and enough ports are free where the scheduler chooses."""
+
+    remedy = "free the port or add a host"
+    texts: tuple[str, ...]
+    specs: tuple[PortSpec, ...] = field(compare=False)
+    named: HostPorts = field(compare=False)
+    """Ports that may be published if requested, but are never chosen: services will need them."""
+
+    @cached_property
+    def _given(self) -> HostPorts:
+        given = HostPorts()
+        for spec in self.specs:
+            if spec.public is not None:
+                given.add(spec.protocol, spec.public, spec.bind, 0)
+        return given
+
+    @cached_property
+    def _to_choose(self) -> Counter[str]:
+        return Counter(spec.protocol for spec in self.specs if spec.public is None)
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        held, own = allocations.ports.get(host.id, _NO_PORTS), own_ports(host)
+        if (spec := self._conflict(held, own)) is not None:
+            user = own.get((spec.protocol, spec.public or 0))
+            return f"port {port_text(spec)} {f'in use as {user} of Corral' if user else 'taken'}"
+        are_plenty = all(
+            count_free(self._used(held, host, protocol, "")) >= count for protocol, count in self._to_choose.items()
+        )
+        if not are_plenty and self.bind(allocations, host) is None:
+            return f"ports {FIRST_CHOSEN_PORT} to {LAST_PORT} all taken"
+        return None
+
+    def _conflict(self, held: HostPorts, own: Mapping[tuple[str, int], str]) -> PortSpec | None:
+        """Return the first port that is not free."""
+        if not held.meets(self._given) and not any(self._given.has(*key) for key in own):
+            return None
+        for spec in self.specs:
+            if spec.public is not None and (
+                (spec.protocol, spec.public) in own or not held.is_free(spec.protocol, spec.public, spec.bind)
+            ):
+                return spec
+        return None
+
+    def detail(self, allocations: Allocations, host: Host) -> str:
+        """Name the container that has the port."""
+        held = allocations.ports.get(host.id, _NO_PORTS)
+        spec = self._conflict(held, own_ports(host))
+        holder = None if spec is None else held.holder(spec.protocol, spec.public or 0, spec.bind)
+        row = None if holder is None else allocations.rows_on_host[host.id].get(holder)
+        return brief(host.name) if row is None else f"{brief(row.title)} on {brief(host.name)}"
+
+    def bind(self, allocations: Allocations, host: Host) -> tuple[PortBinding, ...] | None:
+        """Return the public side of each port, chosen from FIRST_CHOSEN_PORT up; None if there are not enough free
+        ones."""
+        held, chosen = allocations.ports.get(host.id, _NO_PORTS), HostPorts()
+        used: dict[tuple[str, str], int] = {}
+        bound: list[PortBinding] = []
+        for spec in self.specs:
+            public, place = spec.public, (spec.protocol, spec.bind)
+            if public is None:
+                if place not in used:
+                    used[place] = self._used(held, host, *place)
+                public = lowest_port(used[place] | chosen.used(*place))
+                if public is None:
+                    return None
+                chosen.add(spec.protocol, public, spec.bind, 0)
+            bound.append(PortBinding(public=public, private=spec.private, protocol=spec.protocol, bind=spec.bind))
+        return tuple(bound)
+
+    def _used(self, held: HostPorts, host: Host, protocol: str, bind: str) -> int:
+        """Return the ports that are not free, as bits."""
+        used = held.used(protocol, bind) | self._given.used(protocol, bind) | self.named.used(protocol, bind)
+        for own_protocol, public in own_ports(host):
+            if own_protocol == protocol:
+                used |= port_bit(public)
+        return used
+
+
+_NO_PORTS = HostPorts()
+
+
+@dataclass(frozen=True)
+class NotNames(Filter):
+    """No public port takes the port of the DNS server, which has it on one address of every host."""
+
+    remedy = HOW_TO_SERVE_NAMES
+    taken: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return f"port {self.taken} in use as the DNS server of Corral"
+
+
+@dataclass(frozen=True)
+class FreeAddress(Filter):
+    """The host's overlay subnet has a free address for each container of the unit."""
+
+    remedy = "remove stopped containers or add a host"
+    count: int = 1
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        used = len(allocations.addresses.get(host.id, ()))
+        return "full" if used + self.count > parse_subnet(host.subnet).places else None
+
+    def detail(self, allocations: Allocations, host: Host) -> str:
+        holders = allocations.addresses.get(host.id, {}).values()
+        stopped = sum(holder.desired == "stopped" for holder in holders)
+        places = parse_subnet(host.subnet).places
+        return f"subnet of {brief(host.name)}: {len(holders)} of {places} used, {stopped} by stopped containers"
+
+
+def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostPorts]) -> tuple[Filter, ...]:
+    """Return what a container and its sidekicks need, in the order in which a refusal names it.
+
+    `named_ports` returns the public ports of the environment's services, which are not chosen for anything else.
+    """
+    joined = join_ports(launches)
+    specs = wanted_ports(joined)
+    filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), Room()]
+    if (amounts := reserved_by(launches)) != NOTHING:
+        filters.append(Unreserved(amounts))
+    requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
+    filters[:0] = [RequestedHost(host_id) for host_id in requested]
+    filters += [HasAddress(bind) for bind in sorted({spec.bind for spec in specs} - ANY_ADDRESS)]
+    if specs:
+        must_choose = any(spec.public is None for spec in specs)
+        filters.append(FreePorts(joined.ports, specs, named_ports() if must_choose else _NO_PORTS))
+        filters += [NotNames(port_text(spec)) for spec in specs if meets_names(spec)][:1]
+    if managed := sum(each.network_mode == "managed" for each in launches):
+        filters.append(FreeAddress(managed))
+    return tuple(filters)

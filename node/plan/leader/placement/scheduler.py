@@ -1,0 +1,282 @@
+"""Chooses a host for a container: the best in the ranking that no filter excludes; then address and ports there.
+
+Pure and deterministic.  `node.state.Allocations` says what is in use; the caller adds what it has placed itself.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import chain
+
+import msgspec
+
+from node.commands import Placement, Seat
+from node.model import Container, Host, LaunchConfig, PortBinding, Service, Sidekick, State
+from node.plan.leader.placement.filters import (
+    Filter,
+    FreeAddress,
+    FreePorts,
+    RequestedHost,
+    Unreserved,
+    brief,
+    filters_of,
+)
+from node.plan.leader.placement.ranking import Load, Ranking
+from node.plan.leader.placement.rules import Neighbours, OnePerHost, affinity_rules
+from node.plan.leader.placement.volume_homes import VolumeHomes
+from node.state import Allocations
+from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
+from node.state.resources.ports import HostPorts
+from node.state.resources.service_ports import ServicePorts
+from node.state.units import launches_of, split_ports
+
+MAX_NAMED_HOSTS = 5
+"""How many excluded hosts a refusal names per reason."""
+MAX_REASONS = 5
+"""How many reasons it gives; each host may have its own."""
+
+
+class NoPlace(msgspec.Struct, frozen=True):
+    """No host fits; `why` counts the excluded hosts by reason and says what to try."""
+
+    why: str
+
+
+class Scheduler:
+    """Places the containers of one plan.  Hosts only become fuller meanwhile, so a refusal stays valid."""
+
+    def __init__(self, state: State, allocations: Allocations) -> None:
+        self._state = state
+        self._allocations = allocations
+        self._members: dict[int, list[Host]] = {}
+        """Environment → its hosts."""
+        self._service_ports: ServicePorts | None = None
+        self._volumes: dict[int, VolumeHomes] = {}
+        self._refusals: dict[tuple[int, tuple[Filter, ...]], NoPlace] = {}
+
+    def search(
+        self,
+        environment_id: int,
+        launch: LaunchConfig,
+        service_id: int | None = None,
+        sidekicks: Sequence[Sidekick] = (),
+        only_host: int | None = None,
+    ) -> "Search":
+        """Start to search for places for equal containers, each with its sidekicks."""
+        launches = launches_of(launch, sidekicks)
+        rules = [affinity_rules(self._state, each.labels, service_id) for each in launches]
+        hard, soft = (tuple(dict.fromkeys(chain.from_iterable(each))) for each in zip(*rules, strict=True))
+        hard += () if only_host is None else (RequestedHost(only_host),)
+        filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id)))
+        soft += self.volumes(environment_id).wishes(launches)
+        return Search(self, self._allocations, environment_id, filters, service_id, soft, launches)
+
+    def search_for(self, service: Service) -> "Search":
+        """Start to search for places for the next containers of a service."""
+        return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
+
+    def _named_ports(self, environment_id: int) -> HostPorts:
+        """Return the public ports that services of the environment name."""
+        if self._service_ports is None:
+            self._service_ports = ServicePorts(self._state.services.values())
+        return self._service_ports.by_environment[environment_id]
+
+    def volumes(self, environment_id: int) -> VolumeHomes:
+        """Return where the volumes of an environment are."""
+        if environment_id not in self._volumes:
+            self._volumes[environment_id] = VolumeHomes(self._state, self._allocations, environment_id)
+        return self._volumes[environment_id]
+
+    def members(self, environment_id: int) -> list[Host]:
+        """Return the hosts of an environment."""
+        if environment_id not in self._members:
+            self._members[environment_id] = [
+                host
+                for host in self._state.hosts.values()
+                if host.environment_id == environment_id and host.removed is None
+            ]
+        return self._members[environment_id]
+
+    def refusal(self, environment_id: int, filters: tuple[Filter, ...]) -> NoPlace | None:
+        """Return the earlier refusal of an equal container, if any."""
+        return self._refusals.get((environment_id, filters))
+
+    def refuse(self, environment_id: int, filters: tuple[Filter, ...]) -> NoPlace:
+        """Say why no host fits; equal containers share the answer."""
+        members = self.members(environment_id)
+        why = _explain(self._allocations, members, filters) if members else _no_hosts(environment_id)
+        return self._refusals.setdefault((environment_id, filters), NoPlace(why))
+
+
+class Search:
+    """Finds one place after the other; the caller adds each to the allocations before it asks for the next."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        allocations: Allocations,
+        environment_id: int,
+        filters: tuple[Filter, ...],
+        service_id: int | None,
+        wishes: tuple[Filter, ...],
+        launches: Sequence[LaunchConfig],
+    ) -> None:
+        """`wishes` are filters that only make other hosts preferable; `launches` are those of one unit."""
+        self._wishes = wishes
+        self._launches = launches
+        self._scheduler = scheduler
+        self._allocations = allocations
+        self._environment_id = environment_id
+        self._fixed = self._filters = filters
+        self._volumes = scheduler.volumes(environment_id)
+        self._service_id = service_id
+        self._ranking: Ranking | None = None
+        """Hosts that are not excluded yet; built on first use."""
+        self._last: Host | None = None
+        """Where the last place was."""
+        self._follow_volumes()
+
+    def _follow_volumes(self) -> None:
+        """Each place can change where the next container must be, and bring back hosts that were excluded."""
+        filters = (*self._volumes.filters(self._launches, self._service_id), *self._fixed)
+        if filters != self._filters:
+            self._filters, self._ranking, self._last = filters, None, None
+
+    def place(self, retained: str | None = None) -> Placement | NoPlace:
+        """Choose the host that suits best, and an address and ports there.
+
+        With an address to retain, take that and its host if both are free: an address cannot move to another host.
+        """
+        self._follow_volumes()
+        refusal = self._scheduler.refusal(self._environment_id, self._filters)
+        if refusal is not None:
+            return refusal
+        if retained is not None and (placement := self._place_at(retained)) is not None:
+            return placement
+        host = next(self.fitting(), None)
+        return self._scheduler.refuse(self._environment_id, self._filters) if host is None else self._placement(host)
+
+    def fitting(self) -> Iterator[Host]:
+        """Yield the hosts that no filter excludes, the best first."""
+        ranking = self._rank()
+        while (host := ranking.best()) is not None:
+            if not any(each.excludes(self._allocations, host) for each in self._filters):
+                yield host
+            ranking.exclude_best()
+
+    def load_of(self, host: Host) -> Load:
+        """Return the scores of a host."""
+        return self._rank().load_of(host)
+
+    def against(self, host: Host) -> tuple[str, ...]:
+        """Return everything that excludes a host, with details."""
+        found = ((each.excludes(self._allocations, host), each) for each in self._filters)
+        told = ((reason, each.detail(self._allocations, host)) for reason, each in found if reason is not None)
+        return tuple(reason if detail == brief(host.name) else f"{reason} ({detail})" for reason, detail in told)
+
+    def _rank(self) -> Ranking:
+        if self._ranking is None:
+            hosts = self._scheduler.members(self._environment_id)
+            images = [each.image_uuid for each in self._launches]
+            self._ranking = Ranking(self._allocations, hosts, self._service_id, self._wishes, images)
+        elif self._last is not None:
+            self._ranking.count_again(self._last)
+        return self._ranking
+
+    def place_instead(self, old: Container, retained: str | None = None) -> Placement | NoPlace:
+        """Return a place on the host of the container that the new one replaces, or why it cannot be there.
+
+        With an address to retain, take that if it is free.
+        """
+        host = next(each for each in self._scheduler.members(self._environment_id) if each.id == old.host_id)
+        filters = [
+            replace(each, replaced=old.deployment_unit) if isinstance(each, Neighbours | Unreserved) else each
+            for each in (*self._volumes.filters(self._launches, self._service_id, in_place=True), *self._fixed)
+            if not isinstance(each, OnePerHost)
+        ]
+        if any(each.excludes(self._allocations, host) for each in filters):
+            return NoPlace(_explain(self._allocations, [host], filters))
+        return self._placement(host, None if retained in self._allocations.addresses[host.id] else retained)
+
+    def _place_at(self, address: str) -> Placement | None:
+        for host in self._scheduler.members(self._environment_id):
+            if parse_subnet(host.subnet).offset_of(address) is not None:
+                is_free = address not in self._allocations.addresses.get(host.id, {})
+                if is_free and not any(each.excludes(self._allocations, host) for each in self._filters):
+                    return self._placement(host, address)
+        return None
+
+    def _placement(self, host: Host, retained: str | None = None) -> Placement:
+        self._last = host
+        addresses: Iterator[str] = iter(())
+        ports: tuple[PortBinding, ...] = ()
+        for each in self._filters:
+            if isinstance(each, FreeAddress):
+                free = _free_addresses(self._allocations, host)
+                if self._launches[0].network_mode != "managed":
+                    retained = None  # A sidekick must not get it.
+                addresses = free if retained is None else chain((retained,), (one for one in free if one != retained))
+            elif isinstance(each, FreePorts):
+                ports = each.bind(self._allocations, host) or ()
+        first, *others = [
+            Seat(address=next(addresses, None) if launch.network_mode == "managed" else None, ports=bound)
+            for launch, bound in zip(self._launches, split_ports(self._launches, ports), strict=True)
+        ]
+        return Placement(host_id=host.id, address=first.address, ports=first.ports, sidekicks=tuple(others))
+
+
+def place(
+    state: State, allocations: Allocations, *, environment_id: int, launch: LaunchConfig, service_id: int | None = None
+) -> Placement | NoPlace:
+    """Find a place for a single container."""
+    return Scheduler(state, allocations).search(environment_id, launch, service_id).place()
+
+
+def _no_hosts(environment_id: int) -> str:
+    command = f"`node token create --env 1a{environment_id}`"
+    return f"the environment has no hosts: {command} prints the command that joins one"
+
+
+def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[Filter]) -> str:
+    """Say which filter excluded which hosts."""
+    excluded: dict[str, list[str]] = {}
+    remedies: dict[str, None] = {}
+    for host in hosts:
+        for each in filters:
+            reason = each.excludes(allocations, host)
+            if reason is not None:
+                named = excluded.setdefault(reason, [])
+                # Only some hosts are named: describing all of them could take as long as the rest.
+                named.append(each.detail(allocations, host) if len(named) < MAX_NAMED_HOSTS else "")
+                remedies[each.remedy] = None
+                break
+    return f"no host fits: {_story(excluded)}: {' or '.join(remedies)}"
+
+
+def _story(excluded: dict[str, list[str]]) -> str:
+    total = sum(map(len, excluded.values()))
+    of_all = f" of {total} {'host' if total == 1 else 'hosts'}"
+    parts = []
+    for reason, named in list(excluded.items())[:MAX_REASONS]:
+        count = len(named)
+        verb = ("has" if count == 1 else "have") if reason.startswith("port") else ("is" if count == 1 else "are")
+        names = ", ".join(named[:MAX_NAMED_HOSTS]) + (", …" if count > MAX_NAMED_HOSTS else "")
+        parts.append(f"{count}{of_all} {verb} {reason} ({names})")
+        of_all = ""
+    if others := sum(map(len, list(excluded.values())[MAX_REASONS:])):
+        parts.append(f"{others} for other reasons")
+    return ", ".join(parts)
+
+
+def _free_addresses(allocations: Allocations, host: Host) -> Iterator[str]:
+    """Yield the free addresses, first the next one after the newest container's.
+
+    So an address that was just released is used last: caches and neighbour tables have time to forget it.
+    """
+    subnet = parse_subnet(host.subnet)
+    used = allocations.addresses.get(host.id, {})
+    newest = allocations.newest_address.get(host.id)
+    start = max(0, newest[1] - subnet.base - FIRST_CONTAINER_OFFSET + 1) if newest else 0
+    for step in range(subnet.places):
+        address = subnet.address(FIRST_CONTAINER_OFFSET + (start + step) % subnet.places)
+        if address not in used:
+            yield address

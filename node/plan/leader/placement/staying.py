@@ -1,0 +1,84 @@
+"""What ties a container to its host: such a container waits when its host is down.  All others move."""
+
+from collections.abc import Collection, Mapping
+from functools import cached_property
+
+from node.model import Container, LaunchConfig, Service, State
+from node.state.resources.volumes import MOVE_LABEL, is_on_network
+from node.state.rules.affinity import is_global
+from node.state.tables.health import has_ended, runs_once
+
+_OF_THE_SYSTEM = ("/dev", "/etc", "/lib/modules", "/proc", "/run", "/sys", "/usr", "/var/run")
+"""Folders of a host that are the same on every host: mounting them is no reason to stay."""
+
+
+def why_it_stays(row: Container) -> str | None:
+    """Return why a container must wait for its host, None if it can be replaced elsewhere."""
+    if is_global(row.launch.labels):
+        return "its service has one container on each host"
+    label = row.launch.labels.get(MOVE_LABEL)
+    if label == "no":
+        return f"its label {MOVE_LABEL} is no"
+    if row.launch.requested_host_id is not None:
+        return "it was requested there"
+    data = next(filter(None, (_own_data(row.launch, each) for each in row.launch.data_volumes)), None)
+    if data is not None and label != "always":
+        return f"it has data there in {data}; the label {MOVE_LABEL}=always would start it elsewhere without"
+    return None
+
+
+class AwaitedJobs:
+    """Which services others wait for to complete; reads the services once, at the first question."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+
+    @cached_property
+    def _waiting(self) -> Mapping[tuple[int, str], Service]:
+        return {
+            (other.stack_id, name.lower()): other
+            for other in self._state.services.values()
+            if other.depends_on and other.removed is None
+            for name, condition in other.depends_on.items()
+            if condition == "completed"
+        }
+
+    def waiter_of(self, service: Service) -> Service | None:
+        """Return a service that waits for this one to complete."""
+        return self._waiting.get((service.stack_id, service.name.lower()))
+
+
+def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
+    """Return why a container and its sidekicks stay on a host that is drained, None if they can be replaced elsewhere.
+
+    Besides what keeps them on a host that is down: no other host would go on with what they have begun.
+    """
+    if service is None:
+        return "it belongs to no service, which would start another one"
+    first = next((row for row in unit if not row.sidekick), None)
+    if first is not None and runs_once(first.launch) and (why := _why_job_stays(jobs, service, first)):
+        return why
+    upgrade = service.upgrade
+    if upgrade is not None and any(
+        upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
+    ):
+        return f"the upgrade of {service.name} would replace it: finish that or roll it back"
+    return next(filter(None, map(why_it_stays, unit)), None)
+
+
+def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str | None:
+    """A container with the policy `on-failure` can begin again, and many servers have it: it moves unless it is known
+    to be a job."""
+    if has_ended(row) or not (row.launch.restart_policy or "").startswith("on-failure"):
+        return "it runs only once, and would begin again elsewhere"
+    other = jobs.waiter_of(service)
+    return None if other is None else f"it is a job that {other.name} waits for, and would begin again elsewhere"
+
+
+def _own_data(launch: LaunchConfig, volume: str) -> str | None:
+    """Return the source of a mount that holds data of this host only, such as a named volume."""
+    source, colon, inside = volume.partition(":")
+    if not source.startswith("/"):
+        return None if is_on_network(launch, source) else source
+    is_shared = any(source == each or source.startswith(f"{each}/") for each in _OF_THE_SYSTEM)
+    return None if not colon or is_shared or "ro" in inside.partition(":")[2].split(",") else source

@@ -1,0 +1,1 @@
+"""How large the state and the log may grow."""

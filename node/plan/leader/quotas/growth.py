@@ -1,0 +1,346 @@
+"""An upper estimate of what each command adds to the state, made before it is applied.
+
+It counts the rows that the command writes and those that planners will write because of it, such as a service's scale
+times its launch config.  Commands that remove something or only change a state add nothing, and neither do rows with a
+limit of their own.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import Any
+
+import msgspec
+
+from node import commands as c
+from node.commands import SingleCommand
+from node.model import ServiceConfig, State, Table, host_of_node
+from node.plan.leader.quotas.usage import (
+    FREE_TEXT,
+    LATER,
+    LATER_BYTES,
+    Growth,
+    container_bytes,
+    share_of,
+    size_of,
+    unit_bytes,
+)
+from node.state.units import launches_of
+
+ROW_BYTES = 512
+"""The names of a row's fields, and values that a command leaves out."""
+MEMBER_BYTES = 256
+LINK_BYTES = 64
+VERSION_BYTES = 64
+"""Of an earlier launch config, besides that."""
+REST_BYTES = 64
+"""An entry that is in no table, such as a setting."""
+PUBLIC_BYTES = len("65535:")
+"""What a port gets if a service leaves its public side open."""
+PULL_BYTES = 96
+"""Of a pull on one host, besides the host's name."""
+
+Estimate = Callable[[State, Any], Growth]
+NOTHING = Growth()
+
+
+def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
+    """Return the most that a command may add, table by table."""
+    if isinstance(command, c.UpgradeStack) and (stack := state.stacks.get(command.id)) is not None:
+        added = (_service_of(stack.environment_id, each) for each in command.services)
+        return (growth_of(state, command), *added, *(growth_of(state, each) for each in command.changes))
+    if isinstance(command, c.CreateStack) and command.services:
+        services = (_service_of(command.environment_id, each) for each in command.services)
+        own = growth_of(state, msgspec.structs.replace(command, services=()))
+        return (msgspec.structs.replace(own, stored=own.stored + _link_bytes(command.links)), *services)
+    return (growth_of(state, command),)
+
+
+def _link_bytes(links: c.StackLinks) -> int:
+    return LINK_BYTES * sum(map(len, links.values()))
+
+
+def growth_of(state: State, command: SingleCommand) -> Growth:
+    """Return the most that a command may add to one table, NOTHING if it cannot be applied to this state."""
+    kind = type(command)
+    return (ESTIMATES.get(kind) or _usual_estimate(kind))(state, command)
+
+
+def _nothing(state: State, command: Any) -> Growth:
+    return NOTHING
+
+
+def _new(table: Table) -> Estimate:
+    """A row that says which environment it belongs to."""
+
+    def estimate(state: State, command: Any) -> Growth:
+        share = getattr(command, "environment_id", None) or getattr(command, "account_id", None) or 0
+        return Growth(share, size_of(command) + ROW_BYTES + LATER[table], table=table, rows=1)
+
+    return estimate
+
+
+def _changed(table: Table) -> Estimate:
+    """New values that replace those of a row."""
+
+    def estimate(state: State, command: Any) -> Growth:
+        row = getattr(state, table).get(command.id)
+        if row is None or (more := _longer_by(row, command)) <= 0:
+            return NOTHING
+        return Growth(share_of(row), more)
+
+    return estimate
+
+
+def _longer_by(row: Any, command: Any) -> int:
+    more = 0
+    for name in _common_fields(row.__class__, command.__class__):
+        if (value := getattr(command, name)) is None:
+            continue
+        old = getattr(row, name)
+        if isinstance(value, str) and isinstance(old, str) and value.isascii() and old.isascii():
+            more += len(value) - len(old)  # As below, but for the few bytes that say how long a text is.
+        else:
+            more += size_of(value) - size_of(old)
+    return more
+
+
+@cache
+def _common_fields(row: Any, command: Any) -> tuple[str, ...]:
+    # Room for another state was reserved with the row: an environment that is full can still remove things.
+    return tuple(sorted(set(row.__struct_fields__) & set(command.__struct_fields__) - {"id", "state"}))
+
+
+def _reserved(estimate: Estimate) -> Estimate:
+    """What hosts and planners write may use the reserve."""
+
+    def reserved(state: State, command: Any) -> Growth:
+        growth = estimate(state, command)
+        fields = {name: getattr(growth, name) for name in Growth.__struct_fields__}
+        return Growth(**fields | {"is_reserved": True})
+
+    return reserved
+
+
+def _whole(state: State, command: Any) -> Growth:
+    """As many bytes as the command has, counted for the cluster."""
+    return Growth(stored=size_of(command) + REST_BYTES)
+
+
+def _environment(state: State, command: c.CreateEnvironment) -> Growth:
+    members = MEMBER_BYTES * len(command.members)
+    return Growth(0, size_of(command) + ROW_BYTES + members, table="environments", rows=1)
+
+
+def _own_environment(state: State, command: c.CreateOwnEnvironment) -> Growth:
+    return Growth(0, size_of(command) + ROW_BYTES + MEMBER_BYTES, table="environments", rows=1)
+
+
+def _members(state: State, command: c.SetMembers) -> Growth:
+    """Existing members keep their rows."""
+    rows = [row for row in state.members.values() if row.environment_id == command.environment_id]
+    known = {(row.external_id, row.role) for row in rows if row.removed is None}
+    new = [member for member in command.members if (member.external_id, member.role) not in known]
+    if not new:
+        return NOTHING
+    return Growth(command.environment_id, size_of(new) + MEMBER_BYTES * len(new), table="members", rows=len(new))
+
+
+def _member(state: State, command: c.ChangeMember) -> Growth:
+    if command.role is None:
+        return NOTHING
+    return Growth(command.environment_id, size_of(command) + MEMBER_BYTES, table="members", rows=1)
+
+
+def _preference(state: State, command: c.SetPreference) -> Growth:
+    row = state.accounts.get(command.account_id)
+    old = None if row is None else row.preferences.get(command.name)
+    new = 0 if command.value is None else size_of(command.value) + (size_of(command.name) if old is None else 0)
+    return Growth(command.account_id, new - (0 if old is None else size_of(old)))
+
+
+def _host_report(state: State, command: c.ReportHost | c.ClaimHost) -> Growth:
+    row = host_of_node(state, command.node)
+    return NOTHING if row is None else Growth(row.environment_id, _longer_by(row, command))
+
+
+def _service(state: State, command: c.CreateService) -> Growth:
+    stack = state.stacks.get(command.stack_id)
+    return NOTHING if stack is None else _service_of(stack.environment_id, command)
+
+
+def _service_of(environment_id: int, service: ServiceConfig) -> Growth:
+    scale = max(0, service.scale)
+    stored = size_of(service) + ROW_BYTES + LATER_BYTES
+    ports = sum(len(each.ports) for each in launches_of(service.launch, service.sidekicks))
+    planned = scale * (unit_bytes(service.launch, service.sidekicks) + PUBLIC_BYTES * ports)
+    return Growth(environment_id, stored, planned, "services", 1, scale * (1 + len(service.sidekicks)))
+
+
+def _stack_upgrade(state: State, command: c.UpgradeStack) -> Growth:
+    """The old files stay; `growths_of` adds the services."""
+    row = state.stacks.get(command.id)
+    stored = size_of(command.files) + size_of(command.links) + _link_bytes(command.links) + REST_BYTES
+    return NOTHING if row is None else Growth(row.environment_id, stored)
+
+
+def _service_change(state: State, command: c.UpdateService) -> Growth:
+    row = state.services.get(command.id)
+    if row is None:
+        return NOTHING
+    more = 0 if command.scale is None else command.scale - row.scale
+    planned = more * unit_bytes(row.launch, row.sidekicks)
+    return Growth(row.environment_id, _longer_by(row, command), planned, containers=more * (1 + len(row.sidekicks)))
+
+
+def _upgrade(state: State, command: c.UpgradeService) -> Growth:
+    """The old launch config stays in the service, for a rollback and in its history, and the old containers stay beside
+    the new ones."""
+    row = state.services.get(command.id)
+    if row is None:
+        return NOTHING
+    sidekicks = {each.name.lower(): each for each in (*row.sidekicks, *command.sidekicks)}
+    planned = row.scale * unit_bytes(command.launch, sidekicks.values())
+    stored = size_of(command) + size_of(row.launch) + 2 * size_of(row.sidekicks) + VERSION_BYTES
+    return Growth(row.environment_id, stored, planned, containers=row.scale * (1 + len(sidekicks)))
+
+
+def _links(state: State, command: c.SetServiceLinks) -> Growth:
+    row = state.services.get(command.id)
+    if row is None:
+        return NOTHING
+    more = size_of(command.links) + LINK_BYTES * len(command.links) - size_of(row.links)
+    return Growth(row.environment_id, more)
+
+
+def _link(state: State, command: c.AddServiceLink) -> Growth:
+    row = state.services.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, size_of(command.link) + LINK_BYTES)
+
+
+def _service_state(state: State, command: c.SetServiceState) -> Growth:
+    row = state.services.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.message))
+
+
+def _failed_upgrade(state: State, command: c.RollBackFailedUpgrade) -> Growth:
+    row = state.services.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.why))
+
+
+def _container(state: State, command: c.CreateContainer) -> Growth:
+    stored = size_of(command) + container_bytes(command.launch) - size_of(command.launch)
+    return Growth(command.environment_id, stored, table="containers", rows=1)
+
+
+def _planned_container(state: State, command: c.AddContainer) -> Growth:
+    """Room for the container was reserved with its service: it now moves from expected to written."""
+    row = state.services.get(command.service_id)
+    if row is None:
+        return NOTHING
+    size, count = unit_bytes(row.launch, row.sidekicks), 1 + len(row.sidekicks)
+    return Growth(row.environment_id, size, -size, "containers", count, -count)
+
+
+def _placement(state: State, command: c.PlaceContainer) -> Growth:
+    row = state.containers.get(command.id)
+    if row is None or command.placement is not None:
+        return NOTHING
+    return Growth(row.environment_id, _beyond_free(command.why))
+
+
+def _delay(state: State, command: c.DelayMove) -> Growth:
+    row = state.containers.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.why))
+
+
+def _containers_seen(state: State, command: c.ReportContainers) -> Growth:
+    texts = ((each.seen.external_id, each.seen.message) for each in command.observations)
+    return Growth(stored=sum(_beyond_free(external_id) + _beyond_free(message) for external_id, message in texts))
+
+
+def _beyond_free(text: str | None) -> int:
+    return 0 if text is None else max(0, size_of(text) - FREE_TEXT)
+
+
+def _pull_task(state: State, command: c.CreatePullTask) -> Growth:
+    hosts = [host for host in state.hosts.values() if host.environment_id == command.environment_id]
+    pulls = sum(PULL_BYTES + len(host.name) for host in hosts)
+    stored = size_of(command) + ROW_BYTES + LATER["pull_tasks"] + pulls
+    return Growth(command.environment_id, stored, table="pull_tasks", rows=1)
+
+
+def _pull_seen(state: State, command: c.ReportPull | c.GiveUpPull) -> Growth:
+    row = state.pull_tasks.get(command.id)
+    text = command.error if isinstance(command, c.ReportPull) else command.why
+    return NOTHING if row is None or text is None else Growth(row.environment_id, size_of(text))
+
+
+def _login(state: State, command: c.CreateRegistryCredential) -> Growth:
+    registry = state.registries.get(command.registry_id)
+    if registry is None:
+        return NOTHING
+    stored = size_of(command) + ROW_BYTES + LATER["registry_credentials"]
+    return Growth(registry.environment_id, stored, table="registry_credentials", rows=1)
+
+
+def _key_copies(state: State, command: c.ShareEnvironmentKey) -> Growth:
+    row = state.environment_keys.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, size_of(command))
+
+
+def _resealed(state: State, command: c.ResealSecrets) -> Growth:
+    more = sum(size_of(each.secret) - size_of(each.before) for each in command.secrets)
+    return Growth(command.environment_id, max(0, more))
+
+
+def _access_control(state: State, command: c.EnableLocalAuth) -> Growth:
+    """Environments without an owner are given one."""
+    return Growth(stored=size_of(command) + 2 * ROW_BYTES + 2 * MEMBER_BYTES * len(state.environments))
+
+
+ESTIMATES: dict[type[Any], Estimate] = {
+    c.CreateEnvironment: _environment,
+    c.CreateOwnEnvironment: _own_environment,
+    c.SetMembers: _members,
+    c.ChangeMember: _member,
+    c.EnableLocalAuth: _reserved(_access_control),
+    c.EndSession: _reserved(_whole),
+    c.SetPreference: _preference,
+    # A setting may be what raises the limit.
+    c.SetSetting: _reserved(_whole),
+    c.AdmitHost: _reserved(_new("hosts")),
+    c.ReportHost: _reserved(_host_report),
+    c.ClaimHost: _reserved(_host_report),
+    c.CreateService: _service,
+    c.UpdateService: _service_change,
+    c.UpgradeService: _upgrade,
+    c.UpgradeStack: _stack_upgrade,
+    c.SetServiceLinks: _links,
+    c.AddServiceLink: _link,
+    c.SetServiceState: _reserved(_service_state),
+    c.RollBackFailedUpgrade: _reserved(_failed_upgrade),
+    c.CreateContainer: _container,
+    c.AddContainer: _reserved(_planned_container),
+    c.PlaceContainer: _reserved(_placement),
+    c.DelayMove: _reserved(_delay),
+    c.ReportContainers: _reserved(_containers_seen),
+    c.ReportHealth: _reserved(_whole),
+    c.CreatePullTask: _pull_task,
+    c.ReportPull: _reserved(_pull_seen),
+    c.GiveUpPull: _reserved(_pull_seen),
+    c.SealCaKey: _reserved(_whole),
+    c.CreateRegistryCredential: _login,
+    c.AddEnvironmentKey: _reserved(_new("environment_keys")),
+    c.ShareEnvironmentKey: _reserved(_key_copies),
+    c.ResealSecrets: _reserved(_resealed),
+    # These rows have a limit of their own.
+    **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.RemoveHost), _nothing),
+}
+"""Rules for commands that do more than their class says."""
+
+
+@cache
+def _usual_estimate(kind: type[SingleCommand]) -> Estimate:
+    if kind.MAKES is not None:
+        return _new(kind.MAKES)
+    return _nothing if kind.CHANGES is None else _changed(kind.CHANGES)

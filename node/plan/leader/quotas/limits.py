@@ -1,0 +1,331 @@
+"""How much of the cluster's state each environment may use, so that a snapshot always fits on a new host.
+
+The leader calls `why_over` before it proposes a command.  Replicas apply every log entry whatever the quotas say, so
+two releases cannot disagree about them.  Changes by API clients stop at the quota.  Reports of hosts and commands of
+planners may use a reserve.  Commands that remove something are always accepted.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from node import commands as c
+from node.commands import AnyCommand, Batch, SingleCommand
+from node.model import Refused, State, Table
+from node.plan.leader.quotas.growth import growth_of, growths_of
+from node.plan.leader.quotas.usage import Growth, QuotaUsage, Share
+from node.state import MAX_RECENT
+from node.state.history import EVENT_BYTES, FEW, MAX_HISTORIES, MAX_TOTAL, NAME_BYTES
+from node.state.tables.audit import MAX_ROWS as MAX_AUDIT_ROWS, MAX_TEXT, MAX_WORD
+from node.state.tables.members import all_accounts
+
+MIB = 1024 * 1024
+SETTING = "quota.environment.mib"
+"""The setting for how much one environment may use, in MiB."""
+DEFAULT_MIB = 240
+SHOWN: dict[Table, str] = {
+    "accounts": "accounts",
+    "api_keys": "API keys",
+    "certificates": "certificates",
+    "containers": "containers",
+    "environments": "environments",
+    "hosts": "hosts",
+    "members": "members",
+    "passwords": "logins",
+    "pull_tasks": "pulls of images",
+    "registries": "registries",
+    "registry_credentials": "logins at registries",
+    "secrets": "secrets",
+    "services": "services",
+    "stacks": "stacks",
+    "tokens": "join tokens",
+}
+"""Rows that users can create and remove, and what users call them."""
+
+
+ROWS: dict[Table, int] = {
+    "api_keys": 2_000,
+    "certificates": 1_000,
+    "containers": 150_000,
+    "members": 5_000,
+    "passwords": 1_000,
+    "pull_tasks": 1_000,
+    "registries": 1_000,
+    "registry_credentials": 5_000,
+    "secrets": 1_000,
+    "services": 30_000,
+    "stacks": 20_000,
+    "tokens": 2_000,
+}
+CLUSTER_ROWS: dict[Table, int] = {
+    "accounts": 20_000,
+    "containers": 200_000,
+    "environments": 5_000,
+    "services": 50_000,
+    "stacks": 40_000,
+}
+
+
+class Quotas(msgspec.Struct, frozen=True, kw_only=True):
+    """The limits; tests scale them down."""
+
+    cluster_bytes: int = 320 * MIB
+    """The limit of all environments and accounts together."""
+    reserve_bytes: int = 64 * MIB
+    """An addition for what hosts report and planners write."""
+    environment_bytes: int = DEFAULT_MIB * MIB
+    """The limit of one environment, unless a setting says otherwise."""
+    hostless_bytes: int = 32 * MIB
+    """The limit of all environments without hosts together: every user may create some."""
+    account_bytes: int = 2 * MIB
+    """The limit of one account: its keys, logins and preferences."""
+    owned: int = 100
+    """Environments of one account that is not an administrator."""
+    rows: dict[Table, int] = msgspec.field(default_factory=lambda: ROWS)
+    """Rows of one environment or account, including rows that were just removed."""
+    cluster_rows: dict[Table, int] = msgspec.field(default_factory=lambda: CLUSTER_ROWS)
+    """All rows together."""
+    alarm_percent: int = 70
+
+
+DEFAULT_QUOTAS = Quotas()
+
+MAX_ALARMS = 20
+RESULT_BYTES = 2048
+"""The result of a proposal: an id, and a message."""
+AUDIT_ROW_BYTES = 4 * (3 * MAX_TEXT + 8 * MAX_WORD) + 512
+"""Characters take up to four bytes."""
+
+
+def largest_state(quotas: Quotas = DEFAULT_QUOTAS) -> int:
+    """Return an upper limit for the bytes of an encoded state."""
+    beside = MAX_AUDIT_ROWS * AUDIT_ROW_BYTES + MAX_RECENT * RESULT_BYTES + MIB
+    histories = (MAX_TOTAL + FEW * MAX_HISTORIES) * EVENT_BYTES + MAX_HISTORIES * NAME_BYTES
+    return quotas.cluster_bytes + quotas.reserve_bytes + beside + histories
+
+
+def why_over(
+    usage: QuotaUsage, state: State, command: AnyCommand, proposal: str = "", quotas: Quotas = DEFAULT_QUOTAS
+) -> Refused | None:
+    """Return why there is no room for a command; None if there is, and then reserve it.
+
+    `proposal` is the command's proposal id: the usage releases the room when it sees the result.  If the same proposal
+    comes again, it still has its room whatever has happened since: its first copy may be in the log.
+    """
+    if not (needed := _needed_for(state, command)):
+        usage.release(proposal)
+        return None
+    usage.catch_up()
+    if usage.keeps(proposal, [growth for _, growth in needed]):
+        return None
+    name = usage.begin_keeping(proposal)
+    for single, growth in needed:
+        if (refused := _why_no_room(usage, state, single, growth, quotas)) is not None:
+            usage.release(name)
+            return refused
+        usage.keep(name, growth)
+    return None
+
+
+def _needed_for(state: State, command: AnyCommand) -> Sequence[tuple[SingleCommand, Growth]]:
+    """Return the commands that need room, and how much."""
+    if not isinstance(command, Batch | c.CreateStack | c.UpgradeStack):
+        growth = growth_of(state, command)
+        return () if growth.is_none else ((command, growth),)
+    singles = command.commands if isinstance(command, Batch) else (command,)
+    return [(single, growth) for single in singles for growth in growths_of(state, single) if not growth.is_none]
+
+
+def fitting(
+    usage: QuotaUsage, state: State, commands: Iterable[SingleCommand], quotas: Quotas = DEFAULT_QUOTAS
+) -> tuple[SingleCommand, ...]:
+    """Leave out commands without room: planners try again when something was removed."""
+    usage.catch_up()
+    name = usage.begin_keeping("")
+    chosen = []
+    for command in commands:
+        # A command of a planner adds to one table only.
+        growth = growth_of(state, command)
+        if not growth.is_none:
+            if _why_no_room(usage, state, command, growth, quotas) is not None:
+                continue
+            usage.keep(name, growth)
+        chosen.append(command)
+    usage.release(name)
+    return tuple(chosen)
+
+
+def _why_no_room(
+    usage: QuotaUsage, state: State, command: SingleCommand, growth: Growth, quotas: Quotas
+) -> Refused | None:
+    if usage.is_behind and growth.used > quotas.reserve_bytes // 1024:
+        message = "the leader is still counting what there is: try again in a second"
+        return Refused(code="Service Unavailable", message=message)
+    if growth.is_reserved:
+        return _why_beyond_reserve(usage, state, growth, quotas)
+    return (
+        _why_too_many_rows(usage, state, growth, quotas)
+        or _why_too_many_owned(usage, state, command, quotas)
+        or _why_too_large(usage, state, growth, quotas)
+    )
+
+
+def _why_beyond_reserve(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
+    """One environment may use half of the reserve, to leave the rest to others."""
+    limit = _limit_of(state, growth.share, quotas) + quotas.reserve_bytes // 2
+    total = quotas.cluster_bytes + quotas.reserve_bytes
+    share = usage.share(growth.share)
+    if growth.stored <= 0 or (share.stored + growth.stored <= limit and usage.total.stored + growth.stored <= total):
+        return None
+    message = f"{_whose(state, growth.share)} has used up its reserve too: {_advice(share)}"
+    return _refused(message)
+
+
+def _why_too_many_rows(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
+    added: dict[Table, int] = {"containers": growth.containers}
+    if growth.table is not None:
+        added[growth.table] = added.get(growth.table, 0) + growth.rows
+    for table, more in added.items():
+        if more <= 0:
+            continue
+        shares = ((usage.share(growth.share), quotas.rows), (usage.total, quotas.cluster_rows))
+        for share, limits in shares:
+            if share.rows_of(table) + more > (limit := limits.get(table, share.rows_of(table) + more)):
+                whose = "the cluster" if share is usage.total else _whose(state, growth.share)
+                message = f"{whose} has {share.rows_of(table)} of at most {limit} {_shown(table)}, and this adds {more}"
+                return _refused(f"{message}: remove some that are not needed; {_LATER}")
+    return None
+
+
+def _why_too_many_owned(usage: QuotaUsage, state: State, command: SingleCommand, quotas: Quotas) -> Refused | None:
+    match command:
+        case c.CreateOwnEnvironment(account_id=account_id):
+            owners = [f"1a{account_id}"]
+        case c.CreateEnvironment(members=members):
+            owners = [each.external_id for each in members if each.role == "owner"]
+        case _:
+            return None
+    for owner in owners:
+        if usage.owned.get(owner, 0) >= quotas.owned and not _is_admin(state, owner):
+            return _refused(f"account {owner[:40]} owns {quotas.owned} environments already: remove one first")
+    return None
+
+
+def _is_admin(state: State, external_id: str) -> bool:
+    return any(account.kind == "admin" and external_id == f"1a{account.id}" for account in all_accounts(state))
+
+
+def _why_too_large(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
+    share, limit, more = usage.share(growth.share), _limit_of(state, growth.share, quotas), growth.used
+    whose = _whose(state, growth.share)
+    if share.used + more > limit:
+        advice = _advice(share) if share.used > limit // 2 else "scale down or shorten texts, each container has a copy"
+        return _refused(f"{whose} takes {_mib(share.used, limit)}, and this adds {_mib(more)}: {advice}")
+    if _is_hostless(usage, state, growth.share):
+        used = sum(each.used for number, each in usage.shares.items() if _is_hostless(usage, state, number))
+        if used + more > quotas.hostless_bytes:
+            message = f"environments without hosts take {_mib(used, quotas.hostless_bytes)} together"
+            return _refused(f"{message}, and this adds {_mib(more)}: add a host to {whose} first")
+    if usage.total.used + more > quotas.cluster_bytes:
+        message = (
+            f"the cluster's state takes {_mib(usage.total.used, quotas.cluster_bytes)}, and this adds {_mib(more)}"
+        )
+        return _refused(f"{message}: an administrator sees with `node status` what takes most")
+    return None
+
+
+def _limit_of(state: State, number: int, quotas: Quotas) -> int:
+    """Return how many bytes an environment or account may take."""
+    if number == 0:
+        return quotas.cluster_bytes
+    if number not in state.environments:
+        return quotas.account_bytes
+    said = state.settings.get(SETTING, "")
+    if said.isascii() and said.isdecimal() and len(said) <= 6:
+        return min(int(said) * MIB, quotas.cluster_bytes)
+    return quotas.environment_bytes
+
+
+def _is_hostless(usage: QuotaUsage, state: State, number: int) -> bool:
+    return number in state.environments and not usage.share(number).rows.get("hosts")
+
+
+_LATER = "what was removed counts for some minutes longer"
+
+
+def _shown(table: Table) -> str:
+    return SHOWN.get(table, table.replace("_", " "))
+
+
+def _refused(message: str) -> Refused:
+    return Refused(code="MaxLimitExceeded", message=message)
+
+
+def _whose(state: State, number: int) -> str:
+    if number == 0:
+        return "the cluster"
+    environment = state.environments.get(number)
+    return f"account 1a{number}" if environment is None else f"environment {environment.name}"
+
+
+def _mib(used: int, limit: int | None = None) -> str:
+    """Write bytes for people: `12.0 MiB`, or `12.0 of 240 MiB`."""
+    return f"{used / MIB:.1f} MiB" if limit is None else f"{used / MIB:.1f} of {limit / MIB:g} MiB"
+
+
+def _advice(share: Share) -> str:
+    """Say what to remove: the largest part."""
+    largest = max(SHOWN, key=lambda table: share.bytes_of(table))
+    most = f"most of it are {share.rows_of(largest)} {SHOWN[largest]}, {_mib(share.bytes_of(largest))}"
+    return f"{most}; remove what is not needed, or scale down ({_LATER})"
+
+
+class QuotaAlarm(NamedTuple):
+    """An environment, or the cluster, that has little room left."""
+
+    share: int
+    """The environment's or account's number; 0: the cluster's, for administrators."""
+    detail: str
+    advice: str
+
+    @property
+    def text(self) -> str:
+        return f"{self.detail}: {self.advice}"
+
+
+def alarms(usage: QuotaUsage, quotas: Quotas = DEFAULT_QUOTAS) -> Sequence[QuotaAlarm]:
+    """Return the alarms for quotas that are nearly reached, with what to remove."""
+    state = usage.state
+    if state is None:
+        return ()
+    found = [] if usage.total.used < _near(quotas.cluster_bytes, quotas) else [_cluster_alarm(usage, state, quotas)]
+    few_rows = _near(min(quotas.rows.values()), quotas)
+    for number, share in usage.shares.items():
+        if len(found) >= MAX_ALARMS:
+            break
+        limit = _limit_of(state, number, quotas)
+        if number and share.used >= _near(limit, quotas):
+            message = f"{_whose(state, number)} takes {_mib(share.used, limit)} of the cluster's state"
+            found.append(QuotaAlarm(number, message, _advice(share)))
+        elif number and sum(share.rows.values()) + share.containers >= few_rows:
+            found += _row_alarms(state, number, share, quotas)
+    return found
+
+
+def _cluster_alarm(usage: QuotaUsage, state: State, quotas: Quotas) -> QuotaAlarm:
+    largest, share = max(usage.shares.items(), key=lambda item: item[1].used)
+    takes = f"the cluster's state takes {_mib(usage.total.used, quotas.cluster_bytes)}"
+    whose = f"{_whose(state, largest)} takes {_mib(share.used)} of it"
+    return QuotaAlarm(0, f"{takes}, and at its limit refuses what needs more", f"{whose}, {_advice(share)}")
+
+
+def _row_alarms(state: State, number: int, share: Share, quotas: Quotas) -> Iterable[QuotaAlarm]:
+    for table, limit in quotas.rows.items():
+        if share.rows_of(table) >= _near(limit, quotas):
+            message = f"{_whose(state, number)} has {share.rows_of(table)} of at most {limit} {_shown(table)}"
+            yield QuotaAlarm(number, message, "remove some that are not needed")
+
+
+def _near(limit: int, quotas: Quotas) -> int:
+    return limit * quotas.alarm_percent // 100

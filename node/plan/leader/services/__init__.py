@@ -1,0 +1,1 @@
+"""What happens next to a service's containers: scale, upgrade, restart, move, heal."""

@@ -1,0 +1,88 @@
+"""Decides when an upgrade rolls back by itself: its new containers do not run, or are not healthy, in time.
+
+Only if the upgrade was to do so.  The time is counted from rows of the state, so it does not matter who leads.
+A rollback that fails is never given up by itself: the service says how to do that.
+"""
+
+from collections.abc import Sequence
+
+from node.commands import RollBackFailedUpgrade
+from node.model import Container, Service, Upgrade
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
+from node.plan.leader.services.steps import has_settled, is_reachable, trouble
+from node.state.tables.health import container_health, has_ended
+
+STUCK_MS = 60_000
+"""A rollback may wait for ever for a container that is not ready after this time."""
+
+
+def roll_back_if_late(
+    plan: PlanBuilder, service: Service, upgrade: Upgrade, new: Sequence[Container], *, lacks_room: bool = False
+) -> bool:
+    """Roll an upgrade back if its time is over; `new` are the containers that it has made so far.
+
+    With `lacks_room` the next ones could not be placed, and the service's message says why.
+    """
+    rollback_after = upgrade.roll_back_after_ms
+    if rollback_after is None:
+        return False
+    begun_at = max(service.since or 0, *(row.created for row in new), 0)
+    late = [
+        row
+        for row in new
+        if plan.now >= max(begun_at, _up_since(plan, row)) + rollback_after and _is_lacking(plan, row)
+    ]
+    if late:
+        why = trouble(plan, late) or f"{late[0].title} does not run yet"
+    elif (
+        lacks_room and service.message and plan.now >= _last_start(begun_at, new) + upgrade.interval_ms + rollback_after
+    ):
+        why = service.message
+    else:
+        return False
+    told = f"the upgrade was rolled back after {rollback_after / 1000:g} s: {why}"
+    plan.emit(RollBackFailedUpgrade(id=service.id, why=told[:MAX_MESSAGE]))
+    return True
+
+
+def _is_lacking(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container does not run or is not healthy, and its host is not the reason."""
+    return is_reachable(plan, row) and not has_settled(plan, row)
+
+
+def _up_since(plan: PlanBuilder, row: Container) -> int:
+    """Return since when a container could run: one whose host was away has the whole time again."""
+    host = None if row.host_id is None else plan.state.hosts.get(row.host_id)
+    return 0 if host is None else host.since or 0
+
+
+def _last_start(begun_at: int, new: Sequence[Container]) -> int:
+    return max(begun_at, *(row.since or 0 for row in new), 0)
+
+
+def fails(row: Container) -> bool:
+    """Whether a container that is to run cannot start, has crashed or is unhealthy."""
+    has_tried = row.seen.starts > row.restarts_wanted or row.seen.step_failed
+    has_crashed = row.seen.status == "exited" and has_tried and not has_ended(row)
+    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
+    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
+
+
+def find_way_out(plan: PlanBuilder, service: Service, old: Sequence[Container] | None = None) -> str | None:
+    """Return what people can do if a rollback may wait for ever for one of the `old` containers.
+
+    Without `old`, the next one has no place.
+    """
+    if service.state != "rolling-back":
+        return None
+    name = f"{plan.state.stacks[service.stack_id].name}/{service.name}"
+    way = f"`node service upgrade {name} IMAGE` gives the rollback up"
+    failing = (row for row in old or () if _is_lacking(plan, row) and _may_never_serve(plan, row))
+    if row := next(failing, None):
+        return f"the rollback waits for {row.title}: `node container rm 1i{row.id}` makes it again, {way}"
+    return None if old is not None and all(is_reachable(plan, row) for row in old) else way
+
+
+def _may_never_serve(plan: PlanBuilder, row: Container) -> bool:
+    unit = plan.allocations.unit_of(row)
+    return any(map(fails, unit)) or plan.now - max(part.since or part.created for part in unit) >= STUCK_MS

@@ -1,0 +1,65 @@
+"""Moves containers that their host cannot create or start: another one may have the space, the port or the image.
+
+The old container goes on trying until the new one runs.  If that fails too, the old one stays, and another host gets
+its turn, after a time that doubles with each attempt.
+"""
+
+from collections.abc import Sequence
+
+from node.commands import MoveContainer
+from node.model import Container, Service
+from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.placement.staying import why_none_moves
+from node.state.service_states import RESTING
+
+GIVE_UP_AFTER_MS = 30_000
+"""Milliseconds for which a host may try."""
+
+
+def move_failing(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
+    """Begin moves, and call off those that fail; return whether to look again when time has passed."""
+    failing = [row for row in rows if row.desired == "running" and _fails(plan, row)]
+    if not failing or service.state not in RESTING:
+        return False
+    yield
+    replacements = {row.replaces: row for row in failing}
+    for row in rows:
+        if (
+            row.moves_to is not None
+            and row.id in replacements
+            and _failed_for(plan, replacements[row.id]) >= GIVE_UP_AFTER_MS
+        ):
+            plan.emit(MoveContainer(id=row.id, host_id=None))
+    replaced = {row.replaces for row in rows}
+    waiting = [row for row in failing if row.moves_to is None and row.id not in replaced and _has_turn(plan, row)]
+    waiting = [row for row in waiting if why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None]
+    if waiting:
+        fitting = sorted(plan.scheduler.search_for(service).fitting(), key=lambda host: host.id)
+        for row in waiting:
+            yield
+            if plan.is_full:
+                plan.was_cut = True
+                break
+            if others := [host for host in fitting if host.id != row.host_id]:
+                host = others[_turn_of(plan, row).bit_length() % len(others)]
+                plan.emit(MoveContainer(id=row.id, host_id=host.id))
+    return True
+
+
+def _fails(plan: PlanBuilder, row: Container) -> bool:
+    return any(part.seen.status == "error" for part in plan.allocations.unit_of(row))
+
+
+def _failed_for(plan: PlanBuilder, row: Container) -> int:
+    """Return for how many milliseconds a container has not run."""
+    return max(0, plan.now - (row.since or row.created))
+
+
+def _turn_of(plan: PlanBuilder, row: Container) -> int:
+    return _failed_for(plan, row) // GIVE_UP_AFTER_MS
+
+
+def _has_turn(plan: PlanBuilder, row: Container) -> bool:
+    """Whether it is time for an attempt elsewhere: after 1, 2, 4, 8, … times GIVE_UP_AFTER_MS."""
+    turn = _turn_of(plan, row)
+    return turn > 0 and turn & (turn - 1) == 0

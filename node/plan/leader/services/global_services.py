@@ -1,0 +1,72 @@
+"""Global services: one container on each host that the service's rules allow, whatever its scale."""
+
+from node.commands import SetContainerDesired
+from node.model import Container, Host, Service
+from node.plan.leader.builder import PlanBuilder
+from node.plan.leader.placement.filters import Filter, RequestedHost
+from node.plan.leader.placement.rules import HostLabels, Neighbours, affinity_rules
+from node.plan.leader.services.steps import removal
+from node.state.tables.drains import runs_nothing
+from node.state.units import launches_of
+
+
+def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:
+    """Return how many containers there should be now, and those that count.
+
+    Containers on hosts that are down, or drained and past the deadline, do not: they return with their host.  Those on
+    hosts that the rules exclude, since someone has changed a label, are removed.  A deactivated host keeps its
+    container and gets no new one.  So does a host without the right neighbours, since they come and go.
+    """
+    of_hosts, of_neighbours = _rules_of(plan, service)
+
+    def is_allowed(host: Host, rules: list[Filter]) -> bool:
+        return all(rule.excludes(plan.allocations, host) is None for rule in rules)
+
+    counting, hosts = list[Container](), set[int]()
+    for row in rows:
+        host = None if row.host_id is None else plan.state.hosts[row.host_id]
+        if host is None:
+            continue
+        if plan.is_lost(row) or runs_nothing(host):
+            _end_upgrade(plan, service, row)
+            continue
+        if row.desired != "removed" and not is_allowed(host, of_hosts):
+            plan.emit(removal(row, f"the rules of {service.name} exclude {host.name}"))
+            continue
+        if row.desired != "removed" and host.id in hosts and service.upgrade is None:
+            plan.emit(removal(row, f"{service.name} is global and has another container on {host.name}"))
+            continue
+        counting.append(row)
+        if row.desired != "removed":
+            hosts.add(host.id)
+    for host in plan.scheduler.members(service.environment_id):
+        if host.state == "active" and host.up and is_allowed(host, of_hosts + of_neighbours):
+            hosts.add(host.id)
+    return len(hosts), counting
+
+
+def depends_on_neighbours(plan: PlanBuilder, service: Service) -> bool:
+    """Whether other containers decide on which hosts a global service runs."""
+    return bool(_rules_of(plan, service)[1])
+
+
+def _rules_of(plan: PlanBuilder, service: Service) -> tuple[list[Filter], list[Filter]]:
+    """Return what a service and its sidekicks demand of a host, and of the containers there."""
+    launches = launches_of(service.launch, service.sidekicks)
+    hard = [rule for each in launches for rule in affinity_rules(plan.state, each.labels, service.id)[0]]
+    requested = [RequestedHost(each.requested_host_id) for each in launches if each.requested_host_id is not None]
+    of_hosts = [*requested, *(rule for rule in hard if isinstance(rule, HostLabels))]
+    return of_hosts, [rule for rule in hard if isinstance(rule, Neighbours)]
+
+
+def _end_upgrade(plan: PlanBuilder, service: Service, row: Container) -> None:
+    """Decide what a host that is down will run when it returns: the upgrade or rollback may be over by then."""
+    if service.upgrade is None or row.desired == "removed":
+        return
+    is_new = service.upgrade.made(row.create_index)
+    if service.state == "finishing-upgrade" and not is_new:
+        plan.emit(removal(row, f"the upgrade of {service.name} is finished"))
+    elif service.state == "rolling-back" and is_new:
+        plan.emit(removal(row, f"{service.name} is rolled back"))
+    elif service.state == "rolling-back" and row.desired == "stopped" and row.launch.start_on_create:
+        plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"{service.name} is rolled back"))

@@ -1,0 +1,183 @@
+"""Brings services to their wanted state: fill free slots, remove surplus containers, stop, finish removals.
+
+Level-triggered: the plan depends on the state alone.  Once it is applied, the next plan is empty until a host reports
+something new.  Containers of a host that is down, or whose Docker does not answer, stay there.
+"""
+
+from collections.abc import Collection
+
+import msgspec
+
+from node.commands import (
+    FinishStackRemoval,
+    PlaceContainer,
+    SetContainerDesired,
+    SetServiceState,
+    SingleCommand,
+)
+from node.model import Container, Service
+from node.plan.leader.builder import Failure, PlanBuilder, Steps
+from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.services.dependencies import why_it_waits
+from node.plan.leader.services.failing import move_failing
+from node.plan.leader.services.global_services import depends_on_neighbours, keep_on_each_host
+from node.plan.leader.services.migration import migrate
+from node.plan.leader.services.moving import give_up_lost
+from node.plan.leader.services.recovery import replace_unhealthy
+from node.plan.leader.services.restarts import plan_restart
+from node.plan.leader.services.rotation import rotate
+from node.plan.leader.services.steps import (
+    Awaits,
+    keep_scale,
+    removal,
+    settle,
+    trouble,
+    units_of,
+    unreachable,
+)
+from node.plan.leader.services.successions import plan_succession
+from node.plan.leader.services.upgrades import plan_upgrade
+from node.state.rules.affinity import is_global
+from node.state.service_states import STAGES
+
+CANNOT_PLAN = "cannot be planned: see the leader's log"
+
+
+def plan_service(plan: PlanBuilder, service: Service) -> Steps[Awaits]:
+    """Plan for one service; an error is reported in the service's message and does not stop the others."""
+    if service.removed is not None:
+        return "change"
+    told = SetServiceState(id=service.id, state=service.state, message=CANNOT_PLAN)
+    return (yield from _guard(plan, service, _plan_service(plan, service), told))
+
+
+def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Awaits], told: SingleCommand) -> Steps[Awaits]:
+    mark = plan.mark
+    try:
+        awaits = yield from steps
+    except Exception as error:
+        plan.drop_since(mark)
+        plan.failures.append(Failure(f"{type(row).__name__.lower()} {row.name}", error))
+        if row.message != CANNOT_PLAN:
+            plan.emit(told)
+        return "change"
+    return awaits if plan.mark == mark and not plan.was_cut else "next plan"
+
+
+def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Awaits]:
+    rows = units_of(plan, service)
+    waits = yield from why_it_waits(plan, service, rows)
+    if waits is not None:
+        settle(plan, service, service.state, waits)
+        return "stack"
+    return (yield from _plan_units(plan, service, rows))
+
+
+def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits]:
+    mark = plan.mark
+    lost = yield from give_up_lost(plan, service, rows)
+    lost = replace_unhealthy(plan, service, rows) or lost
+    if plan.mark != mark:
+        return "next plan"  # Their slots are free then.
+    if STAGES[service.state].runs and plan.state.feature_level >= 3:
+        is_failing = yield from move_failing(plan, service, rows)
+        if plan.mark != mark:
+            return "next plan"
+        rows, delay = yield from migrate(plan, service, rows)
+        lost = lost or delay or ("next plan" if is_failing else None)
+    if is_global(service.launch.labels) and STAGES[service.state].runs and plan.state.feature_level >= 3:
+        scale, rows = keep_on_each_host(plan, service, rows)
+        service = msgspec.structs.replace(service, scale=scale)
+    if service.upgrade is not None and STAGES[service.state].upgrades:
+        awaits = yield from plan_upgrade(plan, service, service.upgrade, rows)
+        return _rotate_beside(plan, service, rows) or lost or awaits
+    if service.succession is not None and STAGES[service.state].upgrades:
+        awaits = yield from plan_succession(plan, service, service.succession, rows)
+        return _rotate_beside(plan, service, rows) or lost or awaits
+    if service.restart is not None and service.state == "restarting":
+        return (yield from plan_restart(plan, service, service.restart, rows))
+    if STAGES[service.state].runs:
+        awaits = yield from _run(plan, service, rows)
+        return lost or awaits
+    if service.state == "removing":
+        _remove(plan, service, rows)
+    else:
+        _stop(plan, service, rows)
+    return "change"
+
+
+def plan_stacks(plan: PlanBuilder, besides: Collection[int] = ()) -> Steps[None]:
+    """Finish the removal of stacks whose services are all removed, `besides` these."""
+    removing = [row.id for row in plan.state.stacks.values() if row.state == "removing" and row.id not in besides]
+    yield
+    if removing:
+        busy = {service.stack_id for service in plan.state.services.values() if service.removed is None}
+        for stack_id in removing:
+            if stack_id not in busy:
+                plan.emit(FinishStackRemoval(id=stack_id))
+
+
+def plan_container(plan: PlanBuilder, row: Container) -> Steps[Awaits]:
+    """Give a stand-alone container a host, or the reason why there is none."""
+    if row.host_id is not None or row.removed is not None:
+        return "change"
+    told = PlaceContainer(id=row.id, placement=None, why=CANNOT_PLAN)
+    return (yield from _guard(plan, row, _place(plan, row), told))
+
+
+def _place(plan: PlanBuilder, row: Container) -> Steps[Awaits]:
+    yield
+    placement = plan.scheduler.search(row.environment_id, row.launch).place()
+    if isinstance(placement, NoPlace):
+        if row.message != placement.why:
+            plan.emit(PlaceContainer(id=row.id, placement=None, why=placement.why))
+        return "room"
+    plan.emit(PlaceContainer(id=row.id, placement=placement, why=f"{row.title} has no host yet"))
+    plan.reserve(row, placement)
+    return "change"
+
+
+def _run(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits]:
+    kept = yield from keep_scale(plan, service, rows)
+    if rotation := rotate(plan, service, kept.staying):
+        unfinished = "updating-active" if service.state == "active" else service.state
+        settle(plan, service, unfinished, kept.problem or rotation.message)
+        if rotation.awaits is not None:
+            return rotation.awaits
+    elif kept.has_settled:
+        settle(plan, service, "active", None)
+    else:
+        state = "updating-active" if service.state == "active" and kept.is_lacking else service.state
+        settle(plan, service, state, kept.problem or trouble(plan, kept.staying))
+    may_grow = is_global(service.launch.labels) and depends_on_neighbours(plan, service)
+    return "change" if kept.problem is None and not may_grow else "room"
+
+
+def _rotate_beside(plan: PlanBuilder, service: Service, rows: list[Container]) -> Awaits | None:
+    """Rotate secrets while an upgrade waits for people; state and message stay those of the upgrade."""
+    rotation = rotate(plan, service, rows)
+    return None if rotation is None else rotation.awaits
+
+
+def _stop(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
+    """Stop the containers of an inactive service, and keep them."""
+    for row in rows:
+        if row.desired == "running":
+            plan.emit(SetContainerDesired(id=row.id, desired="stopped", why=f"service {service.name} is stopped"))
+    if service.state == "inactive":
+        return
+    running = [row for row in rows if row.desired != "stopped" or row.seen.status in ("running", "pulling")]
+    if running:
+        settle(plan, service, service.state, unreachable(plan, running))
+    else:
+        settle(plan, service, "inactive", None)
+
+
+def _remove(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
+    for row in rows:
+        if row.desired != "removed":
+            plan.emit(removal(row, f"service {service.name} is removed"))
+    if rows:
+        settle(plan, service, "removing", unreachable(plan, rows))
+    else:
+        settle(plan, service, "removed", None)

@@ -1,0 +1,105 @@
+"""Moves containers to other hosts, off one that is drained or to even out the cluster: the new one starts first.
+
+It has the slot of the old one, which goes once the new one has settled.  So a service never has fewer than its scale.
+If the move is called off before that, the old one stays and the new one goes.
+"""
+
+from collections.abc import Iterable
+
+from node.commands import DelayMove, Placement
+from node.model import Container, Service
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.placement.staying import why_none_moves
+from node.plan.leader.services.recovery import SHARE
+from node.plan.leader.services.steps import Awaits, add, has_settled, is_reachable, removal
+from node.state.service_states import RESTING
+from node.state.tables.drains import is_leaving
+from node.state.tables.health import has_ended
+
+
+def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[tuple[list[Container], Awaits | None]]:
+    """Take the next step of each move and begin others, a tenth of the service at a time.
+
+    Return the containers that count for the scale, one for each slot, and when to look again if some have to wait.
+    """
+    counting = {row.id: row for row in rows}
+    moving = set[int]()
+    """Containers whose move has begun; it ends when they have stopped."""
+    for new in rows:
+        old = counting.get(new.replaces or 0)
+        if old is None:
+            continue
+        if old.desired == "removed" or new.desired == "removed":
+            is_over = old.desired == "removed" and new.desired != "removed"
+            del counting[old.id if is_over else new.id]
+            moving |= {old.id} if is_over and _still_runs(plan, old) else set()
+            continue
+        extra = _extra(plan, old, new)
+        moving.add(old.id)
+        if extra is not None:
+            why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
+            plan.emit(removal(extra, f"{extra.title} {why}"))
+        del counting[old.id if extra is old else new.id]
+    awaits: Awaits | None = None
+    if service.state in RESTING:
+        for row in counting.values():
+            why_not = row.moves_to and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row))
+            if why_not:
+                plan.emit(DelayMove(id=row.id, why=why_not))
+        waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
+        if waiting:
+            awaits = yield from _begin(plan, service, waiting, max(1, service.scale // SHARE) - len(moving))
+    return list(counting.values()), awaits
+
+
+def _extra(plan: PlanBuilder, old: Container, new: Container) -> Container | None:
+    """Return which of both has to go now, None while the new one has yet to settle."""
+    if old.desired == "running" and has_ended(old):
+        return new  # It was a job, and is done.
+    if old.desired == "running" and is_leaving(plan.state.hosts, old):
+        return old if has_settled(plan, new) else None
+    return old if old.desired == "running" and has_settled(plan, new) and not has_settled(plan, old) else new
+
+
+def _still_runs(plan: PlanBuilder, row: Container) -> bool:
+    return row.seen.status == "running" and is_reachable(plan, row)
+
+
+def _host_of(plan: PlanBuilder, row: Container) -> str:
+    return plan.state.hosts[row.host_id or 0].name
+
+
+def _should_leave(plan: PlanBuilder, service: Service, row: Container) -> bool:
+    """Whether to start a replacement; containers on a host that is down are given up instead."""
+    if not is_leaving(plan.state.hosts, row) or not plan.state.hosts[row.host_id or 0].up:
+        return False
+    return row.desired == "running" and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None
+
+
+def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count: int) -> Steps[Awaits | None]:
+    """Start replacements for at most `count` of these containers; note of the others why they have no place."""
+    search = plan.scheduler.search_for(service)
+    awaits: Awaits | None = None
+    for row in rows:
+        yield
+        if plan.is_full:
+            plan.was_cut = True
+            return "next plan"
+        placement = search.place() if row.moves_to is None else _place_on(plan, service, row.moves_to)
+        if isinstance(placement, NoPlace):
+            awaits = "room"
+            if row.message != (why := placement.why[:MAX_MESSAGE]) or row.moves_to is not None:
+                plan.emit(DelayMove(id=row.id, why=why))
+        elif count > 0:
+            if not plan.moves.take():
+                return "next plan"
+            count -= 1
+            why = f"{row.title} moves off {_host_of(plan, row)}"
+            add(plan, service, row.number or 1, placement, why, replaces=row.id)
+    return awaits
+
+
+def _place_on(plan: PlanBuilder, service: Service, host_id: int) -> Placement | NoPlace:
+    """Find a place on the host to which a container was told to move."""
+    return plan.scheduler.search(service.environment_id, service.launch, service.id, service.sidekicks, host_id).place()

@@ -1,0 +1,46 @@
+"""Moves containers away from hosts that are down or have no Docker: the service makes new ones elsewhere.
+
+The host, should it return, removes its old containers and does not start them.  While only its Docker is silent, those
+that run go on running there, so they stay: moving them would run them twice.
+"""
+
+from node.model import Container, Host, Service
+from node.plan.engine_health import is_given_up
+from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.services.steps import Awaits, has_settled, removal, why_unit_stays
+
+
+def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits | None]:
+    """Give up containers that their hosts cannot run; return when to look again if some have to wait, else None."""
+    lost = [row for row in rows if row.host_id is not None and _is_away(plan, plan.state.hosts[row.host_id])]
+    if not lost or plan.state.feature_level < 3:
+        return None
+    awaits: Awaits | None = None
+    search = plan.scheduler.search_for(service)
+    for row in lost:
+        yield
+        host = plan.state.hosts[row.host_id or 0]
+        what = f"{host.name} is down" if not host.up else f"{host.name} has no working Docker"
+        if host.up and any(part.seen.status == "running" for part in plan.allocations.unit_of(row)):
+            continue
+        if row.desired == "removed":
+            plan.emit(removal(row, f"{what}, and removes it when it returns"))
+        elif row.desired != "running" or not _must_move(plan, row, host) or why_unit_stays(plan, row) is not None:
+            continue
+        elif isinstance(search.place(), NoPlace):
+            awaits = awaits or "room"
+        elif plan.moves.take():
+            plan.emit(removal(row, f"{what}: its containers move to other hosts"))
+        else:
+            awaits = "next plan"
+    return awaits
+
+
+def _is_away(plan: PlanBuilder, host: Host) -> bool:
+    return not host.up or is_given_up(host, plan.now)
+
+
+def _must_move(plan: PlanBuilder, row: Container, host: Host) -> bool:
+    """Whether a container is gone with its host, or has ended there and cannot start again."""
+    return not has_settled(plan, row) if host.up else plan.is_lost(row)

@@ -1,0 +1,82 @@
+"""Replaces unhealthy containers of services, few at a time, as the strategy of their health check says."""
+
+from collections.abc import Sequence
+
+from node.commands import RestartContainer
+from node.model import Container, Service
+from node.plan.host.agent_steps import backoff_ms
+from node.plan.leader.builder import PlanBuilder
+from node.plan.leader.services.steps import Awaits, has_settled, is_reachable, removal, why_unit_stays
+from node.state.service_states import RESTING
+from node.state.tables.health import complaint, container_health, health_now
+
+SHARE = 10
+"""One of so many containers of a service may be replaced at a time, at least one."""
+STARTING_MS = 60_000
+"""A new container that is not healthy after that delays the next replacement no longer: it may never be."""
+
+
+def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Awaits | None:
+    """Remove unhealthy containers, so that their slots are filled again; `rows` are oldest first.
+
+    A container with data on its host restarts there instead.  Return when to look again if some have to wait, else
+    None.
+    """
+    if service.state not in RESTING:
+        return None
+    running = [row for row in rows if row.desired == "running"]
+    sick = [part for row in running if is_reachable(plan, row) for part in _sick_parts(plan, row)[:1]]
+    if not sick:
+        return None
+    starting = sum(any(_is_starting(plan, part) for part in plan.allocations.unit_of(row)) for row in running)
+    busy = max(0, service.scale - len(running)) + starting
+    healthy = sum(has_settled(plan, row) for row in running)
+    due = [each for each in sick if _may_go(each, healthy)]
+    ripe = [each for each in due if not _is_too_soon(plan, each)]
+    for part in ripe[: max(0, max(1, service.scale // SHARE) - busy)]:
+        if why_unit_stays(plan, part) is None:
+            plan.emit(removal(part, f"unhealthy: {complaint(part)}"))
+        else:
+            plan.emit(RestartContainer(id=part.id))
+    return "next plan" if len(ripe) < len(due) else None
+
+
+def _is_too_soon(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container must run longer before it is replaced: a check that always fails would keep hosts busy.
+
+    The time grows with the number of containers that its slot had in the last minutes, and with its restarts.
+    """
+    age = plan.now - (row.since or row.created)
+    # If the clock was set back, that must not add to the delay.
+    return 0 <= age < backoff_ms(plan.count_replaced(row) + max(0, row.seen.starts - 1))
+
+
+def _sick_parts(plan: PlanBuilder, row: Container) -> list[Container]:
+    """Return what is unhealthy of a container and its sidekicks."""
+    return [part for part in plan.allocations.unit_of(row) if _is_sick(part)]
+
+
+def _is_sick(row: Container) -> bool:
+    """Whether a container was found unhealthy since it started; one that is only paused for a moment was not."""
+    is_restarting = row.restarts_wanted >= row.seen.starts
+    is_unhealthy = "unhealthy" in (row.seen.health, health_now(row).state)
+    return row.seen.status == "running" and not is_restarting and is_unhealthy
+
+
+def _is_starting(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container is on its way: about to restart, not there yet, or not healthy yet."""
+    if row.desired != "running" or not is_reachable(plan, row):
+        return False
+    is_due = row.restarts_wanted >= row.seen.starts
+    if is_due and row.seen.status == "running":
+        return True
+    is_early = is_due or container_health(row) in ("initializing", "reinitializing")
+    return is_early and plan.now - (row.since or row.created) < STARTING_MS
+
+
+def _may_go(row: Container, healthy: int) -> bool:
+    check = row.launch.health_check
+    if check is None or check.strategy == "recreate":
+        return True
+    quorum = check.recreate_on_quorum_strategy_config
+    return check.strategy == "recreateOnQuorum" and healthy >= (quorum.quorum if quorum else 1)

@@ -1,0 +1,51 @@
+"""Restarts a service's containers batch by batch: the same containers, with a pause in between."""
+
+from node.commands import RestartContainer
+from node.model import Container, RollingRestart, Service
+from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.services.steps import Awaits, has_settled, keep_scale, settle, trouble
+from node.state.tables.drains import runs_nothing
+
+
+def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Awaits]:
+    """Restart the next batch when the last one runs; containers that are new or have started since count as done."""
+    kept = yield from keep_scale(plan, service, rows)
+    if kept.problem is not None:
+        settle(plan, service, service.state, kept.problem)
+        return "room"
+    due = {row.id: [part for part in _running(plan, row) if (part.since or 0) < restart.at] for row in kept.staying}
+    waiting = [row for row in kept.staying if due[row.id]]
+    done = f"{len(kept.staying) - len(waiting)} of {service.scale} restarted"
+    busy = [row for row in kept.staying if row not in waiting and not _is_ready(plan, row)]
+    if busy or kept.is_lacking:
+        settle(plan, service, service.state, trouble(plan, busy) or done)
+        return "change"
+    if not waiting:
+        settle(plan, service, "active", None)
+        return "change"
+    settle(plan, service, service.state, done)
+    pause_ends = max((row.since or 0 for row in kept.staying if row not in waiting), default=0) + restart.interval_ms
+    # If the clock was set back, the pause must still not be longer than the interval.
+    if plan.now < pause_ends <= plan.now + restart.interval_ms:
+        return "next plan"
+    for row in waiting[: restart.batch_size]:
+        for part in due[row.id]:
+            plan.emit(RestartContainer(id=part.id))
+    return "change"
+
+
+def _running(plan: PlanBuilder, row: Container) -> list[Container]:
+    """Return those of a container and its sidekicks that are to run: others have nothing to restart."""
+    host = plan.state.hosts.get(row.host_id or 0)
+    if host is not None and runs_nothing(host):
+        return []
+    return [part for part in plan.allocations.unit_of(row) if part.desired == "running"]
+
+
+def _is_ready(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container and its sidekicks run again."""
+    return has_settled(plan, row) and all(map(_has_restarted, _running(plan, row)))
+
+
+def _has_restarted(row: Container) -> bool:
+    return row.seen.starts > row.restarts_wanted

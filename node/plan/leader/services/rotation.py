@@ -1,0 +1,84 @@
+"""Restarts the containers of a service whose secrets have new values, one after the other.
+
+Level-triggered: hosts report the version of the files with which each container has started, and nothing else is
+remembered.  Each start takes the latest values, so only running containers can be outdated.
+"""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from node.commands import RestartContainer
+from node.model import Container, Secret, Service
+from node.plan.leader.builder import PlanBuilder
+from node.plan.leader.services.steps import Awaits, has_settled, is_reachable, trouble
+from node.state.service_states import RESTING
+from node.state.tables.drains import runs_nothing
+from node.state.tables.health import START_ONCE
+from node.state.tables.secret_files import secrets_by_name, secrets_version
+
+PAUSE_MS = 2000
+"""How long a container must run before the next one stops: one that cannot use the new value mostly ends sooner."""
+WHY = "a secret has a new value"
+
+
+class Rotation(msgspec.Struct, frozen=True):
+    """A rotation that is not over."""
+
+    message: str
+    awaits: Awaits | None = None
+
+
+def rotate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotation | None:
+    """Restart the next outdated container, if the service can spare it; None if there is none.
+
+    Those on hosts that are away hold up nothing, and follow when their hosts return.
+    """
+    parts = plan.allocations.by_service.get(service.id, {}).values()
+    if service.state not in RESTING or not any(part.launch.secrets for part in parts):
+        return None
+    secrets = secrets_by_name(plan.state, service.environment_id)
+    rows = [row for row in rows if _is_in_service(plan, row)]
+    units = {row.id: [part for part in plan.allocations.unit_of(row) if part.desired == "running"] for row in rows}
+    outdated = {row.id: [part for part in units[row.id] if _is_outdated(part, secrets)] for row in rows}
+    waiting = [row for row in rows if outdated[row.id]]
+    if not waiting:
+        return None
+    message = f"{WHY}: {len(waiting)} of {len(rows)} still have the old one"
+    if restarting := [part for unit in units.values() for part in unit if _is_restarting(part)]:
+        errors = (f"{part.title}: {part.seen.message}" for part in restarting if _has_error(part))
+        return Rotation("; ".join(filter(None, (message, next(errors, None)))))
+    # One that is in trouble goes first: the new value may be what it lacks.
+    following = next((row for row in waiting if not has_settled(plan, row)), None)
+    if following is None and not all(has_settled(plan, row) for row in rows):
+        return Rotation("; ".join(filter(None, (message, trouble(plan, rows)))))
+    started = max((part.since or 0 for row in rows if not outdated[row.id] for part in units[row.id]), default=0)
+    # If the clock was set back, the pause must still not be longer.
+    if following is None and abs(plan.now - started) < PAUSE_MS:
+        return Rotation(message, "next plan")
+    for part in outdated[(following or waiting[0]).id]:
+        plan.emit(RestartContainer(id=part.id, why=WHY))
+    return Rotation(message)
+
+
+def _is_in_service(plan: PlanBuilder, row: Container) -> bool:
+    is_wanted = any(part.desired == "running" for part in plan.allocations.unit_of(row))
+    is_there = is_reachable(plan, row) and not plan.is_lost(row)
+    return is_wanted and is_there and not runs_nothing(plan.state.hosts[row.host_id or 0])
+
+
+def _is_outdated(row: Container, secrets: Mapping[str, Secret]) -> bool:
+    """A container that is started only once is left to finish its work.  With `on-failure` it can begin again, and
+    many servers have that policy."""
+    is_retried = (row.launch.restart_policy or "").startswith("on-failure")
+    may_restart = row.seen.status == "running" and (is_retried or row.launch.labels.get(START_ONCE) != "true")
+    return may_restart and row.seen.secrets_version < secrets_version(row.launch, secrets)
+
+
+def _has_error(row: Container) -> bool:
+    """That a container has exited in the middle of its restart is no error."""
+    return row.seen.message is not None and not row.seen.has_only_exited
+
+
+def _is_restarting(row: Container) -> bool:
+    return 0 < row.seen.starts <= row.restarts_wanted

@@ -1,0 +1,234 @@
+"""Steps that several planners of services take: fill slots, remove containers, say how a service is."""
+
+from collections.abc import Iterable
+from typing import Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from node.commands import AddContainer, Placement, SetContainerDesired, SetServiceState
+from node.model import Container, Host, Service, ServiceState
+from node.plan.engine_health import GRACE, answers, is_given_up, tell_engine
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.placement.staying import why_it_stays
+from node.state.tables.containers import NAMES_ARE_FREE, name_holder, service_container_name
+from node.state.tables.drains import runs_nothing
+from node.state.tables.health import complaint, container_health, has_ended, service_health
+
+Awaits = Literal["change", "room", "stack", "next plan"]
+"""When to look again: after a change of the service itself or its hosts ("change"), when its environment has something
+free again ("room"), after a change of any service or container of its stack ("stack"), or with the next plan,
+because this one has commands for it or was full ("next plan")."""
+
+
+def fill(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
+    """Add containers in the lowest free slots; return why some could not be added."""
+    stack = plan.state.stacks[service.stack_id]
+    held = plan.allocations.numbers(service.id)
+    number = 0
+    search = plan.scheduler.search_for(service)
+    for _ in range(count):
+        yield
+        if plan.is_full:
+            plan.was_cut = True
+            return None
+        number = next_free(number, held)
+        name = service_container_name(stack, service, number)
+        is_taken = (service.environment_id, name.lower()) in plan.allocations.names
+        if is_taken and plan.state.feature_level < NAMES_ARE_FREE:
+            holder = name_holder(plan.state.containers.values(), service.environment_id, name)
+            return f"the name {name} is taken by container 1i{holder}: remove that or rename the service"
+        placement = search.place(service.retained.get(str(number)))
+        if isinstance(placement, NoPlace):
+            return placement.why
+        add(plan, service, number, placement, f"the scale of {service.name} is {service.scale}")
+    return None
+
+
+def add(
+    plan: PlanBuilder, service: Service, number: int, placement: Placement, why: str, *, replaces: int | None = None
+) -> None:
+    """Add a container with its sidekicks."""
+    uuid, others = plan.new_uuid(), tuple(plan.new_uuid() for _ in service.sidekicks)
+    plan.emit(
+        AddContainer(
+            uuid=uuid,
+            sidekicks=others,
+            service_id=service.id,
+            number=number,
+            placement=placement,
+            replaces=replaces,
+            why=why,
+        )
+    )
+    stack = plan.state.stacks[service.stack_id]
+    primary = Container(
+        id=0,
+        uuid=uuid,
+        created=0,
+        environment_id=service.environment_id,
+        name=service_container_name(stack, service, number),
+        launch=service.launch,
+        service_id=service.id,
+        number=number,
+        deployment_unit=uuid,
+    )
+    plan.reserve(primary, placement)
+    for sidekick, other, seat in zip(service.sidekicks, others, placement.sidekicks, strict=True):
+        name = service_container_name(stack, service, number, sidekick.name)
+        row = replace(primary, uuid=other, name=name, launch=sidekick.launch, sidekick=sidekick.name)
+        plan.reserve(row, Placement(host_id=placement.host_id, address=seat.address, ports=seat.ports))
+
+
+def next_free(number: int, held: set[int]) -> int:
+    """Return the first slot after `number` that is free."""
+    number += 1
+    while number in held:
+        number += 1
+    return number
+
+
+def units_of(plan: PlanBuilder, service: Service) -> list[Container]:
+    """Return one container for each unit of a service, oldest first: its primary, or another if that is gone.
+
+    Whatever is decided for it holds for the unit.
+    """
+    rows = plan.allocations.by_service.get(service.id, {}).values()
+    found = {row.deployment_unit or row.uuid: row for row in sorted(rows, key=lambda row: row.sidekick, reverse=True)}
+    return sorted(found.values(), key=lambda row: row.create_index)
+
+
+class Kept(msgspec.Struct, frozen=True):
+    """How far a service has its scale."""
+
+    staying: list[Container]
+    is_lacking: bool
+    """Whether containers are missing, too many, or lost with their host."""
+    problem: str | None
+    """Why some could not be added."""
+    has_settled: bool
+
+
+def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Kept]:
+    """Remove surplus containers, start those that should run, and add missing ones; `rows` are oldest first."""
+    staying = [row for row in rows if row.desired != "removed"]
+    for extra in reversed(staying[service.scale :]):
+        plan.emit(removal(extra, f"scale of {service.name} is {service.scale}: the newest go first"))
+    staying = staying[: service.scale]
+    for row in staying:
+        if row.desired == "stopped" and row.launch.start_on_create:
+            plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"service {service.name} is active"))
+    kept = {row.id for row in staying}
+    leaving = [row for row in rows if row.id not in kept and is_reachable(plan, row)]
+    missing = service.scale - len(staying)
+    # A removed container is replaced once its host reports it gone, or at once if that host is down.
+    problem = (yield from fill(plan, service, missing - len(leaving))) if missing > len(leaving) else None
+    is_lacking = bool(missing or leaving) or any(map(plan.is_lost, staying))
+    settled = not is_lacking and all(has_settled(plan, row) for row in staying)
+    return Kept(staying, is_lacking, problem, settled)
+
+
+def removal(row: Container, why: str) -> SetContainerDesired:
+    return SetContainerDesired(id=row.id, desired="removed", why=why)
+
+
+def settle(
+    plan: PlanBuilder, service: Service, state: ServiceState, message: str | None, way_out: str | None = None
+) -> None:
+    """Set a service's state, message and health; `way_out` says what people can do about a rollback that is stuck."""
+    is_stuck = message is not None and way_out is not None
+    if message is not None and way_out is not None:
+        message = f"{message[: MAX_MESSAGE - len(way_out) - 2]}; {way_out}"
+    if message is not None and len(message) > MAX_MESSAGE:
+        message = f"{message[: MAX_MESSAGE - 1]}…"
+    rows = plan.allocations.by_service.get(service.id, {}).values()
+    # Earlier releases do not know the field.
+    health = service_health(rows) if plan.state.feature_level >= 3 else ""
+    if (service.state, service.message, service.health, service.is_stuck) != (state, message, health, is_stuck):
+        plan.emit(SetServiceState(id=service.id, state=state, message=message, health=health, is_stuck=is_stuck))
+
+
+def has_settled(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container and its sidekicks do what they should, as far as anyone can see."""
+    return not plan.is_lost(row) and all(map(_part_has_settled, plan.allocations.unit_of(row)))
+
+
+def _part_has_settled(row: Container) -> bool:
+    if row.desired == "stopped":
+        return not row.launch.start_on_create
+    if row.seen.status == "running":
+        return container_health(row) in (None, "healthy")
+    return has_ended(row)
+
+
+def is_reachable(plan: PlanBuilder, row: Container) -> bool:
+    host = plan.state.hosts.get(row.host_id) if row.host_id is not None else None
+    return host is not None and host.up and answers(host)
+
+
+def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
+    """Return the first reason why a service is not ready: errors, then hosts that are down, then pulls."""
+    lacking = [row for row in rows if not has_settled(plan, row)]
+    parts = [part for row in lacking for part in plan.allocations.unit_of(row)]
+    waiting = [part for part in parts if plan.is_lost(part) or not _part_has_settled(part)]
+    for row in waiting:
+        host = plan.state.hosts.get(row.host_id or 0)
+        if host is not None and runs_nothing(host):
+            return f"{row.title} is on {host.name}, which is drained: `node host activate {host.name}` starts it again"
+    telling = [row for row in waiting if row.seen.message and not _was_stopped(plan, row)]
+    for row in telling:
+        if row.seen.status in ("error", "exited") and is_reachable(plan, row):
+            return f"{row.title}: {row.seen.message}"
+    down = unreachable(plan, waiting)
+    if down:
+        return down
+    told = (f"{row.title}: {row.seen.message}" for row in telling)
+    return next(told, None) or next(filter(None, map(_tell_health, waiting)), None)
+
+
+def _was_stopped(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container only says that it has exited, and was told to start since: that is no trouble."""
+    is_due = plan.state.feature_level >= 3 and row.restarts_wanted >= row.seen.starts
+    return is_due and row.seen.has_only_exited
+
+
+def _tell_health(row: Container) -> str | None:
+    """Return what the health of a running container waits for."""
+    health, check = container_health(row), row.launch.health_check
+    if health in (None, "healthy") or row.seen.status != "running":
+        return None
+    if row.seen.paused:
+        return f"{row.title} is paused: `docker unpause` lets it go on"
+    asked = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
+    if check is not None and row.seen.health in ("", "healthy"):
+        asked = f"{check.request_line} on port {check.port}" if check.request_line else f"port {check.port}"
+    if health != "unhealthy":
+        return f"{row.title} is not healthy yet: no good answer from {asked}"
+    return f"{row.title} is unhealthy: {asked}: {complaint(row)}"
+
+
+def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:
+    """Return why a container or one of its sidekicks must wait for its host."""
+    return next(filter(None, map(why_it_stays, plan.allocations.unit_of(row))), None)
+
+
+def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
+    for row in rows:
+        if row.host_id is not None and not is_reachable(plan, row):
+            host = plan.state.hosts[row.host_id]
+            if said := tell_engine(host):
+                return f"{row.title} is on {host.name}: {said}; {_tell_grace(plan, row, host)}"
+            why = why_unit_stays(plan, row) or "no other host has a place for it"
+            remedy = f"bring it back or remove it with `node host rm {host.name}`"
+            return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
+    return None
+
+
+def _tell_grace(plan: PlanBuilder, row: Container, host: Host) -> str:
+    """Say whether a container will leave a host without Docker."""
+    if why := why_unit_stays(plan, row):
+        return f"it waits there: {why}"
+    if is_given_up(host, plan.now):
+        return "no other host has a place for it"
+    return f"it starts elsewhere if that takes longer than {GRACE:g} s"

@@ -1,0 +1,325 @@
+"""Replaces a service's containers batch by batch, for an upgrade and for its rollback alike.
+
+Each slot has at most two containers: the wanted one, and the other, which is kept until the upgrade is finished.
+On the same host the agent makes the new container while the old one runs, so that a missing image costs nothing, and
+starts it after that.  On another host, or with `start_first`, the old one stops once the new one runs.
+"""
+
+from collections.abc import Iterable
+
+import msgspec
+
+from node.commands import Placement, SetContainerDesired
+from node.model import Container, Service, Upgrade
+from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.placement.staying import why_it_stays
+from node.plan.leader.services.failed_upgrades import fails, find_way_out, roll_back_if_late
+from node.plan.leader.services.steps import (
+    Awaits,
+    add,
+    fill,
+    has_settled,
+    is_reachable,
+    removal,
+    settle,
+    trouble,
+    unreachable,
+    why_unit_stays,
+)
+from node.state.tables.containers import address_givers
+from node.state.tables.health import container_health
+from node.state.units import launches_of
+
+PREPARED = frozenset({"created", "exited", "running"})
+"""A container with one of these states is there: its image and its settings are good."""
+
+
+class Slot(msgspec.Struct, frozen=True):
+    """The containers with one number, without those that are being removed."""
+
+    number: int
+    wanted: Container | None = None
+    """The one that is to run when the upgrade, or the rollback, is over."""
+    other: Container | None = None
+    is_blocked: bool = False
+    """Whether the new container has to wait until one like it, or the last one of its slot, is gone."""
+    is_ending: bool = False
+    """Whether a container that is to stop still runs."""
+
+    @property
+    def has_begun(self) -> bool:
+        return self.wanted is not None and (self.wanted.desired == "running" or not self.wanted.launch.start_on_create)
+
+    @property
+    def runs_other(self) -> bool:
+        return self.other is not None and self.other.desired == "running"
+
+    @property
+    def is_down(self) -> bool:
+        """Whether replacing the other container takes nothing away: it does not run, or is not healthy."""
+        if self.other is None or not self.runs_other or self.other.seen.status != "running":
+            return True
+        return container_health(self.other) not in (None, "healthy")
+
+
+def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container]) -> Steps[Awaits]:
+    """Plan for a service with containers of two launch configs; `rows` are all of them, oldest first."""
+    slots = _slots_of(plan, service, upgrade, rows)
+    # A slot whose containers are all being removed must not push out one that serves.
+    empty = [slot for slot in reversed(slots) if slot.wanted is None and slot.other is None]
+    spare = {slot.number for slot in empty[: max(0, len(slots) - service.scale)]}
+    slots = [slot for slot in slots if slot.number not in spare]
+    for slot in slots[service.scale :]:
+        for row in filter(None, (slot.wanted, slot.other)):
+            plan.emit(removal(row, f"scale of {service.name} is {service.scale}"))
+    slots = slots[: service.scale]
+    yield
+    match service.state:
+        case "upgrading" if upgrade.roll_back_after_ms is not None:
+            return (yield from _replace_in_time(plan, service, upgrade, slots))
+        case "rolling-back" if _is_broken_as_before(plan, slots):
+            return _end_rollback(plan, service, slots)
+        case "upgrading" | "rolling-back":
+            return (yield from _replace(plan, service, upgrade, slots))
+        case "finishing-upgrade":
+            return _finish(plan, service, upgrade, rows, slots)
+        case _:
+            return (yield from _keep(plan, service, upgrade, slots))
+
+
+def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Iterable[Container]) -> list[Slot]:
+    """Return the slots in use, lowest number first."""
+    goes_back = service.state == "rolling-back"
+    found: dict[int, dict[bool, Container]] = {}
+    blocked, ending = set(), set()
+    for row in rows:
+        parts = plan.allocations.unit_of(row)
+        still_runs = any(part.desired != "running" and part.seen.status == "running" for part in parts)
+        if still_runs and is_reachable(plan, row):
+            ending.add(row.number)
+        is_wanted = upgrade.made(row.create_index) != goes_back
+        if row.desired != "removed":
+            found.setdefault(row.number or 0, {})[is_wanted] = row
+        elif is_reachable(plan, row):
+            found.setdefault(row.number or 0, {})
+            if is_wanted:
+                blocked.add(row.number)
+    return [
+        Slot(
+            number,
+            both.get(True),
+            both.get(False),
+            is_blocked=number in blocked or not both,
+            is_ending=number in ending,
+        )
+        for number, both in sorted(found.items())
+    ]
+
+
+def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
+    """Take the next step of an upgrade that rolls back by itself; look again soon, also if nothing changes."""
+    if not roll_back_if_late(plan, service, upgrade, _begun(slots)):
+        awaits = yield from _replace(plan, service, upgrade, slots)
+        if awaits == "room":
+            roll_back_if_late(plan, service, upgrade, _begun(slots), lacks_room=True)
+    return "next plan"
+
+
+def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
+    """Take the next step of an upgrade or a rollback."""
+    is_swapping = False
+    # An old container that waits for a dead host does not keep the others from coming back.
+    skips_lost = service.state == "rolling-back" and not all(slot.has_begun for slot in slots)
+    for slot in slots:
+        if slot.has_begun and slot.wanted is not None and not (skips_lost and plan.is_lost(slot.wanted)):
+            is_over = slot.other is None or (not slot.runs_other and service.state != "rolling-back")
+            is_swapping |= not _serves(plan, slot.wanted) or not is_over or slot.is_ending
+            if slot.other is not None and not is_over and _may_stop(plan, upgrade, slot.wanted, slot.other):
+                plan.emit(_stop(service, slot.other))
+    yield
+    waiting = sorted(
+        (slot for slot in slots if not slot.has_begun), key=lambda slot: (_is_stuck(plan, slot), not slot.is_down)
+    )
+    is_swapping |= any(slot.is_blocked or (slot.is_ending and not slot.is_down) for slot in waiting)
+    told = _progress(plan, service, slots)
+    if is_swapping:
+        message = trouble(plan, _begun(slots)) or told
+        settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
+        # A rollback also gets stuck by time alone.
+        return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
+    if waiting:
+        down = [slot for slot in waiting if slot.is_down and not _is_stuck(plan, slot)]
+        if service.state == "rolling-back" and down:
+            batch = down  # They serve no one now, so there is nothing to wait for.
+        # If the clock was set back, the pause must still not be longer than the interval.
+        elif plan.now < _next_batch_at(upgrade, slots) <= plan.now + upgrade.interval_ms:
+            settle(plan, service, service.state, told)
+            return "next plan"
+        else:
+            batch = waiting[: upgrade.batch_size]
+        problem = yield from _begin(plan, service, upgrade, batch)
+        settle(plan, service, service.state, problem or told, problem and find_way_out(plan, service))
+        return "change" if problem is None else "room"
+    problem = None
+    if len(slots) < service.scale:
+        problem = yield from fill(plan, service, service.scale - len(slots))
+        if problem is None:
+            settle(plan, service, service.state, told)
+            return "change"
+    # A container that has no place had none before: all others are replaced.
+    settle(plan, service, "active" if service.state == "rolling-back" else "upgraded", problem)
+    return "change" if problem is None else "room"
+
+
+def _is_broken_as_before(plan: PlanBuilder, slots: list[Slot]) -> bool:
+    """Whether all old containers are back, some of them fail or wait for a dead host, and no new one does better."""
+    others = (slot.other for slot in slots if slot.other is not None)
+    return (
+        all(slot.has_begun for slot in slots)
+        and any(fails(part) or plan.is_lost(part) for row in _begun(slots) for part in plan.allocations.unit_of(row))
+        and not any(row.desired == "running" and has_settled(plan, row) for row in others)
+    )
+
+
+def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Awaits:
+    """Do not wait for what may never run: only another upgrade can mend it."""
+    others = [slot.other for slot in slots if slot.other is not None]
+    for row in others:
+        plan.emit(_stop(service, row))
+    settle(plan, service, service.state if others else "active", trouble(plan, _begun(slots)))
+    return "change"
+
+
+def _serves(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a unit has settled and stays so: one that was told to stop and then to run is about to restart."""
+    parts = (part for part in plan.allocations.unit_of(row) if part.desired == "running")
+    return has_settled(plan, row) and all(part.seen.starts > part.restarts_wanted for part in parts)
+
+
+def _is_stuck(plan: PlanBuilder, slot: Slot) -> bool:
+    """Whether the old container is on a host that does not answer: the others come first."""
+    return slot.other is not None and not is_reachable(plan, slot.other)
+
+
+def _begun(slots: Iterable[Slot]) -> list[Container]:
+    return [slot.wanted for slot in slots if slot.has_begun and slot.wanted is not None]
+
+
+def _progress(plan: PlanBuilder, service: Service, slots: list[Slot]) -> str:
+    done = sum(_serves(plan, row) for row in _begun(slots))
+    return f"{done} of {service.scale} {'are back' if service.state == 'rolling-back' else 'replaced'}"
+
+
+def _next_batch_at(upgrade: Upgrade, slots: Iterable[Slot]) -> int:
+    """Return when the pause after the last batch ends."""
+    return max((row.since or 0 for row in _begun(slots)), default=0) + upgrade.interval_ms
+
+
+def _may_stop(plan: PlanBuilder, upgrade: Upgrade, wanted: Container, other: Container) -> bool:
+    """Whether the old container of a slot may stop now."""
+    if wanted.desired == "stopped" or upgrade.start_first or wanted.host_id != other.host_id:
+        return _serves(plan, wanted)
+    return all(_is_prepared(row) for row in plan.allocations.unit_of(wanted) if row.desired == "running")
+
+
+def _is_prepared(row: Container) -> bool:
+    """Whether a container is there.  One that failed to start may need the port of the old one, so it counts too."""
+    return row.seen.status in PREPARED or row.seen.external_id is not None
+
+
+def _stop(service: Service, row: Container) -> SetContainerDesired:
+    """Keep the old containers of an upgrade for a rollback; after that, the new ones are of no use."""
+    if service.state == "rolling-back":
+        return removal(row, f"{service.name} is rolled back")
+    return SetContainerDesired(id=row.id, desired="stopped", why=f"{service.name} is upgraded")
+
+
+def _begin(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[str | None]:
+    """Have the wanted containers of these slots start or made; return why one could not be placed."""
+    for slot in slots:
+        yield
+        if plan.is_full:
+            plan.was_cut = True
+            return None
+        if slot.wanted is not None:
+            why = f"{service.name} is rolled back"
+            plan.emit(SetContainerDesired(id=slot.wanted.id, desired="running", why=why))
+            continue
+        placement = _place(plan, service, upgrade, slot.other)
+        if isinstance(placement, NoPlace):
+            return placement.why
+        add(plan, service, slot.number, placement, f"{service.name} is {service.state}")
+    return None
+
+
+def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container | None) -> Placement | NoPlace:
+    """Prefer the host of the old container, whose ports the new one takes over, unless both are to run at once.
+
+    A container with data on its host, or one of a global service, is replaced there or not at all.
+    """
+    search = plan.scheduler.search_for(service)
+    if old is None or old.host_id is None:
+        return search.place()
+    why = why_unit_stays(plan, old) and _why_new_one_stays(service, old)
+    if upgrade.start_first and why is None:
+        return search.place()
+    unit = plan.allocations.unit_of(old)
+    givers = address_givers(service, unit) if service.launch.network_mode == "managed" else ()
+    with (
+        plan.allocations.lending_ports(() if upgrade.start_first else unit),
+        plan.allocations.lending_addresses(givers),
+    ):
+        placement = search.place_instead(old, next((row.address for row in givers), None))
+    if not isinstance(placement, NoPlace):
+        return placement
+    return search.place() if why is None else NoPlace(f"{old.title} cannot move, since {why}; {placement.why}")
+
+
+def _why_new_one_stays(service: Service, old: Container) -> str | None:
+    launches = launches_of(service.launch, service.sidekicks)
+    return next(filter(None, (why_it_stays(msgspec.structs.replace(old, launch=each)) for each in launches)), None)
+
+
+def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
+    """Keep the scale while no container is to be replaced: each slot has one that runs."""
+    is_swapping = False
+    for slot in slots:
+        if slot.has_begun and slot.wanted is not None and slot.other is not None and slot.runs_other:
+            is_swapping = True
+            if _may_stop(plan, upgrade, slot.wanted, slot.other):
+                plan.emit(_stop(service, slot.other))
+    # A host that was away during the upgrade returns with an old one.
+    lost = [slot for slot in slots if not slot.has_begun and (service.state == "upgraded" or not slot.runs_other)]
+    problem = yield from _begin(plan, service, upgrade, [slot for slot in lost if not slot.is_blocked])
+    if problem is None and len(slots) < service.scale:
+        problem = yield from fill(plan, service, service.scale - len(slots))
+    state = service.state
+    if state == "canceling-upgrade" and not is_swapping and not lost:
+        state = "canceled-upgrade"
+    running = [
+        row for slot in slots for row in (slot.wanted, slot.other) if row is not None and row.desired == "running"
+    ]
+    settle(plan, service, state, problem or trouble(plan, running))
+    return "change" if problem is None else "room"
+
+
+def _finish(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container], slots: list[Slot]) -> Awaits:
+    """Remove the old containers.  Those that a canceled upgrade has left running stay, each alone in its slot."""
+    why, extra = f"the upgrade of {service.name} is finished", set[int]()
+    for slot in slots:
+        if slot.other is None:
+            continue
+        if upgrade.is_complete or not slot.runs_other or (slot.wanted is not None and _serves(plan, slot.wanted)):
+            extra.add(slot.other.id)
+            plan.emit(removal(slot.other, why))
+        elif slot.wanted is not None:
+            extra.add(slot.wanted.id)
+            plan.emit(removal(slot.wanted, f"{why}, and it does not run yet"))
+    wanted = {slot.wanted.id for slot in slots if slot.wanted is not None} - extra
+    old = [row for row in rows if row.id in extra or (row.desired != "running" and row.id not in wanted)]
+    if any(is_reachable(plan, row) for row in old):
+        settle(plan, service, service.state, unreachable(plan, old))
+    else:
+        settle(plan, service, "active", None)
+    return "change"

@@ -1,0 +1,223 @@
+"""What containers hold until they are gone: names, addresses, host ports, slots, places on hosts.
+
+`apply` and the scheduler both use this, so they always agree.  A container that is being removed holds everything until
+its host reports it gone.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+
+from node.model import Container, PortBinding
+from node.state.resources.addresses import address_number
+from node.state.resources.ports import HostPorts
+from node.state.resources.volumes import local_volumes
+
+
+class Allocations:
+    """A mutable index over the given containers; a planner adds what it intends to place."""
+
+    def __init__(self, containers: Iterable[Container]) -> None:
+        self.uuids: set[str] = set()
+        self.names: dict[tuple[int, str], int] = {}
+        """(environment, lower-case name) → how many containers have it."""
+        self.addresses: dict[int, dict[str, Container]] = defaultdict(dict)
+        """Host → address → container; the oldest, where an upgrade gives a new one the address of the old one."""
+        self._sharing: dict[tuple[int, str], dict[int, Container]] = {}
+        """Host and address → id → the other containers with this address."""
+        self.newest_address: dict[int, tuple[int, int]] = {}
+        """Host → (container id, its address as a number): where the search for the next address starts."""
+        self.by_service: dict[int, dict[int, Container]] = defaultdict(dict)
+        """Service → id → container."""
+        self.sidekicks: dict[str, dict[int, Container]] = defaultdict(dict)
+        """Deployment unit → id → sidekick."""
+        self.on_host: dict[int, int] = defaultdict(int)
+        """Host → containers that are to stay there."""
+        self.rows_on_host: dict[int, dict[int, Container]] = defaultdict(dict)
+        """Host → id → containers that are not gone."""
+        self.images: dict[int, dict[str, int]] = defaultdict(dict)
+        """Host → image → containers that Docker has made of it there: it keeps the image as long as they exist."""
+        self.of_service_on_host: dict[tuple[int, int], int] = defaultdict(int)
+        self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
+        """Host → its published ports."""
+        self.volumes: dict[tuple[int, str], dict[int, int]] = {}
+        """Environment and name of a local volume → host → containers that have it there."""
+        self.volumes_of_service: dict[tuple[int, str], dict[int, int]] = {}
+        """Service and name of a local volume → host → its containers that have it, and are to stay there."""
+        for container in containers:
+            self.add(container)
+
+    def replace(self, old: Container | None, new: Container | None) -> None:
+        """Update a row.  Ports that do not change are left alone, since there may be hundreds."""
+        keeps = old is not None and new is not None and _held_ports(old) == _held_ports(new)
+        if old is not None:
+            self.discard(old, with_ports=not keeps)
+        if new is not None:
+            self.add(new, with_ports=not keeps)
+
+    def add(self, container: Container, *, with_ports: bool = True) -> None:
+        """Add a row; of a container that is gone only the uuid and the position of its address remain."""
+        self.uuids.add(container.uuid)
+        host_id = container.host_id
+        if host_id is not None and container.address is not None:
+            newest = (container.id, address_number(container.address))
+            if newest > self.newest_address.get(host_id, (0, 0)):
+                self.newest_address[host_id] = newest
+        if container.removed is not None:
+            return
+        name = (container.environment_id, container.name.lower())
+        self.names[name] = self.names.get(name, 0) + 1
+        if container.service_id is not None:
+            self.by_service[container.service_id][container.id] = container
+        if container.sidekick:
+            self.sidekicks[container.deployment_unit][container.id] = container
+        if host_id is not None:
+            self._add_placed(container, host_id)
+            if with_ports and container.ports:
+                self.ports[host_id].add_all(container.ports, container.id)
+
+    def _add_placed(self, container: Container, host_id: int) -> None:
+        self.rows_on_host[host_id][container.id] = container
+        self._count_volumes(container, host_id, 1)
+        if container.seen.external_id is not None:
+            self.count_image(host_id, container.launch.image_uuid, 1)
+        if container.address is not None:
+            self._hold_address(host_id, container.address, container)
+        if container.desired != "removed":
+            self.on_host[host_id] += 1
+            if container.service_id is not None:
+                self.of_service_on_host[container.service_id, host_id] += 1
+
+    def discard(self, container: Container, *, with_ports: bool = True) -> None:
+        """Remove a row exactly as it was added, except for the newest address, which is only a hint.
+
+        Another row may have its address by now, since the rows of two states are compared in any order.
+        """
+        self.uuids.discard(container.uuid)
+        if container.removed is not None:
+            return
+        name = (container.environment_id, container.name.lower())
+        self.names[name] -= 1
+        if not self.names[name]:
+            del self.names[name]
+        if container.service_id is not None:
+            self._discard_from_service(container, container.service_id)
+        if container.host_id is not None:
+            self._discard_placed(container, container.host_id)
+            if with_ports and container.ports:
+                self.ports[container.host_id].discard_all(container.ports, container.id)
+
+    def _discard_placed(self, container: Container, host_id: int) -> None:
+        self.rows_on_host[host_id].pop(container.id, None)
+        self._count_volumes(container, host_id, -1)
+        if container.seen.external_id is not None:
+            self.count_image(host_id, container.launch.image_uuid, -1)
+        if container.address is not None:
+            self._release_address(host_id, container.address, container)
+        if container.desired != "removed":
+            self.on_host[host_id] -= 1
+            if container.service_id is not None:
+                self.of_service_on_host[container.service_id, host_id] -= 1
+
+    def _count_volumes(self, container: Container, host_id: int, change: int) -> None:
+        for name in local_volumes(container.launch):
+            _count_on_host(self.volumes, (container.environment_id, name), host_id, change)
+            if container.service_id is not None and container.desired != "removed":
+                _count_on_host(self.volumes_of_service, (container.service_id, name), host_id, change)
+
+    def count_image(self, host_id: int, image: str, change: int) -> None:
+        """Note that a host has one container more or less of an image."""
+        images = self.images[host_id]
+        images[image] = images.get(image, 0) + change
+        if not images[image]:
+            del images[image]
+
+    def _hold_address(self, host_id: int, address: str, container: Container) -> None:
+        held = self.addresses[host_id]
+        holder = held.get(address)
+        if holder is not None and holder.id != container.id:
+            container, other = sorted((holder, container), key=lambda each: each.id)
+            self._sharing.setdefault((host_id, address), {})[other.id] = other
+        held[address] = container
+
+    def _release_address(self, host_id: int, address: str, container: Container) -> None:
+        held, others = self.addresses[host_id], self._sharing.get((host_id, address), {})
+        if address in held and held[address].id == container.id:
+            del held[address]
+            if others:
+                held[address] = others.pop(min(others))
+        else:
+            others.pop(container.id, None)
+        if not others:
+            self._sharing.pop((host_id, address), None)
+
+    def shares_address(self, container: Container) -> bool:
+        """Whether another container of the cluster has the same address, as during an upgrade that retains it."""
+        return (container.host_id, container.address) in self._sharing
+
+    def _discard_from_service(self, container: Container, service_id: int) -> None:
+        self.by_service[service_id].pop(container.id, None)
+        if not container.sidekick:
+            return
+        unit = self.sidekicks[container.deployment_unit]
+        unit.pop(container.id, None)
+        if not unit:
+            del self.sidekicks[container.deployment_unit]
+
+    @contextmanager
+    def lending_ports(self, containers: Sequence[Container]) -> Iterator[None]:
+        """Treat the ports of these containers as free: another one takes them over, and never runs beside them."""
+        held = [(self.ports[row.host_id], row) for row in containers if row.host_id is not None and row.ports]
+        for ports, row in held:
+            ports.discard_all(row.ports, row.id)
+        try:
+            yield
+        finally:
+            for ports, row in held:
+                ports.add_all(row.ports, row.id)
+
+    @contextmanager
+    def lending_addresses(self, containers: Sequence[Container]) -> Iterator[None]:
+        """Treat the addresses of these containers as free: each goes to one that never runs beside them."""
+        held = [(row.host_id, row.address, row) for row in containers if row.host_id is not None and row.address]
+        for each in held:
+            self._release_address(*each)
+        try:
+            yield
+        finally:
+            for each in held:
+                self._hold_address(*each)
+
+    def port_holder(self, host_id: int, port: PortBinding) -> int | None:
+        """The first container whose published port overlaps `port` on that host, if any."""
+        held = self.ports.get(host_id)
+        return None if held is None else held.holder(port.protocol, port.public, port.bind)
+
+    def unit_of(self, container: Container) -> tuple[Container, ...]:
+        """Return a container and the others of its unit that are not gone."""
+        if not container.sidekick and container.deployment_unit not in self.sidekicks:
+            return (container,)
+        others = list(self.sidekicks.get(container.deployment_unit, {}).values())
+        if container.sidekick:
+            rows = self.by_service.get(container.service_id or 0, {}).values()
+            others += [row for row in rows if row.uuid == container.deployment_unit]
+        return container, *(row for row in others if row.id != container.id)
+
+    def numbers(self, service_id: int) -> set[int]:
+        """The slots of a service that are in use."""
+        return {row.number for row in self.by_service.get(service_id, {}).values() if row.number is not None}
+
+
+def _count_on_host(counts: dict[tuple[int, str], dict[int, int]], key: tuple[int, str], host_id: int, by: int) -> None:
+    """Change a count; hosts and keys without any are left out."""
+    hosts = counts.setdefault(key, {})
+    hosts[host_id] = hosts.get(host_id, 0) + by
+    if not hosts[host_id]:
+        del hosts[host_id]
+        if not hosts:
+            del counts[key]
+
+
+def _held_ports(container: Container) -> tuple[int | None, tuple[PortBinding, ...]]:
+    """Which ports a container has, and on which host."""
+    return container.host_id, container.ports if container.removed is None else ()

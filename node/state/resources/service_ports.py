@@ -1,0 +1,100 @@
+"""Public ports of services: a service that names only a container's port gets a public one, the same on every host.
+
+As in Rancher, the port is written into the service's launch config when the service is made, so it stays the same for
+all its containers and for its life.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+import msgspec
+
+from node.model import Host, LaunchConfig, PortBinding, RefusedError, Service
+from node.state.resources.allocations import Allocations
+from node.state.resources.ports import FIRST_CHOSEN_PORT, LAST_PORT, HostPorts, lowest_port, port_bit
+from node.state.rules.published import PortSpec, mapping_text, own_ports, wanted_ports
+from node.state.units import launches_of
+
+
+class ServicePorts:
+    """A mutable index of the public ports that services name, whether they have containers or not."""
+
+    def __init__(self, services: Iterable[Service]) -> None:
+        self.by_environment: dict[int, HostPorts] = defaultdict(HostPorts)
+        for service in services:
+            self.add(service)
+
+    def replace(self, old: Service | None, new: Service | None) -> None:
+        """Update a row; most changes leave its ports alone."""
+        if old is not None and new is not None and _published(old) == _published(new):
+            return
+        if old is not None:
+            self.discard(old)
+        if new is not None:
+            self.add(new)
+
+    def add(self, service: Service) -> None:
+        for launch in _published(service):
+            ports = self.by_environment[service.environment_id]
+            for spec in wanted_ports(launch):
+                if spec.public is not None:
+                    ports.add(spec.protocol, spec.public, spec.bind, service.id)
+
+    def discard(self, service: Service) -> None:
+        for launch in _published(service):
+            ports = self.by_environment[service.environment_id]
+            for spec in wanted_ports(launch):
+                if spec.public is not None:
+                    ports.discard(spec.protocol, spec.public, spec.bind, service.id)
+
+
+def _published(service: Service) -> list[LaunchConfig]:
+    """Return the launch configs of a service's units that publish ports."""
+    if service.removed is not None:
+        return []
+    return [each for each in launches_of(service.launch, service.sidekicks) if each.ports]
+
+
+def keep_public_ports(launch: LaunchConfig, before: LaunchConfig) -> LaunchConfig:
+    """Return the launch config of an upgrade with the public ports that the service had `before`."""
+    had = {
+        (spec.private, spec.protocol, spec.bind): text
+        for text, spec in zip(before.ports, wanted_ports(before), strict=False)
+        if spec.public is not None
+    }
+    ports = tuple(
+        text if spec.public is not None else had.pop((spec.private, spec.protocol, spec.bind), text)
+        for text, spec in zip(launch.ports, wanted_ports(launch), strict=False)
+    )
+    return msgspec.structs.replace(launch, ports=ports or launch.ports)
+
+
+def with_public_ports(
+    launch: LaunchConfig, named: HostPorts, hosts: Iterable[Host], allocations: Allocations
+) -> LaunchConfig:
+    """Return the launch config with a public side for each port: the lowest that neither a service of the environment
+    (`named`) nor anything on its hosts has."""
+    specs = wanted_ports(launch)
+    if all(spec.public is not None for spec in specs):
+        return launch
+    used = {protocol: named.used(protocol, "") for protocol in ("tcp", "udp")}
+    for host in hosts:
+        for protocol, public in own_ports(host):
+            used[protocol] |= port_bit(public)
+        if (held := allocations.ports.get(host.id)) is not None:
+            used = {protocol: bits | held.used(protocol, "") for protocol, bits in used.items()}
+    for spec in specs:
+        used[spec.protocol] |= port_bit(spec.public or 0)
+    ports = tuple(
+        text if spec.public is not None else _choose(spec, used) for text, spec in zip(launch.ports, specs, strict=True)
+    )
+    return msgspec.structs.replace(launch, ports=ports)
+
+
+def _choose(spec: PortSpec, used: dict[str, int]) -> str:
+    public = lowest_port(used[spec.protocol])
+    if public is None:
+        message = f"ports {FIRST_CHOSEN_PORT} to {LAST_PORT} are all taken: name a public port, such as 80:80"
+        raise RefusedError("MaxLimitExceeded", message, "ports")
+    used[spec.protocol] |= port_bit(public)
+    return mapping_text(PortBinding(public=public, private=spec.private, protocol=spec.protocol, bind=spec.bind))

@@ -1,0 +1,1 @@
+"""What users may ask for: rules for names, launch configs and their parts."""

@@ -1,0 +1,242 @@
+"""Rules for names and configuration: names must work as DNS labels, and an engine must be able to run launch configs.
+
+Each check raises RefusedError with the API's code and field.  Nothing here reads the state.  Rules: sections 5 and 6 of
+the v1 API.
+"""
+
+import re
+from collections.abc import Mapping
+from ipaddress import ip_address
+from typing import Any, get_type_hints
+
+import msgspec
+
+from node.images import find_fault
+from node.model import LaunchConfig, RefusedError
+from node.state.resources.ports import LAST_PORT
+from node.state.rules.health_checks import check_health_check
+from node.state.rules.options import RANGES
+from node.state.rules.published import find_twice, parse_port
+
+MAX_SCALE = 1000
+MAX_LABEL = 63
+"""A DNS label's length."""
+MAX_FREE_NAME = 255
+MAX_METADATA_DEPTH = 32
+MAX_PORTS = 256
+"""Published ports of one container."""
+HOST_GATEWAY = "host-gateway"
+"""In extraHosts: Docker puts an address of the container's host in its place."""
+RESERVED_CONTAINER_NAMES = frozenset({"rancher-metadata"})
+LABELS_LATER = {
+    "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
+    "io.rancher.container.create_agent": "containers get no keys of the API yet; make an apiKey and pass it on",
+}
+"""Labels that request something unsupported, by their beginning."""
+
+_LABEL = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?\Z")
+_CONTAINER = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?\Z")
+_HOST = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9._-]*[a-zA-Z0-9])?\Z")
+_IMAGE = re.compile(r"[^\s\x00-\x1f]+\Z")
+_SEARCH = re.compile(r"[a-zA-Z0-9._-]{1,253}\Z")
+_RESTART = re.compile(r"(?:no|always|unless-stopped|on-failure(?::[0-9]{1,9})?)\Z")
+_EXPOSED = re.compile(r"([0-9]{1,5})(?:/(?:tcp|udp))?\Z", re.IGNORECASE)
+_DEVICE = re.compile(r"/[^:\x00-\x1f\x7f]*(?::/[^:\x00-\x1f\x7f]*(?::[rwm]{1,3})?)?\Z")
+_VOLUME_OPTIONS = re.compile(r"[a-zA-Z]+(?:,[a-zA-Z]+)*\Z")
+_CONTROL = re.compile(r"[\x00-\x1f\x7f]")
+_TYPES = get_type_hints(LaunchConfig)
+_AMOUNTS = tuple(
+    (field.name, field.encode_name)
+    for field in msgspec.structs.fields(LaunchConfig)
+    if _TYPES[field.name] == int | None and not field.name.endswith("_id") and field.name not in RANGES
+)
+"""Whole numbers of a launch config, such as memory, with their names in the API."""
+_LOWEST = {"memory_swap": -1}
+"""The least that an amount may be, where that is not 0."""
+
+
+def check_name(name: str, what: str) -> None:
+    """Stacks and services: letters, digits and hyphens, 1 to 63 characters."""
+    _check(name, what, _LABEL, "letters, digits and hyphens, a letter or digit at both ends", MAX_LABEL)
+
+
+def check_container_name(name: str) -> None:
+    """Stand-alone containers: as check_name with underscores.
+
+    No dots: `web.shop` would answer for service web of stack shop.
+    """
+    _check(name, "container", _CONTAINER, "letters, digits, - and _, a letter or digit at both ends", MAX_LABEL)
+    if name.lower() in RESERVED_CONTAINER_NAMES:
+        raise RefusedError("InvalidOption", f"the name {name} is kept for a service of Corral: choose another", "name")
+
+
+def check_host_name(name: str) -> None:
+    _check(name, "host", _HOST, "letters, digits, ., - and _, a letter or digit at both ends", MAX_FREE_NAME)
+
+
+def check_free_name(name: str, what: str) -> None:
+    """Environments and keys: any printable text."""
+    if not name.strip():
+        raise RefusedError("MissingRequired", f"the {what} needs a name", "name")
+    if len(name) > MAX_FREE_NAME:
+        raise RefusedError(
+            "MaxLengthExceeded", f"the name of the {what} has more than {MAX_FREE_NAME} characters", "name"
+        )
+    if _CONTROL.search(name):
+        raise RefusedError("InvalidCharacters", f"the name of the {what} holds control characters", "name")
+
+
+def _check(name: str, what: str, pattern: re.Pattern[str], allowed: str, longest: int) -> None:
+    if not name:
+        raise RefusedError("MissingRequired", f"the {what} needs a name", "name")
+    if len(name) > longest:
+        raise RefusedError("MaxLengthExceeded", f"the name of the {what} has more than {longest} characters", "name")
+    if not pattern.match(name):
+        raise RefusedError("InvalidCharacters", f"{name!a} is no name for a {what}: use {allowed}", "name")
+
+
+def check_scale(scale: int) -> None:
+    """A service has 0 to MAX_SCALE containers."""
+    if scale < 0:
+        raise RefusedError("MinLimitExceeded", f"scale is at least 0, got {scale}", "scale")
+    if scale > MAX_SCALE:
+        raise RefusedError("MaxLimitExceeded", f"scale is at most {MAX_SCALE}, got {scale}", "scale")
+
+
+def check_metadata(metadata: dict[str, Any]) -> None:
+    """Metadata must be JSON of limited depth, so that every replica and client can write it."""
+    level: list[Any] = [metadata]
+    for _ in range(MAX_METADATA_DEPTH):
+        level = [child for value in level for child in _children(value)]
+        if not level:
+            return
+    raise RefusedError("InvalidFormat", f"metadata is nested deeper than {MAX_METADATA_DEPTH} levels", "metadata")
+
+
+def _children(value: Any) -> list[Any]:
+    match value:
+        case dict():
+            if not all(isinstance(key, str) for key in value):
+                raise RefusedError("InvalidFormat", "keys in metadata are strings", "metadata")
+            return list(value.values())
+        case list():
+            return value
+        case None | bool() | int() | float() | str():
+            return []
+    raise RefusedError("InvalidFormat", f"metadata holds JSON values only, got a {type(value).__name__}", "metadata")
+
+
+def check_launch(launch: LaunchConfig) -> None:
+    """Refuse a launch config that no engine can run, or whose texts would break the files that we write."""
+    _check_image(launch.image_uuid)
+    check_ports(launch.ports)
+    for volume in launch.data_volumes:
+        _check_volume(volume)
+    for port in launch.expose:
+        _check_exposed(port)
+    for entry in launch.extra_hosts:
+        _check_extra_host(entry)
+    for device in launch.devices:
+        _check_device(device)
+    for suffix in launch.dns_search:
+        if not _SEARCH.match(suffix):
+            raise RefusedError(
+                "InvalidFormat", f"expected a domain name in dnsSearch, got {suffix[:60]!a}", "dnsSearch"
+            )
+    if launch.restart_policy is not None and not _RESTART.match(launch.restart_policy):
+        allowed = "no, always, unless-stopped or on-failure[:n]"
+        raise RefusedError(
+            "InvalidOption", f"restartPolicy is {allowed}, got {launch.restart_policy[:60]!a}", "restartPolicy"
+        )
+    check_health_check(launch)
+    for name, wire_name in _AMOUNTS:
+        amount = getattr(launch, name)
+        if amount is not None and amount < _LOWEST.get(name, 0):
+            raise RefusedError("MinLimitExceeded", f"{wire_name} is not negative, got {amount}", wire_name)
+
+
+def check_known_formats(launch: LaunchConfig, feature_level: int) -> None:
+    """Refuse texts that earlier releases refuse, as long as the cluster may have one."""
+    if feature_level >= 3:
+        return
+    newer = [("ports", text) for text in launch.ports if text.startswith("[")]
+    newer += [("extraHosts", text) for text in launch.extra_hosts if text.endswith(f":{HOST_GATEWAY}")]
+    for field, text in newer:
+        message = f"{text[:80]!a} in {field} needs release 0.3.0 on all hosts: see `node status`"
+        raise RefusedError("InvalidFormat", message, field)
+
+
+def check_labels(labels: Mapping[str, str]) -> None:
+    """Refuse labels that request something unsupported: it would be missed later."""
+    for label, value in labels.items():
+        reason = next((why for start, why in LABELS_LATER.items() if label.startswith(start)), None)
+        if reason is not None and value.lower() != "false":
+            raise RefusedError("InvalidOption", f"label {label}: {reason}", "labels")
+
+
+def _check_image(image_uuid: str) -> None:
+    image = image_uuid.removeprefix("docker:")
+    if not image:
+        raise RefusedError("MissingRequired", "an image is needed, such as docker:nginx:1.8-alpine", "imageUuid")
+    if image == image_uuid:
+        message = f"expected docker:IMAGE as imageUuid, such as docker:nginx:1.8-alpine, got {image_uuid[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "imageUuid")
+    if not _IMAGE.match(image):
+        message = f"{image[:80]!a} is no image: its name is one word, such as nginx:1.8-alpine"
+        raise RefusedError("InvalidFormat", message, "imageUuid")
+
+
+def check_image_name(image: str, field: str) -> None:
+    """Refuse the name of an image that no engine accepts, instead of trying to pull it for ever."""
+    fault = find_fault(image)
+    if fault is not None:
+        raise RefusedError("InvalidFormat", f"{image[:80]!a} is no image: {fault}", field)
+
+
+def check_ports(ports: tuple[str, ...]) -> None:
+    """Refuse ports that cannot be read, or that would be published twice on one host."""
+    if len(ports) > MAX_PORTS:
+        raise RefusedError(
+            "MaxLimitExceeded", f"a container publishes at most {MAX_PORTS} ports, got {len(ports)}", "ports"
+        )
+    try:
+        specs = [parse_port(text) for text in ports]
+    except ValueError as error:
+        raise RefusedError("InvalidFormat", str(error), "ports") from None
+    if (twice := find_twice(specs)) is not None:
+        raise RefusedError("NotUnique", f"port {twice.public}/{twice.protocol} is published twice", "ports")
+
+
+def _check_volume(volume: str) -> None:
+    parts = volume.split(":")
+    inside = parts[1] if len(parts) > 1 else parts[0]
+    options = parts[2] if len(parts) > 2 else "rw"
+    is_odd = len(parts) > 3 or not inside.startswith("/") or not parts[0] or not _VOLUME_OPTIONS.match(options)
+    if is_odd or _CONTROL.search(volume):
+        message = f"expected /in/container, [/on/host or name]:/in/container[:ro] as a volume, got {volume[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "dataVolumes")
+
+
+def _check_exposed(port: str) -> None:
+    match = _EXPOSED.match(port)
+    if match is None or not 1 <= int(match[1]) <= LAST_PORT:
+        message = f"expected a port from 1 to {LAST_PORT} with or without /tcp or /udp in expose, got {port[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "expose")
+
+
+def _check_extra_host(entry: str) -> None:
+    name, _, address = entry.partition(":")
+    try:
+        ip_address(address)
+    except ValueError:
+        address = address if address == HOST_GATEWAY else ""
+    # A zone (`fe80::1%eth0`) may be any text and has no meaning in /etc/hosts.
+    if not _SEARCH.match(name) or not address or "%" in address:
+        message = f"expected NAME:IP in extraHosts, such as db:192.0.2.7, got {entry[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "extraHosts")
+
+
+def _check_device(device: str) -> None:
+    if not _DEVICE.match(device):
+        message = f"expected /dev/on/host[:/dev/in/container[:rwm]] in devices, got {device[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "devices")

@@ -1,0 +1,60 @@
+"""Rules for `depends_on`: it names services or sidekicks of the same stack, which need not exist, without a cycle.
+
+node.plan.leader.services.dependencies decides when a service has waited long enough.
+"""
+
+from node.model import RefusedError, Service
+from node.state.rules.configs import check_name
+from node.state.txn import Txn
+
+MAX_DEPENDENCIES = 64
+"""That one service names."""
+MAX_FOLLOWED = 2048
+"""Dependencies of a service and of all that it depends on: each replica follows them in one step."""
+MAX_NAMED = 8
+"""Services of a cycle in a message."""
+
+
+def check_dependencies(txn: Txn, row: Service) -> None:
+    """Check a service that has just been written.  There was no cycle before, so a new one leads through it."""
+    if len(row.depends_on) > MAX_DEPENDENCIES:
+        message = f"a service depends on at most {MAX_DEPENDENCIES} others, got {len(row.depends_on)}"
+        raise RefusedError("MaxLimitExceeded", message, "dependsOn")
+    try:
+        for name in sorted(row.depends_on):
+            check_name(name, "service in dependsOn")
+    except RefusedError as error:
+        raise RefusedError(error.refused.code, error.refused.message, "dependsOn") from None
+    if (cycle := _find_cycle(txn, row)) is not None:
+        message = f"each would wait for the other: {' → '.join(cycle)}; take one out of dependsOn"
+        raise RefusedError("InvalidReference", message, "dependsOn")
+
+
+def _find_cycle(txn: Txn, row: Service) -> list[str] | None:
+    """Return the names on a way from a service back to it.  A new stack runs this for hundreds of services."""
+    services, named = txn.table(Service), txn.named
+    reached_from: dict[int, Service] = {}
+    left, followed = [row], 0
+    while left:
+        service = left.pop()
+        followed += len(service.depends_on)
+        if followed > MAX_FOLLOWED:
+            message = f"{row.name} has over {MAX_FOLLOWED} dependencies, with those of others: split the stack"
+            raise RefusedError("MaxLimitExceeded", message, "dependsOn")
+        for name in sorted(service.depends_on):
+            key = row.stack_id, name.lower()
+            other = named.services.get(key) or named.sidekicks.get(key)
+            if other == row.id:
+                return [*_way_to(service, reached_from), row.name]
+            if other and other not in reached_from:
+                reached_from[other] = service
+                left.append(services[other])
+    return None
+
+
+def _way_to(last: Service, reached_from: dict[int, Service]) -> list[str]:
+    way = [last]
+    while way[-1].id in reached_from:
+        way.append(reached_from[way[-1].id])
+    names = [each.name for each in reversed(way)]
+    return names if len(names) <= MAX_NAMED else [*names[:MAX_NAMED], "…"]

@@ -1,0 +1,85 @@
+"""What a health check may be, and what an HTTP check sends and accepts."""
+
+import re
+from collections.abc import Mapping
+from typing import Literal
+
+import msgspec
+
+from node.model import LaunchConfig, RefusedError
+from node.state.resources.ports import LAST_PORT
+
+MAX_REQUEST = 1024
+_DAY = 24 * 3600 * 1000
+_METHOD = re.compile(r"[A-Za-z]{1,20}\Z")
+_PRINTABLE = re.compile(r"[ -~]*\Z")
+_LIMITS: Mapping[str, tuple[str, int, int]] = {
+    "port": ("port", 1, LAST_PORT),
+    "interval": ("interval", 500, _DAY),
+    "response_timeout": ("responseTimeout", 1, 60_000),
+    "healthy_threshold": ("healthyThreshold", 1, 1000),
+    "unhealthy_threshold": ("unhealthyThreshold", 1, 1000),
+    "initializing_timeout": ("initializingTimeout", 1, _DAY),
+    "reinitializing_timeout": ("reinitializingTimeout", 1, _DAY),
+}
+"""Field → its name in the API, the least and the most that it may be; times in milliseconds."""
+
+
+def check_health_check(launch: LaunchConfig) -> None:
+    """Refuse a health check that no host could make, or that would keep hosts busy."""
+    check = launch.health_check
+    if check is None:
+        return
+    for field, (name, least, most) in _LIMITS.items():
+        value = getattr(check, field)
+        if value is not None and not least <= value <= most:
+            code = "MinLimitExceeded" if value < least else "MaxLimitExceeded"
+            raise RefusedError(code, f"{name} of a health check is from {least} to {most}, got {value}", "healthCheck")
+    if check.request_line and (len(check.request_line) > MAX_REQUEST or read_request_line(check.request_line) is None):
+        message = f"expected a requestLine such as GET /ping HTTP/1.0, got {check.request_line[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "healthCheck")
+    if launch.network_mode not in ("managed", "host"):
+        message = f"other hosts cannot reach a container in the network mode {launch.network_mode}: use managed or host"
+        raise RefusedError("InvalidOption", message, "healthCheck")
+
+
+class HealthRequest(msgspec.Struct, frozen=True):
+    """What an HTTP check sends."""
+
+    method: str
+    path: str
+    version: Literal["HTTP/1.0", "HTTP/1.1"] = "HTTP/1.0"
+    headers: tuple[str, ...] = ()
+
+    def encode(self, host: str) -> bytes:
+        """Return the request as bytes."""
+        has_host = any(each.lower().startswith("host:") for each in self.headers)
+        lines = (f"{self.method} {self.path} {self.version}", *(() if has_host else (f"Host: {host}",)), *self.headers)
+        return "".join(f"{line}\r\n" for line in (*lines, "Connection: close", "")).encode()
+
+
+def read_request_line(text: str) -> HealthRequest | None:
+    """Read a request line as HAProxy did: `GET /ping`, `GET "/ping" "HTTP/1.0"`, or with headers behind
+    `HTTP/1.1`, each after `\\r\\n` in letters and with `\\ ` for a space.  Return None if it is none."""
+    request, *headers = text.replace("\\ ", "\0").split("\\r\\n")
+    words = [word.strip('"') for word in request.split()]
+    if not 2 <= len(words) <= 3 or not _METHOD.match(words[0]) or not words[1].startswith(("/", "*")):
+        return None
+    version = words[2] if len(words) == 3 else "HTTP/1.0"
+    told = tuple(each.strip('" ').replace("\0", " ") for each in headers)
+    if not _PRINTABLE.match(text) or any(":" not in each for each in told if each):
+        return None
+    if version not in ("HTTP/1.0", "HTTP/1.1"):
+        return None
+    plain = words[1].replace("\0", "%20")
+    return HealthRequest(
+        words[0].upper(), plain, "HTTP/1.1" if version == "HTTP/1.1" else "HTTP/1.0", tuple(filter(None, told))
+    )
+
+
+def judge_status(line: bytes) -> str | None:
+    """Return what is wrong with the first line of an answer, None if it is 2xx or 3xx."""
+    words = line.split()
+    if len(words) < 2 or not words[0].startswith(b"HTTP/") or not words[1].isdigit():
+        return "no HTTP answer"
+    return None if words[1][:1] in (b"2", b"3") and len(words[1]) == 3 else f"answers {words[1][:3].decode()}"

@@ -1,0 +1,150 @@
+"""Published ports as the API writes them: `[bind:][public:]private[/tcp|/udp]`, an IPv6 address in brackets.
+
+Only parses and compares text; the scheduler chooses public ports.
+"""
+
+import re
+from collections.abc import Iterable
+from ipaddress import AddressValueError, IPv4Address, IPv6Address
+from typing import Literal
+
+import msgspec
+
+from dns.zone import NAMESERVER_ADDRESS
+from node.model import Host, LaunchConfig, PortBinding
+from node.state.resources.ports import ANY_ADDRESS, LAST_PORT, HostPorts
+
+_PORT = re.compile(
+    r"(?:(?:(?P<bind>[^:/]*|\[[0-9a-fA-F:]{2,39}\]):)?(?P<public>[0-9]*):)?(?P<private>[0-9]+)(?:/(?P<protocol>[a-zA-Z]+))?\Z"
+)
+
+DNS_PORT = 53
+HOW_TO_SERVE_NAMES = f"publish it on one address of the host, ADDRESS:{DNS_PORT}:{DNS_PORT}/udp"
+
+
+class PortSpec(msgspec.Struct, frozen=True):
+    """A requested port; with `public` None, the scheduler chooses one."""
+
+    private: int
+    public: int | None
+    protocol: Literal["tcp", "udp"]
+    bind: str
+
+
+def parse_port(text: str) -> PortSpec:
+    """Read one port; ValueError says what was expected."""
+    match = _PORT.match(text)
+    if match is None:
+        raise ValueError(f"expected [bind:][public:]private[/tcp|/udp] as a port, got {text[:60]!a}")
+    public = match["public"]
+    return PortSpec(
+        private=_port_number(match["private"], text),
+        public=_port_number(public, text) if public else None,
+        protocol=_protocol(match["protocol"], text),
+        bind=_bind(match["bind"] or "", text),
+    )
+
+
+def _port_number(digits: str, text: str) -> int:
+    number = int(digits) if len(digits) <= 5 else 0
+    if not 1 <= number <= LAST_PORT:
+        raise ValueError(f"expected ports from 1 to {LAST_PORT}, got {text[:60]!a}")
+    return number
+
+
+def _protocol(name: str | None, text: str) -> Literal["tcp", "udp"]:
+    match (name or "tcp").lower():
+        case "tcp":
+            return "tcp"
+        case "udp":
+            return "udp"
+    raise ValueError(f"expected tcp or udp as the protocol, got {text[:60]!a}")
+
+
+def _bind(bind: str, text: str) -> str:
+    if not bind:
+        return ""
+    try:
+        if bind.startswith("["):
+            return _ipv6_text(IPv6Address(bind[1:-1]))
+        IPv4Address(bind)
+    except AddressValueError:
+        raise ValueError(f"expected an IPv4 address of the host before the ports, got {text[:60]!a}") from None
+    return bind
+
+
+def _ipv6_text(address: IPv6Address) -> str:
+    """Versions of Python write a mapped IPv4 address differently, and all replicas must store the same."""
+    return str(address.ipv4_mapped or address)
+
+
+def find_twice(ports: Iterable[PortSpec | PortBinding]) -> PortSpec | PortBinding | None:
+    """Return the first port of a container that meets an earlier one; it may have a port once for each IP version."""
+    ipv4, ipv6 = HostPorts(), HostPorts()
+    for port in ports:
+        if port.public is None:
+            continue
+        for seen in (ipv6,) if ":" in port.bind else (ipv4,) if port.bind else (ipv4, ipv6):
+            if not seen.is_free(port.protocol, port.public, port.bind):
+                return port
+            seen.add(port.protocol, port.public, port.bind, 0)
+    return None
+
+
+def wanted_ports(launch: LaunchConfig) -> tuple[PortSpec, ...]:
+    """The ports to publish; none if the container has no network of its own."""
+    if launch.network_mode not in ("managed", "bridge"):
+        return ()
+    return tuple(parse_port(text) for text in launch.ports)
+
+
+def own_ports(host: Host) -> dict[tuple[str, int], str]:
+    """The ports that Corral itself uses on `host`, by protocol and public port."""
+    return {
+        ("tcp", host.api_port): "the API",
+        ("tcp", host.peer_port): "the peer port",
+        ("udp", host.peer_port): "gossip",
+        ("udp", host.overlay_port): "the overlay",
+    }
+
+
+def meets_names(spec: PortSpec) -> bool:
+    """Whether a port cannot be published on any host, because the DNS server has it there, on an address of its own."""
+    return spec.public == DNS_PORT and spec.bind in (*ANY_ADDRESS, NAMESERVER_ADDRESS)
+
+
+def has_address(host: Host, bind: str) -> bool:
+    """Whether a port can be bound to this address on `host`; if its addresses are unknown, it may be."""
+    return (
+        bind in ANY_ADDRESS
+        or bind.startswith("127.")
+        or ":" in bind  # Hosts report only their IPv4 addresses.
+        or bind in (*host.facts.addresses, host.address)
+        or (not host.facts.addresses)
+    )
+
+
+def own_port_name(host: Host, port: PortBinding) -> str | None:
+    """What Corral itself uses that port for on `host`, if anything."""
+    return own_ports(host).get((port.protocol, port.public))
+
+
+def fits(binding: PortBinding, spec: PortSpec) -> bool:
+    """Whether `binding` fulfils `spec`."""
+    return (binding.private, binding.protocol, binding.bind) == (spec.private, spec.protocol, spec.bind) and (
+        spec.public is None or spec.public == binding.public
+    )
+
+
+def mapping_text(port: PortBinding) -> str:
+    """A port as the API writes it: `10086:80/tcp`, with the bound address in front if there is one."""
+    return f"{_bound(port.bind)}{port.public}:{port.private}/{port.protocol}"
+
+
+def port_text(port: PortBinding | PortSpec) -> str:
+    """`10086/tcp`, with the bound address in front if there is one."""
+    return f"{_bound(port.bind)}{port.public}/{port.protocol}"
+
+
+def _bound(bind: str) -> str:
+    return f"[{bind}]:" if ":" in bind else f"{bind}:" if bind else ""

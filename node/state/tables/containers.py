@@ -1,0 +1,431 @@
+"""What commands mean for containers: fill slots, check placements, store what hosts report.
+
+Placements are checked here whatever the planner proposes: no name, address, host port or slot is given to a second
+container before the first one is gone.
+"""
+
+from collections.abc import Collection, Iterable
+from typing import Literal
+
+import msgspec
+
+from node.commands import (
+    AddContainer,
+    CreateContainer,
+    PlaceContainer,
+    Placement,
+    ReportContainers,
+    RestartContainer,
+    SetContainerDesired,
+    UpdateContainer,
+)
+from node.model import (
+    SILENT_ENGINE,
+    Container,
+    ContainerStatus,
+    Done,
+    Host,
+    LaunchConfig,
+    PortBinding,
+    RefusedError,
+    Service,
+    Stack,
+)
+from node.state.handlers import handles
+from node.state.resources.addresses import next_address, parse_subnet
+from node.state.resources.ports import LAST_PORT
+from node.state.resources.reservations import NOTHING, amounts_of, reserved_by, reserved_on
+from node.state.resources.volumes import local_volumes, with_volumes_of, without_volumes
+from node.state.rules.affinity import is_global
+from node.state.rules.configs import (
+    MAX_SCALE,
+    check_container_name,
+    check_image_name,
+    check_known_formats,
+    check_launch,
+)
+from node.state.rules.engine import check_for_engine
+from node.state.rules.published import find_twice, fits, own_port_name, port_text, wanted_ports
+from node.state.service_states import STAGES
+from node.state.tables.drains import may_take_place
+from node.state.tables.environments import live_environment
+from node.state.tables.hosts import host_by_node
+from node.state.tables.registries import check_pull_login
+from node.state.tables.secret_files import check_secrets
+from node.state.tables.services import check_published, check_requested_host, live_service
+from node.state.txn import Txn
+from node.state.units import check_alone, part_named
+
+NAMES_ARE_FREE = 3
+"""The feature level since which containers need no name, and several may have the same one."""
+
+
+def live_container(txn: Txn, container_id: int) -> Container:
+    container = txn.table(Container).get(container_id)
+    if container is None or container.removed is not None:
+        raise RefusedError("Not Found", f"there is no container 1i{container_id}: see `node container ls`")
+    return container
+
+
+def service_container_name(stack: Stack, service: Service, number: int, sidekick: str = "") -> str:
+    """The name of the container in a slot; it stays the same when the service is renamed."""
+    return "_".join(filter(None, (stack.name, service.name, sidekick, str(number))))
+
+
+def name_holder(containers: Iterable[Container], environment_id: int, name: str) -> int:
+    """Return the first container of an environment with this name, 0 if there is none."""
+    alike = (row for row in containers if row.name.lower() == name.lower() and row.environment_id == environment_id)
+    return next((row.id for row in alike if row.removed is None), 0)
+
+
+def _check_free(txn: Txn, environment_id: int, name: str, uuid: str) -> None:
+    if txn.feature_level < NAMES_ARE_FREE and (environment_id, name.lower()) in txn.allocations.names:
+        holder = name_holder(txn.table(Container).values(), environment_id, name)
+        raise RefusedError("NotUnique", f"container 1i{holder} is already called {name}", "name")
+    _check_unused(txn, uuid)
+
+
+def _check_unused(txn: Txn, uuid: str) -> None:
+    if uuid in txn.allocations.uuids:
+        raise RefusedError("NotUnique", f"a container has the uuid {uuid} already: draw another", "uuid")
+
+
+@handles(CreateContainer)
+def create_container(txn: Txn, command: CreateContainer) -> Done:
+    live_environment(txn, command.environment_id)
+    if command.name or txn.feature_level < NAMES_ARE_FREE:
+        check_container_name(command.name)
+    check_launch(command.launch)
+    check_known_formats(command.launch, txn.feature_level)
+    if txn.feature_level >= 3:
+        check_image_name(command.launch.image, "imageUuid")
+        check_for_engine(command.launch)
+        check_published(txn, command.launch, command.environment_id)
+    check_requested_host(txn, command.launch, command.environment_id)
+    check_pull_login(txn, command.launch, command.environment_id)
+    check_secrets(txn, command.launch, command.environment_id)
+    _check_free(txn, command.environment_id, command.name, command.uuid)
+    launch = command.launch
+    if txn.feature_level >= 3:
+        check_alone(launch)
+        launch = msgspec.structs.replace(launch, start_on_create=command.start)
+    row = txn.new_row(
+        Container,
+        command,
+        launch=launch,
+        deployment_unit=command.uuid,
+        desired="running" if command.start else "stopped",
+    )
+    txn.put(row)
+    return Done("container", row.id)
+
+
+@handles(AddContainer)
+def add_container(txn: Txn, command: AddContainer) -> Done:
+    service = live_service(txn, command.service_id)
+    predecessors = _check_slot(txn, service, command)
+    stack = txn.table(Stack)[service.stack_id]
+    name = service_container_name(stack, service, command.number)
+    if predecessors:
+        _check_unused(txn, command.uuid)
+    else:
+        _check_free(txn, service.environment_id, name, command.uuid)
+    givers = address_givers(service, predecessors) if command.replaces is None else ()
+    with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(givers):
+        _check_placement(txn, command.placement, service.launch, service.environment_id, predecessors)
+    row = txn.new_row(
+        Container,
+        command,
+        environment_id=service.environment_id,
+        name=name,
+        launch=service.launch,
+        service_id=service.id,
+        stack_id=stack.id,
+        create_index=service.create_index + 1,
+        deployment_unit=command.uuid,
+        desired="running" if service.launch.start_on_create else "stopped",
+        host_id=command.placement.host_id,
+        address=command.placement.address,
+        ports=command.placement.ports,
+        replaces=command.replaces,
+    )
+    txn.put(row)
+    txn.put(msgspec.structs.replace(service, create_index=row.create_index))
+    _add_sidekicks(txn, command, row, predecessors)
+    return Done("container", row.id)
+
+
+def address_givers(service: Service, predecessors: Iterable[Container]) -> tuple[Container, ...]:
+    """Return those containers of a slot whose address the next one may have, as an upgrade keeps them for a rollback.
+
+    They must never run at the same time.
+    """
+    if not service.retain_ip or service.upgrade is None or service.upgrade.start_first:
+        return ()
+    return tuple(row for row in predecessors if not row.sidekick)
+
+
+def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predecessors: tuple[Container, ...]) -> None:
+    """Add the others of a unit, on the host of the primary."""
+    unit = {"": primary}
+    service = txn.table(Service)[command.service_id]
+    stack, seats = txn.table(Stack)[service.stack_id], command.placement.sidekicks
+    if not len(command.sidekicks) == len(seats) == len(service.sidekicks):
+        message = f"service {service.name} has {len(service.sidekicks)} sidekicks, got {len(command.sidekicks)}"
+        raise RefusedError("Conflict", message)
+    for sidekick, uuid, seat in zip(service.sidekicks, command.sidekicks, seats, strict=True):
+        _check_unused(txn, uuid)
+        placement = Placement(host_id=command.placement.host_id, address=seat.address, ports=seat.ports)
+        with txn.allocations.lending_ports(predecessors):
+            _check_placement(txn, placement, sidekick.launch, service.environment_id, predecessors)
+        row = msgspec.structs.replace(
+            primary,
+            id=txn.next_id(Container),
+            uuid=uuid,
+            name=service_container_name(stack, service, command.number, sidekick.name),
+            launch=sidekick.launch,
+            sidekick=sidekick.name,
+            desired="running" if sidekick.launch.start_on_create else "stopped",
+            address=seat.address,
+            ports=seat.ports,
+        )
+        txn.put(row)
+        unit[sidekick.name] = row
+    for row in unit.values():
+        if row.launch.network_launch_config is not None:
+            owner = unit[part_named(row.launch.network_launch_config, unit)]
+            txn.put(msgspec.structs.replace(row, network_of=owner.id))
+
+
+def _check_slot(txn: Txn, service: Service, command: AddContainer) -> tuple[Container, ...]:
+    """Return the containers that the new one replaces in its slot.
+
+    An upgrade, or its rollback, keeps them; one that leaves its host stays until the new one has settled.
+    """
+    number = command.number
+    if not STAGES[service.state].runs:
+        raise RefusedError("Conflict", f"service {service.name} is {service.state} and takes no new containers")
+    if not 1 <= number <= 2 * MAX_SCALE:
+        raise RefusedError("InvalidOption", f"expected a slot from 1 to {2 * MAX_SCALE}, got {number}", "number")
+    holders = txn.allocations.by_service.get(service.id, {}).values()
+    predecessors = tuple(holder for holder in holders if holder.number == number)
+    alike = [holder for holder in predecessors if not _may_replace(service, holder)]
+    is_free = not alike if command.replaces is None else may_take_place(txn, command, alike)
+    if not is_free:
+        raise RefusedError("NotUnique", f"slot {number} of service {service.name} is not free", "number")
+    others = {holder.number for holder in holders if holder.desired != "removed"} - {number}
+    is_everywhere = txn.feature_level >= 3 and is_global(service.launch.labels)
+    if len(others) >= service.scale and not is_everywhere:
+        raise RefusedError("Conflict", f"service {service.name} has reached its scale of {service.scale}")
+    return predecessors
+
+
+def _may_replace(service: Service, holder: Container) -> bool:
+    """Whether the next container of a service may share the slot of this one: they are of different launch configs."""
+    upgrade = service.upgrade
+    return upgrade is not None and upgrade.made(holder.create_index) != upgrade.made(service.create_index + 1)
+
+
+@handles(PlaceContainer)
+def place_container(txn: Txn, command: PlaceContainer) -> Done:
+    row = live_container(txn, command.id)
+    if row.host_id is not None or row.desired == "removed":
+        raise RefusedError("Conflict", f"container {row.title} is placed already or to be removed")
+    if command.placement is None:
+        txn.put(msgspec.structs.replace(row, message=command.why))
+        return Done("container", row.id)
+    _check_placement(txn, command.placement, row.launch, row.environment_id)
+    txn.put(
+        msgspec.structs.replace(
+            row,
+            host_id=command.placement.host_id,
+            address=command.placement.address,
+            ports=command.placement.ports,
+            message=None,
+        )
+    )
+    return Done("container", row.id)
+
+
+def _check_placement(
+    txn: Txn, placement: Placement, launch: LaunchConfig, environment_id: int, predecessors: Collection[Container] = ()
+) -> None:
+    host = txn.table(Host).get(placement.host_id)
+    if host is None or host.removed is not None or host.environment_id != environment_id:
+        raise RefusedError("InvalidReference", f"the environment has no host 1h{placement.host_id}", "hostId")
+    if host.state != "active" or not host.up:
+        raise RefusedError("Conflict", f"host {host.name} takes no new containers: it is inactive or down", "hostId")
+    if launch.requested_host_id not in (None, host.id):
+        raise RefusedError(
+            "InvalidOption", f"host 1h{launch.requested_host_id} was asked for, not 1h{host.id}", "hostId"
+        )
+    _check_address(txn, host, placement.address, managed=launch.network_mode == "managed")
+    _check_ports(txn, host, placement.ports, launch)
+    _check_reservation(txn, host, launch, predecessors)
+
+
+def _check_reservation(txn: Txn, host: Host, launch: LaunchConfig, predecessors: Collection[Container]) -> None:
+    """Refuse more than the host has left; the new container shares with those that it replaces in its slot."""
+    wanted = reserved_by((launch,))
+    if wanted == NOTHING:
+        return
+    replaced = {row.id for row in predecessors}
+    held = reserved_on(row for row in txn.allocations.rows_on_host.get(host.id, {}).values() if row.id not in replaced)
+    if any(has < used + more for has, used, more in zip(amounts_of(host), held, wanted, strict=True) if more):
+        message = f"host {host.name} has no longer as much memory and CPU as the container reserves"
+        raise RefusedError("Conflict", message, "hostId")
+
+
+def _check_address(txn: Txn, host: Host, address: str | None, *, managed: bool) -> None:
+    if not managed:
+        if address is not None:
+            raise RefusedError(
+                "InvalidOption", "only a container on the managed network has an overlay address", "address"
+            )
+        return
+    if address is None:
+        raise RefusedError("MissingRequired", "a container on the managed network needs an overlay address", "address")
+    if parse_subnet(host.subnet).offset_of(address) is None:
+        raise RefusedError("InvalidOption", f"{address} is no container's address in {host.subnet}", "address")
+    holder = txn.allocations.addresses.get(host.id, {}).get(address)
+    if holder is not None:
+        raise RefusedError("NotUnique", f"container {holder.title} has the address {address}", "address")
+
+
+def _check_ports(txn: Txn, host: Host, ports: tuple[PortBinding, ...], launch: LaunchConfig) -> None:
+    specs = wanted_ports(launch)
+    if len(specs) != len(ports) or not all(fits(port, spec) for port, spec in zip(ports, specs, strict=True)):
+        raise RefusedError("InvalidOption", "the placement publishes other ports than were asked for", "ports")
+    for port in ports:
+        own = own_port_name(host, port)
+        holder = txn.allocations.port_holder(host.id, port)
+        if not 1 <= port.public <= LAST_PORT:
+            raise RefusedError("InvalidOption", f"expected a public port up to {LAST_PORT}, got {port.public}", "ports")
+        if own is not None:
+            raise RefusedError("NotUnique", f"port {port_text(port)} of {host.name} is {own} of Corral", "ports")
+        if holder is not None:
+            raise RefusedError("NotUnique", f"container 1i{holder} has port {port_text(port)} of {host.name}", "ports")
+    if (twice := find_twice(ports)) is not None:
+        raise RefusedError("NotUnique", f"port {port_text(twice)} is published twice", "ports")
+
+
+@handles(SetContainerDesired)
+def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
+    """Set the wanted state.  `removed` is final; the row ends when its host reports it, or at once if it has no host.
+
+    It also ends at once if its host is down, or if it does not run there and Docker does not answer: when they return,
+    the host removes containers that the cluster does not know or has given up.  The containers of a unit are wanted
+    alike.
+    """
+    row = live_container(txn, command.id)
+    if row.desired == "removed" and command.desired != "removed":
+        raise RefusedError("Conflict", f"container {row.title} is being removed")
+    unit = txn.allocations.unit_of(row)
+    for each in unit:
+        # A sidekick that is started by hand only does not start with the others.
+        if each is row or command.desired != "running" or each.launch.start_on_create:
+            txn.put(_with_desired(txn, each, command.desired))
+    for each in sorted(unit, key=lambda each: each.id):
+        _remember_volumes(txn, txn.table(Container)[each.id])
+    return Done("container", row.id)
+
+
+def _with_desired(txn: Txn, row: Container, desired: Literal["running", "stopped", "removed"]) -> Container:
+    wanted = row.restarts_wanted
+    ended = row.seen.status == "exited"
+    if desired == "running" and (row.desired == "stopped" or ended):
+        # The agent starts a container only while its starts do not exceed this; else it would look finished.
+        wanted = max(wanted, row.seen.starts)
+    host = None if row.host_id is None else txn.table(Host)[row.host_id]
+    is_absent = host is None or (txn.feature_level >= 3 and _is_out_of_reach(row, host))
+    ends = desired == "removed" and is_absent
+    return msgspec.structs.replace(row, desired=desired, restarts_wanted=wanted, removed=txn.at if ends else None)
+
+
+def _is_out_of_reach(row: Container, host: Host) -> bool:
+    return not host.up or (host.engine_trouble in SILENT_ENGINE and row.seen.status != "running")
+
+
+@handles(RestartContainer)
+def restart_container(txn: Txn, command: RestartContainer) -> Done:
+    """Ask for one more start than were counted; two requests before the restart cause one restart."""
+    row = live_container(txn, command.id)
+    if row.desired != "running":
+        raise RefusedError(
+            "Conflict", f"container {row.title} is to be {row.desired}: only a running one can be restarted"
+        )
+    txn.put(msgspec.structs.replace(row, restarts_wanted=max(row.restarts_wanted, row.seen.starts)))
+    return Done("container", row.id)
+
+
+@handles(UpdateContainer)
+def update_container(txn: Txn, command: UpdateContainer) -> Done:
+    row = live_container(txn, command.id)
+    if command.description is not None:
+        txn.put(msgspec.structs.replace(row, description=command.description))
+    return Done("container", row.id)
+
+
+@handles(ReportContainers)
+def report_containers(txn: Txn, command: ReportContainers) -> Done:
+    """Store what a host saw of its own containers; ignore what it says of others and of removed ones."""
+    host = host_by_node(txn, command.node)
+    for observation in command.observations:
+        row = txn.table(Container).get(observation.container_id)
+        if row is None or row.removed is not None or row.host_id != host.id:
+            continue
+        seen = observation.seen
+        if seen.taken_address is not None:
+            row, seen = _readdressed(txn, row, host, seen)
+        observed = _observed(row, seen, txn.at)
+        txn.put(observed)
+        if row.seen.starts or seen.starts:
+            _remember_volumes(txn, observed)
+        if seen.starts and not row.seen.starts:
+            _forget_other_copies(txn, observed)
+        if observed.removed is not None and txn.feature_level >= 3:
+            _retain_address(txn, observed)
+    return Done("host", host.id)
+
+
+def _remember_volumes(txn: Txn, row: Container) -> None:
+    """Note the volumes of a container that may have run, once it is gone."""
+    if row.removed is not None and row.host_id is not None and txn.feature_level >= 3 and local_volumes(row.launch):
+        txn.put(with_volumes_of(txn.table(Host)[row.host_id], row))
+
+
+def _forget_other_copies(txn: Txn, row: Container) -> None:
+    """A container that was requested on a host has started there: so users say where its volumes are now."""
+    if row.launch.requested_host_id is None or not (names := local_volumes(row.launch)):
+        return
+    for host in list(txn.table(Host).values()):
+        if host.volumes and host.environment_id == row.environment_id and host.id != row.host_id:
+            txn.put(without_volumes(host, names))
+
+
+def _retain_address(txn: Txn, row: Container) -> None:
+    """Note the address of a container that is gone, if its service wants the next one in its slot to have it."""
+    service = None if row.service_id is None else txn.table(Service).get(row.service_id)
+    if service is None or not service.retain_ip or row.number is None or row.address is None or row.sidekick:
+        return
+    txn.put(msgspec.structs.replace(service, retained={**service.retained, str(row.number): row.address}))
+
+
+def _readdressed(txn: Txn, row: Container, host: Host, seen: ContainerStatus) -> tuple[Container, ContainerStatus]:
+    """Give a container another address, if a foreign one has its own.
+
+    During an upgrade that retains addresses, the one that has it may be ours and will give it back.
+    """
+    if seen.taken_address == row.address and row.address is not None and not txn.allocations.shares_address(row):
+        address = next_address(host.subnet, row.address, txn.allocations.addresses.get(host.id, {}))
+        row = msgspec.structs.replace(row, address=address or row.address)
+    return row, msgspec.structs.replace(seen, taken_address=None)
+
+
+def _observed(row: Container, seen: ContainerStatus, at: int) -> Container:
+    if seen.status != "gone":
+        return msgspec.structs.replace(row, seen=seen)
+    if row.desired == "removed":
+        return msgspec.structs.replace(row, seen=seen, removed=at)
+    # A container that is gone but still wanted is created again: until then there is none.
+    return msgspec.structs.replace(row, seen=msgspec.structs.replace(seen, status="none"))

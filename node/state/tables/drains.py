@@ -1,0 +1,104 @@
+"""What commands mean for drained hosts: which containers leave, what may take their place, what stops at the deadline.
+
+The leader's planner moves the containers: node.plan.leader.services.migration.
+"""
+
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from node.commands import AddContainer, DelayMove, DrainHost, MoveContainer, StopDrainedHost
+from node.model import Container, Done, Drain, Host, RefusedError
+from node.state.handlers import handles
+from node.state.tables.hosts import live_host
+from node.state.txn import Txn
+
+MAX_DEADLINE_MS = 30 * 24 * 3600 * 1000
+
+
+def is_leaving(hosts: Mapping[int, Host], row: Container) -> bool:
+    """Whether a container is to leave its host, if it can."""
+    host = None if row.host_id is None else hosts.get(row.host_id)
+    return host is not None and (host.drain is not None or row.moves_to is not None)
+
+
+def runs_nothing(host: Host) -> bool:
+    """Whether a host has stopped its containers, since the deadline of its drain has passed."""
+    return host.drain is not None and host.drain.is_over
+
+
+def as_its_host_runs_it(host: Host, row: Container) -> Container:
+    """Return a container with the desired state that its host heeds: past the deadline of a drain none is to run."""
+    return msgspec.structs.replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row
+
+
+def may_take_place(txn: Txn, command: AddContainer, holders: Iterable[Container]) -> bool:
+    """Whether a new container may share its slot with `holders`: they are the one that it replaces, with its sidekicks,
+    which is to leave its host for another one."""
+    replaced = txn.table(Container).get(command.replaces or 0)
+    return replaced is not None and all(
+        row.deployment_unit == replaced.deployment_unit
+        and row.desired != "removed"
+        and row.host_id != command.placement.host_id
+        and is_leaving(txn.table(Host), row)
+        for row in (replaced, *holders)
+    )
+
+
+@handles(DrainHost)
+def drain_host(txn: Txn, command: DrainHost) -> Done:
+    row = live_host(txn, command.id)
+    drain = row.drain or Drain()
+    if command.deadline_ms is not None:
+        if not 0 <= command.deadline_ms <= MAX_DEADLINE_MS:
+            message = f"expected a deadline of at most 30 days, got {command.deadline_ms} ms"
+            raise RefusedError("InvalidOption", message, "deadlineMillis")
+        drain = msgspec.structs.replace(drain, until=txn.at + command.deadline_ms)
+    txn.put(msgspec.structs.replace(row, state="inactive", drain=drain))
+    return Done("host", row.id)
+
+
+@handles(StopDrainedHost)
+def stop_drained_host(txn: Txn, command: StopDrainedHost) -> Done:
+    """The host stops what runs there; each container that ran is to start again once the host is activated."""
+    row = live_host(txn, command.id)
+    if row.drain is None or row.drain.until is None:
+        raise RefusedError("Conflict", f"host {row.name} is not drained with a deadline")
+    if row.drain.is_over:
+        return Done("host", row.id)
+    for each in list(txn.allocations.rows_on_host.get(row.id, {}).values()):
+        if each.desired == "running" and each.seen.status == "running":
+            wanted = max(each.restarts_wanted, each.seen.starts)
+            txn.put(msgspec.structs.replace(each, restarts_wanted=wanted))
+    txn.put(msgspec.structs.replace(row, drain=msgspec.structs.replace(row.drain, is_over=True)))
+    return Done("host", row.id)
+
+
+@handles(DelayMove)
+def delay_move(txn: Txn, command: DelayMove) -> Done:
+    row = txn.table(Container).get(command.id)
+    if row is None or row.removed is not None or not is_leaving(txn.table(Host), row):
+        raise RefusedError("Conflict", f"container 1i{command.id} is not to leave its host")
+    is_drained = row.host_id is not None and txn.table(Host)[row.host_id].drain is not None
+    for each in txn.allocations.unit_of(row):
+        message = command.why if each is row and is_drained else each.message
+        txn.put(msgspec.structs.replace(each, message=message, moves_to=None))
+    return Done("container", row.id)
+
+
+@handles(MoveContainer)
+def move_container(txn: Txn, command: MoveContainer) -> Done:
+    """The planner starts the new container; it gives up if the host cannot have it."""
+    row = txn.table(Container).get(command.id)
+    if row is None or row.removed is not None or row.desired == "removed" or row.host_id is None:
+        raise RefusedError("Not Found", f"there is no container 1i{command.id} to move: see `node container ls`")
+    if row.service_id is None:
+        message = f"{row.title} belongs to no service, which would start another one: remove it and create it again"
+        raise RefusedError("InvalidOption", message)
+    if command.host_id is not None:
+        host = live_host(txn, command.host_id)
+        if host.environment_id != row.environment_id or host.id == row.host_id:
+            raise RefusedError("InvalidOption", f"{row.title} cannot move to {host.name}: name another host", "hostId")
+    for each in txn.allocations.unit_of(row):
+        txn.put(msgspec.structs.replace(each, moves_to=command.host_id))
+    return Done("container", row.id)

@@ -1,0 +1,196 @@
+"""What commands mean for the cluster record, environments and join tokens."""
+
+import msgspec
+
+from node.commands import (
+    CreateEnvironment,
+    CreateOwnEnvironment,
+    CreateToken,
+    InitCluster,
+    RemoveEnvironment,
+    SetEnvironmentState,
+    SetTokenState,
+    UpdateEnvironment,
+)
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    ApiKey,
+    Cluster,
+    Container,
+    Done,
+    Environment,
+    Host,
+    JoinToken,
+    RefusedError,
+    Service,
+    Stack,
+    State,
+)
+from node.state.handlers import handles
+from node.state.resources.addresses import parse_subnet
+from node.state.rules.configs import check_free_name
+from node.state.secrets import check_secret, drop_unused_keys, remove_secrets
+from node.state.tables.members import account_member, check_members, is_member, put_members, remove_members
+from node.state.txn import Txn
+
+FIRST_NEW_ENVIRONMENT_ID = 7
+"""6 is Rancher's account `service`; so the first environment that a client creates is 1a7."""
+MAX_SUBNET_BITS = 29
+"""Room for five containers a host; a longer prefix leaves almost none."""
+
+
+def init_cluster(command: InitCluster, at: int) -> State:
+    """Make the first state of a cluster; RefusedError if its network cannot be cut into subnets."""
+    _check_network(command.overlay_network, command.overlay_subnet_bits)
+    cluster = Cluster(
+        id=command.cluster_id,
+        ca=command.ca,
+        created=at,
+        overlay_network=command.overlay_network,
+        overlay_mode=command.overlay_mode,
+        overlay_subnet_bits=command.overlay_subnet_bits,
+        open_access=command.open_access,
+    )
+    default = Environment(id=DEFAULT_ENVIRONMENT_ID, uuid=command.environment_uuid, created=at, name="Default")
+    return State(
+        feature_level=command.feature_level,
+        cluster=cluster,
+        environments={default.id: default},
+        next_ids={"environments": FIRST_NEW_ENVIRONMENT_ID},
+    )
+
+
+def _check_network(network: str, bits: int) -> None:
+    try:
+        whole = parse_subnet(network)
+    except ValueError as error:
+        raise RefusedError(
+            "InvalidFormat", f"expected a network such as 10.42.0.0/16: {error}", "overlayNetwork"
+        ) from None
+    if not 0 <= bits <= MAX_SUBNET_BITS or (1 << (32 - bits)) > whole.size:
+        message = f"a host's subnet must lie in {network} and hold containers: /{bits} does not, try 24"
+        raise RefusedError("InvalidOption", message, "overlaySubnetBits")
+
+
+@handles(InitCluster)
+def refuse_second_init(txn: Txn, command: InitCluster) -> Done:
+    raise RefusedError("Conflict", f"the cluster exists already, as {txn.cluster.id}")
+
+
+def live_environment(txn: Txn, environment_id: int, field: str = "accountId") -> Environment:
+    """Return the environment that a new row belongs to."""
+    environment = txn.table(Environment).get(environment_id)
+    if environment is None or environment.removed is not None:
+        raise RefusedError("InvalidReference", f"there is no environment 1a{environment_id}: see `node env ls`", field)
+    return environment
+
+
+def _existing(txn: Txn, environment_id: int) -> Environment:
+    environment = txn.table(Environment).get(environment_id)
+    if environment is None or environment.removed is not None:
+        raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")
+    return environment
+
+
+def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
+    if not name and txn.feature_level >= 3:
+        return  # It is known by its id.
+    check_free_name(name, "environment")
+    for other in txn.table(Environment).values():
+        if other.id != besides and other.removed is None and other.name.lower() == name.lower():
+            raise RefusedError("NotUnique", f"environment 1a{other.id} is already called {other.name}", "name")
+
+
+@handles(CreateEnvironment)
+def create_environment(txn: Txn, command: CreateEnvironment) -> Done:
+    _check_unique_name(txn, command.name)
+    check_members(txn, command.members)
+    row = txn.new_row(Environment, command)
+    txn.put(row)
+    put_members(txn, row.id, command.members)
+    return Done("environment", row.id)
+
+
+@handles(CreateOwnEnvironment)
+def create_own_environment(txn: Txn, command: CreateOwnEnvironment) -> Done:
+    """Two nodes may handle the same first login: the second finds that the account is already a member."""
+    if is_member(txn, command.account_id):
+        return Done("account", command.account_id)
+    taken = {row.name.lower() for row in txn.table(Environment).values() if row.removed is None}
+    names = (command.name, *(f"{command.name}-{number}" for number in range(2, len(taken) + 3)))
+    free = next(name for name in names if name.lower() not in taken)
+    member = account_member(command.account_id, command.member_uuid, "owner")
+    return create_environment(txn, CreateEnvironment(uuid=command.uuid, name=free, members=(member,)))
+
+
+@handles(SetEnvironmentState)
+def set_environment_state(txn: Txn, command: SetEnvironmentState) -> Done:
+    row = _existing(txn, command.id)
+    txn.put(msgspec.structs.replace(row, state=command.state))
+    return Done("environment", row.id)
+
+
+@handles(UpdateEnvironment)
+def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
+    row = _existing(txn, command.id)
+    if command.name is not None:
+        _check_unique_name(txn, command.name, besides=row.id)
+    txn.put(
+        msgspec.structs.replace(
+            row,
+            name=row.name if command.name is None else command.name,
+            description=row.description if command.description is None else command.description,
+        )
+    )
+    return Done("environment", row.id)
+
+
+@handles(RemoveEnvironment)
+def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
+    """Remove an environment with everything in it: it has no hosts, so nothing in it is running."""
+    row = _existing(txn, command.id)
+    if row.id == DEFAULT_ENVIRONMENT_ID:
+        raise RefusedError("Conflict", f"{row.name} is the default environment and stays; it can be renamed")
+    hosts = [host.name for host in txn.table(Host).values() if host.environment_id == row.id and host.removed is None]
+    if hosts:
+        message = f"{row.name} still has hosts ({', '.join(sorted(hosts)[:5])}): remove them first"
+        raise RefusedError("Conflict", message)
+    for container in list(txn.table(Container).values()):
+        if container.environment_id == row.id and container.removed is None:
+            txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at))
+    inside: list[Service | Stack | ApiKey] = [
+        *txn.table(Service).values(),
+        *txn.table(Stack).values(),
+        *txn.table(ApiKey).values(),
+    ]
+    for item in inside:
+        if item.environment_id == row.id and item.removed is None:
+            txn.put(msgspec.structs.replace(item, state="removed", removed=txn.at))
+    remove_members(txn, row.id)
+    remove_secrets(txn, row.id)
+    txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
+    return Done("environment", row.id)
+
+
+@handles(CreateToken)
+def create_token(txn: Txn, command: CreateToken) -> Done:
+    live_environment(txn, command.environment_id)
+    if any(other.token_id == command.token_id for other in txn.table(JoinToken).values()):
+        raise RefusedError("NotUnique", f"token {command.token_id} exists already: draw another", "token")
+    check_secret(txn, command.environment_id, command.secret)
+    row = txn.new_row(JoinToken, command)
+    txn.put(row)
+    return Done("token", row.id)
+
+
+@handles(SetTokenState)
+def set_token_state(txn: Txn, command: SetTokenState) -> Done:
+    row = txn.table(JoinToken).get(command.id)
+    if row is None or row.removed is not None:
+        raise RefusedError("Not Found", f"there is no join token 1c{command.id}: see `node token ls`")
+    removed = txn.at if command.state == "removed" else None
+    secret = row.secret if removed is None else None
+    txn.put(msgspec.structs.replace(row, state=command.state, removed=removed, secret=secret))
+    if row.secret is not None:
+        drop_unused_keys(txn, row.environment_id)
+    return Done("token", row.id)

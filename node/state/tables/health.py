@@ -1,0 +1,190 @@
+"""Health of containers: which hosts observe one, and what follows from their verdicts.
+
+Every host computes the same observers from the state.  Only those count: a verdict of a host that is down, or that
+observes the container no more, is dropped.
+"""
+
+from bisect import bisect
+from collections.abc import Collection, Iterable, Mapping
+from functools import lru_cache
+from hashlib import blake2b
+from typing import Literal
+
+import msgspec
+
+from node.commands import HealthVerdict, ReportHealth
+from node.model import Container, Done, Health, Host, LaunchConfig, RefusedError, ServiceHealth
+from node.state.handlers import handles
+from node.state.tables.hosts import host_by_node
+from node.state.txn import Txn
+
+OBSERVERS = 3
+"""Hosts that check a container."""
+MAX_VERDICTS = 256
+"""Of one command."""
+MAX_WHY = 120
+POINTS = 16
+"""Of each host on the ring: with more, hosts get more equal shares."""
+START_ONCE = "io.rancher.container.start_once"
+
+HealthState = Literal["initializing", "reinitializing", "healthy", "unhealthy"]
+
+
+class ObserverRing:
+    """Chooses observers by consistent hashing: when a host comes or goes, only the containers next to it on the ring
+    get another observer."""
+
+    def __init__(self, hosts: Iterable[int]) -> None:
+        self.hosts = frozenset(hosts)
+        self._points = sorted(point for host in self.hosts for point in _points_of(host))
+
+    def observers_of(self, row: Container) -> tuple[int, ...]:
+        """Return the hosts that check a container.
+
+        They are others than its own, so that they see what its users see.  With fewer than two others its own host
+        has a say too: a broken connection between two hosts is not the fault of the containers.
+        """
+        others = self.hosts - {row.host_id}
+        wanted = min(OBSERVERS, len(others))
+        found: dict[int, None] = {}
+        position = bisect(self._points, (_hash(row.uuid), 0))
+        while len(found) < wanted:
+            host = self._points[position % len(self._points)][1]
+            if host != row.host_id:
+                found[host] = None
+            position += 1
+        own = () if wanted > 1 or row.host_id not in self.hosts else (row.host_id,)
+        return (*found, *(each for each in own if each is not None))
+
+
+@lru_cache(maxsize=4096)
+def _points_of(host: int) -> tuple[tuple[int, int], ...]:
+    return tuple((_hash(f"{host}/{number}"), host) for number in range(POINTS))
+
+
+def _hash(text: str) -> int:
+    return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "big")
+
+
+def observing_hosts(hosts: Mapping[int, Host], environment_id: int) -> list[int]:
+    """Return the hosts of an environment that can check containers."""
+    return [row.id for row in hosts.values() if row.environment_id == environment_id and row.removed is None and row.up]
+
+
+def decide(before: HealthState, verdicts: Mapping[str, bool], observers: Collection[int]) -> HealthState:
+    """Return the health of a container: unhealthy if more than half of its observers say so, healthy if at least half
+    do, else as before."""
+    said = [verdicts[str(each)] for each in observers if str(each) in verdicts]
+    up = sum(said)
+    if 2 * (len(said) - up) > len(observers):
+        return "unhealthy"
+    return "healthy" if up and 2 * up >= len(observers) else before
+
+
+def health_now(row: Container) -> Health:
+    """Return what is known of the health of a container since its last start."""
+    known = row.health
+    if known is None:
+        return Health(starts=row.seen.starts)
+    if known.starts == row.seen.starts:
+        return known
+    return Health(starts=row.seen.starts, state="initializing" if known.state == "initializing" else "reinitializing")
+
+
+def container_health(row: Container) -> HealthState | None:
+    """Return the health of a container, None if it has no health check or is not to run.
+
+    The hosts that check it and the HEALTHCHECK of its image must both find it healthy; a paused one is not.
+    """
+    if row.desired != "running" or row.removed is not None:
+        return None
+    runs = row.seen.status == "running"
+    if runs and (row.seen.paused or row.seen.health == "unhealthy"):
+        return "unhealthy"
+    state = _checked_health(row)
+    if runs and row.seen.health == "starting" and state in (None, "healthy"):
+        return "initializing" if row.seen.starts <= 1 else "reinitializing"
+    return "healthy" if state is None and row.seen.health else state
+
+
+def _checked_health(row: Container) -> HealthState | None:
+    """Return what the hosts that check a container have found, None if none does."""
+    if row.launch.health_check is None:
+        return None
+    state = health_now(row).state
+    if row.seen.status == "running" or state == "initializing":
+        return state
+    return "reinitializing"
+
+
+def complaint(row: Container) -> str:
+    """Return why a container is unhealthy."""
+    inside = row.seen.message if row.seen.health == "unhealthy" else None
+    return (inside or "").removeprefix("unhealthy: ") or health_now(row).why or "no answer"
+
+
+def runs_once(launch: LaunchConfig) -> bool:
+    """Whether a service leaves such a container alone when it has done its work."""
+    return launch.labels.get(START_ONCE) == "true"
+
+
+def starts_again(row: Container, exit_code: int | None, starts: int) -> bool:
+    """Whether the agent starts a container again that has ended by itself after so many starts.
+
+    Retries of `on-failure:n` are counted from the last start that was asked for; as in Docker, 0 is no limit.
+    """
+    if row.service_id is None:
+        return False
+    if not runs_once(row.launch):
+        return True
+    policy, _, count = (row.launch.restart_policy or "").partition(":")
+    return policy == "on-failure" and exit_code != 0 and not 0 < int(count or 0) < starts - row.restarts_wanted
+
+
+def has_ended(row: Container) -> bool:
+    """Whether a container has exited and the cluster will not start it again."""
+    seen = row.seen
+    is_over = seen.status == "exited" and seen.starts > row.restarts_wanted
+    return is_over and not starts_again(row, seen.exit_code, seen.starts)
+
+
+def service_health(rows: Iterable[Container]) -> ServiceHealth:
+    """Return what the containers of a service say of its health, as far as its state does not say it."""
+    wanted = [row for row in rows if row.desired == "running"]
+    if wanted and all(map(has_ended, wanted)):
+        return "started-once"
+    found = [container_health(row) for row in wanted]
+    # One unhealthy container makes its unit unhealthy: a sidekick without a check does not serve in its place.
+    if sick := {row.deployment_unit for row, health in zip(wanted, found, strict=True) if health == "unhealthy"}:
+        return "unhealthy" if all(row.deployment_unit in sick for row in wanted) else "degraded"
+    return "initializing" if {"initializing", "reinitializing"} & set(found) else ""
+
+
+@handles(ReportHealth)
+def report_health(txn: Txn, command: ReportHealth) -> Done:
+    """Store a host's verdicts on containers that it observes; ignore all others, and those on an earlier start."""
+    host = host_by_node(txn, command.node)
+    if len(command.verdicts) > MAX_VERDICTS:
+        raise RefusedError("MaxLimitExceeded", f"a report has {MAX_VERDICTS} verdicts at most", "verdicts")
+    ring = ObserverRing(observing_hosts(txn.table(Host), host.environment_id))
+    for verdict in command.verdicts:
+        row = txn.table(Container).get(verdict.container_id)
+        if row is None or row.removed is not None or row.environment_id != host.environment_id:
+            continue
+        if row.launch.health_check is None or row.seen.starts != verdict.starts:
+            continue
+        observers = ring.observers_of(row)
+        if host.id in observers:
+            txn.put(msgspec.structs.replace(row, health=_judged(health_now(row), host.id, verdict, observers)))
+    return Done("host", host.id)
+
+
+def _judged(known: Health, host_id: int, verdict: HealthVerdict, observers: Collection[int]) -> Health:
+    verdicts = {str(each): known.verdicts[str(each)] for each in observers if str(each) in known.verdicts}
+    verdicts[str(host_id)] = verdict.is_healthy
+    return msgspec.structs.replace(
+        known,
+        verdicts=verdicts,
+        state=decide(known.state, verdicts, observers),
+        why=known.why if verdict.is_healthy else verdict.why[:MAX_WHY],
+    )

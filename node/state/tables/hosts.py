@@ -1,0 +1,235 @@
+"""What commands mean for hosts: admission with a subnet of their own, reports, verdicts, removal."""
+
+from ipaddress import ip_address
+
+import msgspec
+
+from node.commands import (
+    AdmitHost,
+    ClaimHost,
+    MarkHostDown,
+    MarkHostUp,
+    RaiseFeatureLevel,
+    RemoveHost,
+    ReportHost,
+    SetHostState,
+    UpdateHost,
+)
+from node.model import SILENT_ENGINE, Container, Done, Host, RefusedError
+from node.state.handlers import handles
+from node.state.resources.addresses import lowest_free_subnet, subnet_count
+from node.state.rules.configs import check_host_name
+from node.state.secrets import drop_lost
+from node.state.tables.environments import live_environment
+from node.state.txn import Txn
+from protocol.ids import NodeId
+
+REMEMBER_REMOVED_MS = 92 * 24 * 3600 * 1000
+"""Longer than a node's certificate is valid."""
+KEY_BYTES = 32
+MAX_START = 64
+MAX_FACTS_BYTES = 16 * 1024
+"""The most that a host may say of itself: every other host stores it."""
+
+
+def live_host(txn: Txn, host_id: int) -> Host:
+    host = txn.table(Host).get(host_id)
+    if host is None or host.removed is not None:
+        raise RefusedError("Not Found", f"there is no host 1h{host_id}: see `node host ls`")
+    return host
+
+
+def host_by_node(txn: Txn, node: NodeId) -> Host:
+    host = _find(txn, node)
+    if host is None:
+        raise RefusedError("Not Found", f"node {node} is no member of the cluster")
+    return host
+
+
+def _find(txn: Txn, node: NodeId) -> Host | None:
+    return next((host for host in txn.table(Host).values() if host.node == node and host.removed is None), None)
+
+
+def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
+    check_host_name(name)
+    for other in txn.table(Host).values():
+        if other.id != besides and other.removed is None and other.name.lower() == name.lower():
+            message = f"host 1h{other.id} at {other.address} is already called {other.name}: join with another --name"
+            raise RefusedError("NotUnique", message, "name")
+
+
+@handles(RaiseFeatureLevel)
+def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
+    """Raise the feature level for all hosts; refused if a host that joined meanwhile knows less."""
+    if command.level <= txn.feature_level:
+        raise RefusedError("Conflict", f"the cluster's feature level is {txn.feature_level} already")
+    if {host.id for host in txn.table(Host).values() if host.removed is None} != set(command.hosts):
+        raise RefusedError("Conflict", "other hosts belong to the cluster by now")
+    txn.raise_feature_level(command.level)
+    return Done("cluster", command.level)
+
+
+@handles(AdmitHost)
+def admit_host(txn: Txn, command: AdmitHost) -> Done:
+    if command.feature_level < txn.feature_level:
+        message = f"its release has feature level {command.feature_level}, the cluster uses {txn.feature_level}"
+        raise RefusedError("Conflict", f"{message}: install the release of the other hosts on it")
+    live_environment(txn, command.environment_id)
+    old = _find(txn, command.node)
+    if old is not None and old.environment_id != command.environment_id:
+        message = f"{old.name} is a host of another environment: have it leave first with `node leave`"
+        raise RefusedError("Conflict", message)
+    _check_unique_name(txn, command.name, besides=old.id if old is not None else 0)
+    _check_said(command)
+    for key, field in ((command.overlay_key, "overlayKey"), (command.seal_key, "sealKey")):
+        if len(key) not in (0, KEY_BYTES):
+            raise RefusedError("InvalidFormat", f"a key has {KEY_BYTES} bytes, this one {len(key)}", field)
+    subnet = old.subnet if old is not None else _free_subnet(txn)
+    row = Host(
+        id=old.id if old is not None else txn.next_id(Host),
+        uuid=old.uuid if old is not None else command.uuid,
+        created=old.created if old is not None else txn.at,
+        description=old.description if old is not None else None,
+        state=old.state if old is not None else "active",
+        subnet=subnet,
+        environment_id=command.environment_id,
+        node=command.node,
+        name=command.name,
+        address=command.address,
+        peer_port=command.peer_port,
+        api_port=command.api_port,
+        overlay_port=command.overlay_port,
+        overlay_key=command.overlay_key,
+        seal_key=command.seal_key,
+        labels=command.labels,
+        facts=command.facts,
+        start=old.start if old is not None else "",
+        place=old.place if old is not None else "",
+        drain=old.drain if old is not None else None,
+        volumes=old.volumes if old is not None else (),
+    )
+    txn.put(row)
+    if old is not None and old.seal_key != row.seal_key:
+        drop_lost(txn)
+    return Done("host", row.id)
+
+
+def _free_subnet(txn: Txn) -> str:
+    network, bits = txn.cluster.overlay_network, txn.cluster.overlay_subnet_bits
+    used = {host.subnet for host in txn.table(Host).values() if host.removed is None}
+    subnet = lowest_free_subnet(network, bits, used)
+    if subnet is None:
+        total = subnet_count(network, bits)
+        message = f"overlay {network}: {len(used)} of {total} host subnets used: remove a host that is gone for good"
+        raise RefusedError("MaxLimitExceeded", message)
+    return subnet
+
+
+def _check_said(command: AdmitHost | ReportHost) -> None:
+    """Check the address and ports: every other host stores them and connects to them."""
+    if command.facts is not None and len(msgspec.msgpack.encode(command.facts)) > MAX_FACTS_BYTES:
+        raise RefusedError("MaxLengthExceeded", f"a host's facts have at most {MAX_FACTS_BYTES} bytes", "facts")
+    try:
+        if command.address:
+            ip_address(command.address)
+    except ValueError:
+        raise RefusedError("InvalidFormat", f"{(command.address or '')[:60]!a} is no IP address", "address") from None
+    for port in (command.peer_port, command.api_port, command.overlay_port):
+        if port is not None and not 1 <= port <= 65535:
+            raise RefusedError("InvalidFormat", f"{port} is no port: expected 1 to 65535", "port")
+
+
+@handles(ReportHost)
+def report_host(txn: Txn, command: ReportHost) -> Done:
+    row = host_by_node(txn, command.node)
+    _check_said(command)
+    said = {
+        field: value
+        for field in ("address", "peer_port", "api_port", "overlay_port", "facts", "engine_trouble")
+        if (value := getattr(command, field)) is not None
+    }
+    changed = msgspec.structs.replace(row, **said)
+    is_silent = changed.engine_trouble in SILENT_ENGINE
+    since = (row.engine_silent_since or txn.at) if is_silent else None
+    txn.put(msgspec.structs.replace(changed, engine_silent_since=since))
+    return Done("host", row.id)
+
+
+def may_follow(row: Host, command: ClaimHost) -> bool:
+    """Whether a start may be the next one of a host: it is at the same place, or its folder knows the last start.
+
+    A copy of the data folder is elsewhere, and knows no start after the one at which it was made.
+    """
+    return row.start in ("", command.start, *command.known) or row.place == command.place
+
+
+@handles(ClaimHost)
+def claim_host(txn: Txn, command: ClaimHost) -> Done:
+    row = host_by_node(txn, command.node)
+    if max(map(len, (command.start, command.place))) > MAX_START:
+        raise RefusedError("MaxLengthExceeded", f"a start and its place have at most {MAX_START} characters each")
+    if not may_follow(row, command):
+        raise RefusedError("Conflict", "has run from another copy of it since")
+    txn.put(msgspec.structs.replace(row, start=command.start, place=command.place))
+    return Done("host", row.id)
+
+
+@handles(UpdateHost)
+def update_host(txn: Txn, command: UpdateHost) -> Done:
+    row = live_host(txn, command.id)
+    if command.name is not None:
+        _check_unique_name(txn, command.name, besides=row.id)
+    txn.put(
+        msgspec.structs.replace(
+            row,
+            name=row.name if command.name is None else command.name,
+            description=row.description if command.description is None else command.description,
+            labels=row.labels if command.labels is None else command.labels,
+        )
+    )
+    return Done("host", row.id)
+
+
+@handles(SetHostState)
+def set_host_state(txn: Txn, command: SetHostState) -> Done:
+    row = live_host(txn, command.id)
+    if command.state == "inactive" or row.drain is None:
+        txn.put(msgspec.structs.replace(row, state=command.state))
+        return Done("host", row.id)
+    txn.put(msgspec.structs.replace(row, state=command.state, drain=None))
+    for each in list(txn.allocations.rows_on_host.get(row.id, {}).values()):
+        if each.message is not None:  # Why it could not leave.
+            txn.put(msgspec.structs.replace(each, message=None))
+    return Done("host", row.id)
+
+
+@handles(RemoveHost)
+def remove_host(txn: Txn, command: RemoveHost) -> Done:
+    """Remove the host; its containers count as gone at once, since no one is left to report them."""
+    row = live_host(txn, command.id)
+    for container in list(txn.table(Container).values()):
+        if container.host_id == row.id and container.removed is None:
+            txn.put(
+                msgspec.structs.replace(
+                    container, desired="removed", removed=txn.at, message=f"its host {row.name} was removed"
+                )
+            )
+    # The host's copy of the CA key stays until others have one: it may be the only copy.
+    txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
+    txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
+    drop_lost(txn)
+    return Done("host", row.id)
+
+
+@handles(MarkHostDown)
+def mark_host_down(txn: Txn, command: MarkHostDown) -> Done:
+    row = live_host(txn, command.id)
+    txn.put(msgspec.structs.replace(row, up=False))
+    return Done("host", row.id)
+
+
+@handles(MarkHostUp)
+def mark_host_up(txn: Txn, command: MarkHostUp) -> Done:
+    row = live_host(txn, command.id)
+    txn.put(msgspec.structs.replace(row, up=True))
+    return Done("host", row.id)

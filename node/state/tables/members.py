@@ -1,0 +1,203 @@
+"""Accounts, and what commands mean for the members of environments.
+
+Rancher's fixed accounts exist in every cluster, even if the state has no row for them.  A row is written when one of
+them changes.
+"""
+
+import re
+from collections.abc import Sequence
+
+import msgspec
+
+from node.commands import ChangeMember, Member, SetMembers
+from node.model import (
+    ADMIN_ACCOUNT_ID,
+    Account,
+    AccountKind,
+    Done,
+    Environment,
+    MemberRole,
+    ProjectMember,
+    RefusedError,
+    State,
+)
+from node.state.handlers import handles
+from node.state.rules.configs import check_free_name
+from node.state.txn import Txn
+
+MAX_MEMBERS = 1000
+"""Members of one environment."""
+ACCOUNT_TYPE = "rancher_id"
+_EXTERNAL_ID = re.compile(r"1a(0|[1-9][0-9]{0,18})\Z")
+_KEPT = ("external_id", "external_id_type", "role", "name")
+"""The fields of a member's row, without its uuid."""
+_FIXED: dict[int, tuple[AccountKind, str]] = {
+    ADMIN_ACCOUNT_ID: ("admin", "admin"),
+    2: ("system", "System"),
+    3: ("superadmin", "Super Admin"),
+    4: ("token", "Token"),
+    6: ("service", "Service"),
+}
+"""Number → kind and name; 5 is the default environment."""
+
+
+def fixed_accounts(created: int) -> dict[int, Account]:
+    """Rancher's accounts 1a1 to 1a6 as they are before any change."""
+    return {
+        number: Account(id=number, uuid=kind, created=created, kind=kind, name=name)
+        for number, (kind, name) in _FIXED.items()
+    }
+
+
+def find_account(state: State | Txn, account_id: int) -> Account | None:
+    """Return the account with that number, even if it is removed."""
+    row = state.table(Account).get(account_id)
+    return row if row is not None or account_id not in _FIXED else fixed_accounts(state.cluster.created)[account_id]
+
+
+def all_accounts(state: State) -> list[Account]:
+    """Every account in the order of numbers."""
+    return [row for _, row in sorted((fixed_accounts(state.cluster.created) | state.accounts).items())]
+
+
+def is_fixed(account_id: int) -> bool:
+    return account_id in _FIXED
+
+
+def live_account(txn: Txn, account_id: int, field: str = "accountId") -> Account:
+    """Return the account that something new belongs to; refuse a removed one."""
+    row = find_account(txn, account_id)
+    if row is None or row.removed is not None:
+        raise RefusedError("InvalidReference", f"there is no account 1a{account_id}: see `node account ls`", field)
+    return row
+
+
+def account_member(account_id: int, uuid: str, role: MemberRole) -> Member:
+    return Member(uuid=uuid, external_id=f"1a{account_id}", role=role)
+
+
+def roles_in(state: State, account_id: int, environment_id: int) -> list[MemberRole]:
+    """The roles that an account has in an environment."""
+    return [
+        row.role
+        for row in state.members.values()
+        if row.environment_id == environment_id and _is_of(row, account_id) and row.removed is None
+    ]
+
+
+def is_member(state: State | Txn, account_id: int) -> bool:
+    """Whether an account is a member of any environment."""
+    return any(_is_of(row, account_id) and row.removed is None for row in state.table(ProjectMember).values())
+
+
+def _is_of(row: ProjectMember, account_id: int) -> bool:
+    return row.external_id_type == ACCOUNT_TYPE and row.external_id == f"1a{account_id}"
+
+
+def check_members(txn: Txn, members: Sequence[Member]) -> None:
+    """Refuse members that are named twice or do not exist."""
+    if len(members) > MAX_MEMBERS:
+        raise RefusedError("MaxLimitExceeded", f"an environment has at most {MAX_MEMBERS} members", "members")
+    seen: set[tuple[str, str, str]] = set()
+    for member in members:
+        if member.external_id_type != ACCOUNT_TYPE:
+            message = f"only accounts of this cluster ({ACCOUNT_TYPE}) can be members, not a {member.external_id_type}"
+            raise RefusedError("InvalidOption", message, "members")
+        if (match := _EXTERNAL_ID.match(member.external_id)) is None:
+            raise RefusedError(
+                "InvalidReference", f"{member.external_id[:40]!a} is no account: expected 1a7", "members"
+            )
+        live_account(txn, int(match[1]), "members")
+        if member.name:
+            check_free_name(member.name, "member")
+        key = _key(member)
+        if key in seen:
+            raise RefusedError("NotUnique", f"{member.external_id} is named twice as {member.role}", "members")
+        seen.add(key)
+
+
+def _key(row: Member | ProjectMember) -> tuple[str, str, str]:
+    return row.external_id_type, row.external_id, row.role
+
+
+def put_members(txn: Txn, environment_id: int, members: Sequence[Member]) -> None:
+    """Make these the members of an environment; the caller has checked them."""
+    wanted = {_key(member): member for member in members}
+    for row in list(txn.table(ProjectMember).values()):
+        if row.environment_id != environment_id or row.removed is not None:
+            continue
+        if wanted.pop(_key(row), None) is None:
+            txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
+    for member in wanted.values():
+        add_member(txn, environment_id, member)
+
+
+def add_member(txn: Txn, environment_id: int, member: Member) -> None:
+    """Add a member unless it already has that role."""
+    txn.put(
+        ProjectMember(
+            id=txn.next_id(ProjectMember),
+            uuid=member.uuid,
+            created=txn.at,
+            environment_id=environment_id,
+            external_id=member.external_id,
+            external_id_type=member.external_id_type,
+            role=member.role,
+            name=member.name,
+        )
+    )
+
+
+def remove_members(txn: Txn, environment_id: int) -> None:
+    """Remove all members of an environment that is removed."""
+    put_members(txn, environment_id, ())
+
+
+def remove_member_everywhere(txn: Txn, account_id: int) -> None:
+    """Remove an account from all environments."""
+    for row in list(txn.table(ProjectMember).values()):
+        if _is_of(row, account_id) and row.removed is None:
+            txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
+
+
+@handles(SetMembers)
+def set_members(txn: Txn, command: SetMembers) -> Done:
+    environment = _environment(txn, command.environment_id)
+    check_members(txn, command.members)
+    put_members(txn, environment.id, command.members)
+    return Done("environment", environment.id)
+
+
+@handles(ChangeMember)
+def change_member(txn: Txn, command: ChangeMember) -> Done:
+    """Refuse to leave an environment that has members without an owner."""
+    environment = _environment(txn, command.environment_id)
+    rows = [
+        row for row in txn.table(ProjectMember).values() if row.environment_id == environment.id and row.removed is None
+    ]
+    who = (command.external_id_type, command.external_id)
+    others = [row for row in rows if (row.external_id_type, row.external_id) != who]
+    if command.role is None and len(others) == len(rows):
+        raise RefusedError("Conflict", f"{command.external_id[:40]} is no member: see `node env members`", "externalId")
+    wanted = [Member(uuid=row.uuid, **{name: getattr(row, name) for name in _KEPT}) for row in others]
+    if command.role is not None:
+        wanted.append(
+            Member(
+                uuid=command.uuid,
+                external_id=command.external_id,
+                external_id_type=command.external_id_type,
+                role=command.role,
+            )
+        )
+    if not any(member.role == "owner" for member in wanted):
+        raise RefusedError("Conflict", "the environment needs an owner: make another member one first", "role")
+    check_members(txn, wanted)
+    put_members(txn, environment.id, wanted)
+    return Done("environment", environment.id)
+
+
+def _environment(txn: Txn, environment_id: int) -> Environment:
+    environment = txn.table(Environment).get(environment_id)
+    if environment is None or environment.removed is not None:
+        raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")
+    return environment

@@ -1,0 +1,115 @@
+"""What commands mean for links between services: the alias under which one service finds another.
+
+A link is stored in the row of the service that uses it, and leads to a service of the same environment.
+"""
+
+import re
+
+import msgspec
+
+from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
+from node.model import Done, RefusedError, Service, ServiceLink, WantedLink
+from node.state.handlers import handles
+from node.state.rules.configs import RESERVED_CONTAINER_NAMES
+from node.state.tables.services import changeable_service
+from node.state.txn import Txn
+
+MAX_LINKS = 256
+"""Of one service."""
+MAX_ENVIRONMENT_LINKS = 1 << 18
+"""Links of all services of an environment.  The API keeps to this limit; host names ignore links beyond it."""
+MAX_ALIAS = 128
+_ALIAS = re.compile(r"[a-zA-Z0-9_](?:[a-zA-Z0-9_-]{0,61}[a-zA-Z0-9_])?\Z")
+
+
+def lookup_name(name: str) -> str:
+    """Return how containers look up a link's name: `shop/stock`, as Rancher writes a service, is `stock.shop`."""
+    stack, slash, service = name.partition("/")
+    return f"{service}.{stack}" if slash else name
+
+
+@handles(SetServiceLinks)
+def set_service_links(txn: Txn, command: SetServiceLinks) -> Done:
+    """Replace all links; those that stay keep their ids.
+
+    They may lead to a service that is being removed: clients send back what they have read.
+    """
+    row = changeable_service(txn, command.id)
+    kept = {(link.service_id, link.name): link for link in row.links}
+    given = dict.fromkeys(command.links)
+    if len(given) < len(command.links) and txn.feature_level >= 3:
+        raise RefusedError("NotUnique", "two links are equal: give one of them another name", "serviceLinks")
+    links = []
+    for wanted in given:
+        link = kept.get((wanted.service_id, wanted.name))
+        if link is None or txn.feature_level < 3:
+            _check_link(txn, row, wanted)
+        links.append(link or _new_link(txn, wanted))
+    return _put(txn, row, tuple(links))
+
+
+@handles(AddServiceLink)
+def add_service_link(txn: Txn, command: AddServiceLink) -> Done:
+    """Add one link, unless it exists already."""
+    row = changeable_service(txn, command.id)
+    _check_link(txn, row, command.link)
+    if any(_is_same(link, command.link) for link in row.links):
+        return Done("service", row.id)
+    return _put(txn, row, (*row.links, _new_link(txn, command.link)))
+
+
+@handles(RemoveServiceLink)
+def remove_service_link(txn: Txn, command: RemoveServiceLink) -> Done:
+    """Remove the links to a service, or the one with an alias; it is no error if there is none."""
+    row = changeable_service(txn, command.id)
+    wanted = command.link
+    left = [link for link in row.links if link.service_id != wanted.service_id or wanted.name not in ("", link.name)]
+    return _put(txn, row, tuple(left))
+
+
+def lead_links_to(txn: Txn, old: Service, new: Service) -> None:
+    """Have services with a link to `old` find `new` under the same alias."""
+    for row in list(txn.table(Service).values()):
+        if row.removed is not None or row.environment_id != old.environment_id:
+            continue
+        names = [link.name or old.name for link in row.links if link.service_id == old.id]
+        wanted = [WantedLink(service_id=new.id, name=name) for name in names]
+        more = [each for each in wanted if not any(_is_same(link, each) for link in row.links)]
+        if more and row.id != new.id:
+            _put(txn, row, (*row.links, *(_new_link(txn, each) for each in more)))
+
+
+def _put(txn: Txn, row: Service, links: tuple[ServiceLink, ...]) -> Done:
+    if len(links) > MAX_LINKS:
+        raise RefusedError("MaxLimitExceeded", f"a service has at most {MAX_LINKS} links", "serviceLinks")
+    if links != row.links:
+        txn.put(msgspec.structs.replace(row, links=links))
+    return Done("service", row.id)
+
+
+def _is_same(link: ServiceLink, wanted: WantedLink) -> bool:
+    return (link.service_id, link.name) == (wanted.service_id, wanted.name)
+
+
+def _new_link(txn: Txn, wanted: WantedLink) -> ServiceLink:
+    return ServiceLink(id=txn.next_id(ServiceLink), service_id=wanted.service_id, name=wanted.name, created=txn.at)
+
+
+def _check_link(txn: Txn, row: Service, wanted: WantedLink) -> None:
+    target = txn.table(Service).get(wanted.service_id)
+    if target is None or target.environment_id != row.environment_id or target.removed is not None:
+        raise RefusedError("InvalidReference", f"the environment has no service 1s{wanted.service_id}", "serviceId")
+    if target.state == "removing":
+        raise RefusedError("InvalidReference", f"service {target.name} is being removed", "serviceId")
+    if target.id == row.id and txn.feature_level < 3:
+        raise RefusedError("InvalidReference", f"service {row.name} cannot be linked to itself", "serviceId")
+    if not wanted.name:
+        return
+    if len(wanted.name) > MAX_ALIAS:
+        raise RefusedError("MaxLengthExceeded", f"a link's name has at most {MAX_ALIAS} characters", "name")
+    looked_up = lookup_name(wanted.name) if txn.feature_level >= 3 else wanted.name
+    if not all(_ALIAS.match(label) for label in looked_up.split(".")):
+        message = f"expected a name that can be looked up, such as db or db.internal, got {wanted.name!a}"
+        raise RefusedError("InvalidCharacters", message, "name")
+    if wanted.name.lower() in RESERVED_CONTAINER_NAMES:
+        raise RefusedError("InvalidOption", f"the name {wanted.name} is kept for a service of Corral", "name")

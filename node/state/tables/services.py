@@ -1,0 +1,241 @@
+"""What commands mean for services: which state follows which (section 3 of the v1 API), and when."""
+
+from collections.abc import Iterable
+
+import msgspec
+
+from node.commands import (
+    ActivateService,
+    CreateService,
+    DeactivateService,
+    RemoveService,
+    SetServiceState,
+    UpdateService,
+)
+from node.model import Done, Host, LaunchConfig, RefusedError, Service, ServiceChange, ServiceKind, Sidekick, Stack
+from node.state.handlers import handles
+from node.state.resources.service_ports import with_public_ports
+from node.state.rules.configs import (
+    MAX_LABEL,
+    check_image_name,
+    check_known_formats,
+    check_launch,
+    check_metadata,
+    check_name,
+    check_scale,
+)
+from node.state.rules.dependencies import check_dependencies
+from node.state.rules.engine import check_for_engine
+from node.state.rules.published import HOW_TO_SERVE_NAMES, has_address, meets_names, port_text, wanted_ports
+from node.state.service_kinds import KINDS, NO_LAUNCH
+from node.state.service_states import IN_WORDS, STAGES, Move, states_before
+from node.state.tables.registries import check_pull_login
+from node.state.tables.secret_files import check_secrets
+from node.state.txn import Txn
+from node.state.units import check_unit, join_ports, launches_of, split_ports
+
+MAX_NAMED_HOSTS, MAX_NAMED_ADDRESSES = 5, 4
+
+
+def live_service(txn: Txn, service_id: int) -> Service:
+    service = txn.table(Service).get(service_id)
+    if service is None or service.removed is not None:
+        raise RefusedError("Not Found", f"there is no service 1s{service_id}: see `node service ls`")
+    return service
+
+
+def changeable_service(txn: Txn, service_id: int) -> Service:
+    """Return a service that may still be changed."""
+    service = live_service(txn, service_id)
+    if service.state == "removing":
+        raise RefusedError("Conflict", f"service {service.name} is being removed")
+    return service
+
+
+def _check_unique_name(txn: Txn, stack_id: int, name: str, what: str = "service", besides: int = 0) -> None:
+    check_name(name, what)
+    of = txn.named.sidekicks.get((stack_id, name.lower()))
+    if of is not None:
+        message = f"service {txn.table(Service)[of].name} of the stack has a sidekick {name} already"
+        raise RefusedError("NotUnique", message, "name")
+    holder = txn.named.services.get((stack_id, name.lower()))
+    if holder is not None and holder != besides:
+        other = txn.table(Service)[holder]
+        still = ", which is being removed: wait for that" if other.state == "removing" else ""
+        raise RefusedError("NotUnique", f"the stack has a service {other.name} already{still}", "name")
+
+
+def check_requested_host(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
+    """A host that is asked for by id must belong to the environment."""
+    if launch.requested_host_id is None:
+        return
+    host = txn.table(Host).get(launch.requested_host_id)
+    if host is None or host.removed is not None or host.environment_id != environment_id:
+        message = f"the environment has no host 1h{launch.requested_host_id}: see `node host ls`"
+        raise RefusedError("InvalidReference", message, "requestedHostId")
+
+
+def refuse_without_containers(name: str, kind: ServiceKind, field: str | None = None) -> None:
+    """Raise RefusedError if this kind of service has no containers."""
+    if not KINDS[kind].has_containers:
+        message = f"{name} is an {KINDS[kind].label} and has no containers of its own"
+        raise RefusedError("InvalidOption", message, field)
+
+
+@handles(CreateService)
+def create_service(txn: Txn, command: CreateService) -> Done:
+    stack = txn.table(Stack).get(command.stack_id)
+    if stack is None or stack.removed is not None:
+        message = f"there is no stack 1e{command.stack_id}: see `node stack ls`"
+        raise RefusedError("InvalidReference", message, "environmentId")
+    if stack.state != "active":
+        raise RefusedError("Conflict", f"stack {stack.name} is being removed")
+    _check_unique_name(txn, stack.id, command.name)
+    check_metadata(command.metadata)
+    launch, sidekicks = command.launch, command.sidekicks
+    if KINDS[command.kind].has_containers:
+        check_scale(command.scale)
+        check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
+        check_unit(command.name, launch, sidekicks)
+        for each in sidekicks:
+            _check_unique_name(txn, stack.id, each.name, "sidekick")
+        if txn.feature_level >= 3:
+            launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
+    elif (command.scale, command.launch, sidekicks) != (0, NO_LAUNCH, ()):
+        refuse_without_containers(command.name, command.kind, "scale")
+    row = txn.new_row(
+        Service,
+        command,
+        launch=launch,
+        sidekicks=sidekicks,
+        environment_id=stack.environment_id,
+        state="activating" if command.start_on_create else "inactive",
+    )
+    txn.put(row)
+    check_dependencies(txn, row)
+    return Done("service", row.id)
+
+
+def _addresses_of(host: Host) -> str:
+    first = dict.fromkeys((host.address, *host.facts.addresses))
+    return f"{', '.join(list(first)[:MAX_NAMED_ADDRESSES])} on {host.name[:MAX_LABEL]}"
+
+
+def check_published(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
+    """Refuse to publish ports that no host of the environment can publish now or later."""
+    specs = wanted_ports(launch)
+    for spec in specs:
+        if meets_names(spec):
+            message = (
+                f"port {port_text(spec)} of every host is in use as the DNS server of Corral: {HOW_TO_SERVE_NAMES}"
+            )
+            raise RefusedError("InvalidOption", message, "ports")
+    binds = {spec.bind for spec in specs if spec.bind}
+    if not binds:
+        return
+    hosts = [row for row in txn.table(Host).values() if row.environment_id == environment_id and row.removed is None]
+    for bind in sorted(binds):
+        if hosts and not any(has_address(host, bind) for host in hosts):
+            known = [_addresses_of(host) for host in hosts[:MAX_NAMED_HOSTS]]
+            more = ", …" if len(hosts) > MAX_NAMED_HOSTS else ""
+            message = f"no host has the address {bind}: there are {'; '.join(known)}{more}"
+            raise RefusedError("InvalidOption", message, "ports")
+
+
+def check_launches(txn: Txn, launches: Iterable[LaunchConfig], environment_id: int) -> None:
+    """Refuse launch configs that cannot run in the environment."""
+    for launch in launches:
+        check_launch(launch)
+        check_known_formats(launch, txn.feature_level)
+        if txn.feature_level >= 3:
+            check_image_name(launch.image, "imageUuid")
+        check_requested_host(txn, launch, environment_id)
+        check_pull_login(txn, launch, environment_id)
+        check_secrets(txn, launch, environment_id)
+        if txn.feature_level >= 3:
+            check_for_engine(launch)
+            check_published(txn, launch, environment_id)
+
+
+def choose_public_ports(
+    txn: Txn, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...], environment_id: int
+) -> tuple[LaunchConfig, tuple[Sidekick, ...]]:
+    """Give each port of a service and its sidekicks a public side."""
+    hosts = (row for row in txn.table(Host).values() if row.environment_id == environment_id and row.removed is None)
+    named = txn.service_ports.by_environment[environment_id]
+    launches = launches_of(launch, sidekicks)
+    ports = with_public_ports(join_ports(launches), named, hosts, txn.allocations).ports
+    if not sidekicks:
+        return msgspec.structs.replace(launch, ports=ports), ()
+    first, *others = (
+        msgspec.structs.replace(each, ports=own or each.ports)
+        for each, own in zip(launches, split_ports(launches, ports), strict=True)
+    )
+    named_again = zip(sidekicks, others, strict=True)
+    return first, tuple(msgspec.structs.replace(each, launch=other) for each, other in named_again)
+
+
+@handles(UpdateService)
+def update_service(txn: Txn, command: UpdateService) -> Done:
+    """An active service whose scale changes is `updating-active` until it has settled again."""
+    row = changeable_service(txn, command.id)
+    if command.name is not None:
+        _check_unique_name(txn, row.stack_id, command.name, besides=row.id)
+    if command.scale is not None:
+        refuse_without_containers(row.name, row.kind, "scale")
+        check_scale(command.scale)
+    if command.metadata is not None:
+        check_metadata(command.metadata)
+    said = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
+    changed = msgspec.structs.replace(row, **said)
+    is_updating = row.state == "active" and changed.scale != row.scale
+    txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
+    if command.name is not None or command.depends_on is not None:
+        check_dependencies(txn, changed)
+    return Done("service", row.id)
+
+
+def move_service(txn: Txn, row: Service, move: Move) -> Done:
+    """Start the requested move; a second request for the same move changes nothing."""
+    following = STAGES[row.state].moves.get(move)
+    if following is None:
+        allowed = " or ".join(sorted(states_before(move)))
+        words = IN_WORDS.get(move, move)
+        raise RefusedError("Conflict", f"service {row.name} is {row.state}: to {words} it, it must be {allowed}")
+    if following != row.state:
+        over = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
+        txn.put(msgspec.structs.replace(row, state=following, **over))
+    return Done("service", row.id)
+
+
+@handles(ActivateService)
+def activate_service(txn: Txn, command: ActivateService) -> Done:
+    return move_service(txn, changeable_service(txn, command.id), "activate")
+
+
+@handles(DeactivateService)
+def deactivate_service(txn: Txn, command: DeactivateService) -> Done:
+    return move_service(txn, changeable_service(txn, command.id), "deactivate")
+
+
+@handles(RemoveService)
+def remove_service(txn: Txn, command: RemoveService) -> Done:
+    return move_service(txn, live_service(txn, command.id), "remove")
+
+
+@handles(SetServiceState)
+def set_service_state(txn: Txn, command: SetServiceState) -> Done:
+    """Apply the planner's decision; refused if the service has changed its state since the planner looked."""
+    row = live_service(txn, command.id)
+    if command.state not in STAGES[row.state].settles:
+        raise RefusedError("Conflict", f"service {row.name} is {row.state} and cannot become {command.state}")
+    if command.state == "removed":
+        left = len(txn.allocations.by_service.get(row.id, ()))
+        if left:
+            raise RefusedError("Conflict", f"service {row.name} still has containers: {left}")
+    removed = txn.at if command.state == "removed" else None
+    over: dict[str, None] = {} if STAGES[command.state].upgrades else dict.fromkeys(("upgrade", "succession"))
+    over |= {} if command.state == "restarting" else {"restart": None}
+    told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
+    txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, **told, **over))
+    return Done("service", row.id)

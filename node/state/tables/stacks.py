@@ -1,0 +1,130 @@
+"""What commands mean for stacks: names are unique in an environment without regard to case; services go with their
+stack."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+import msgspec
+
+from node.commands import (
+    CreateService,
+    CreateStack,
+    FinishStackRemoval,
+    RemoveStack,
+    SetServiceLinks,
+    StackLinks,
+    StackService,
+    UpdateStack,
+)
+from node.model import Done, RefusedError, Service, ServiceConfig, Stack, WantedLink
+from node.state.handlers import handles
+from node.state.rules.configs import MAX_LABEL, check_name
+from node.state.tables.environments import live_environment
+from node.state.tables.service_links import set_service_links
+from node.state.tables.services import create_service
+from node.state.txn import Txn
+
+
+def live_stack(txn: Txn, stack_id: int) -> Stack:
+    stack = txn.table(Stack).get(stack_id)
+    if stack is None or stack.removed is not None:
+        raise RefusedError("Not Found", f"there is no stack 1e{stack_id}: see `node stack ls`")
+    return stack
+
+
+def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 0) -> None:
+    check_name(name, "stack")
+    holder = txn.named.stacks.get((environment_id, name.lower()))
+    if holder is not None and holder != besides:
+        other = txn.table(Stack)[holder]
+        still = ", which is being removed: wait for that" if other.state == "removing" else ""
+        raise RefusedError("NotUnique", f"the environment has a stack {other.name} already{still}", "name")
+
+
+@handles(CreateStack)
+def create_stack(txn: Txn, command: CreateStack) -> Done:
+    live_environment(txn, command.environment_id)
+    _check_unique_name(txn, command.environment_id, command.name)
+    row = txn.new_row(Stack, command)
+    txn.put(row)
+    add_services(txn, row, command.services, command.links)
+    return Done("stack", row.id)
+
+
+def add_services(txn: Txn, stack: Stack, services: Sequence[StackService], links: StackLinks) -> None:
+    """Create services in a stack, then set links; one error refuses the whole command."""
+    for each in services:
+        with naming(each.name):
+            said = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
+            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, **said))
+    own = {each.name: tuple(each.links.items()) for each in services if each.links}
+    for name, pairs in (own | links).items():
+        with naming(name):
+            service_id = txn.named.services.get((stack.id, name.lower()))
+            if service_id is None:
+                raise RefusedError("InvalidReference", "the stack has no such service", "links")
+            wanted = (_wanted_link(txn, stack, alias, target) for alias, target in pairs)
+            set_service_links(txn, SetServiceLinks(id=service_id, links=tuple(wanted)))
+
+
+@contextmanager
+def naming(service: str) -> Iterator[None]:
+    """Put a service's name in front of a refusal."""
+    try:
+        yield
+    except RefusedError as error:
+        refused = error.refused
+        raise RefusedError(refused.code, f"service {service[:MAX_LABEL]}: {refused.message}", refused.field) from None
+
+
+def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str) -> WantedLink:
+    other, _, name = target.rpartition("/")
+    stack_id = txn.named.stacks.get((stack.environment_id, other.lower())) if other else stack.id
+    service_id = None if stack_id is None else txn.named.services.get((stack_id, name.lower()))
+    if service_id is None:
+        message = (
+            f"there is no service {target[: 2 * MAX_LABEL + 1]} to link to: expected one of the stack, or STACK/SERVICE"
+        )
+        raise RefusedError("InvalidReference", message, "links")
+    return WantedLink(service_id=service_id, name="" if alias.lower() == name.lower() else alias)
+
+
+@handles(UpdateStack)
+def update_stack(txn: Txn, command: UpdateStack) -> Done:
+    row = live_stack(txn, command.id)
+    if row.state != "active":
+        raise RefusedError("Conflict", f"stack {row.name} is being removed")
+    if command.name is not None:
+        _check_unique_name(txn, row.environment_id, command.name, besides=row.id)
+    txn.put(
+        msgspec.structs.replace(
+            row,
+            name=row.name if command.name is None else command.name,
+            description=row.description if command.description is None else command.description,
+            variables=row.variables if command.variables is None else command.variables,
+        )
+    )
+    return Done("stack", row.id)
+
+
+@handles(RemoveStack)
+def remove_stack(txn: Txn, command: RemoveStack) -> Done:
+    """Start to remove the stack and all its services; a second request changes nothing."""
+    row = live_stack(txn, command.id)
+    for service in list(txn.table(Service).values()):
+        if service.stack_id == row.id and service.removed is None:
+            txn.put(msgspec.structs.replace(service, state="removing", message=None))
+    txn.put(msgspec.structs.replace(row, state="removing"))
+    return Done("stack", row.id)
+
+
+@handles(FinishStackRemoval)
+def finish_stack_removal(txn: Txn, command: FinishStackRemoval) -> Done:
+    row = live_stack(txn, command.id)
+    if row.state != "removing":
+        raise RefusedError("Conflict", f"stack {row.name} is {row.state}: only one being removed can be finished")
+    left = sum(service.stack_id == row.id and service.removed is None for service in txn.table(Service).values())
+    if left:
+        raise RefusedError("Conflict", f"{left} services of stack {row.name} are not removed yet")
+    txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
+    return Done("stack", row.id)

@@ -1,0 +1,290 @@
+"""What commands mean for upgrades of services; the leader's planner replaces the containers.
+
+The launch config changes at once, as in section 5 of the v1 API.  The old one stays in `Service.upgrade` until the
+upgrade is finished or rolled back.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import msgspec
+
+from node.commands import (
+    CancelUpgrade,
+    ChangeStackUpgrade,
+    ContinueUpgrade,
+    FinishUpgrade,
+    RestartService,
+    RollBackFailedUpgrade,
+    RollBackUpgrade,
+    SetContainerDesired,
+    UpgradeMove,
+    UpgradeService,
+    UpgradeStack,
+    UpgradeToService,
+)
+from node.model import (
+    Container,
+    Done,
+    Host,
+    RefusedError,
+    RollingRestart,
+    Service,
+    Sidekick,
+    StackFiles,
+    Succession,
+    Upgrade,
+    UpgradePace,
+)
+from node.state.handlers import handles
+from node.state.launch_history import with_launch
+from node.state.resources.service_ports import keep_public_ports
+from node.state.rules.affinity import is_global
+from node.state.rules.configs import MAX_LABEL, MAX_SCALE
+from node.state.service_states import IN_WORDS, STAGES, rolls_back_well, states_before
+from node.state.tables.containers import set_container_desired
+from node.state.tables.health import container_health, has_ended
+from node.state.tables.service_links import lead_links_to
+from node.state.tables.services import (
+    changeable_service,
+    check_launches,
+    choose_public_ports,
+    move_service,
+    refuse_without_containers,
+    update_service,
+)
+from node.state.tables.stacks import add_services, live_stack, naming
+from node.state.txn import Txn
+from node.state.units import check_unit, launches_of
+
+MAX_INTERVAL_MS = 24 * 60 * 60 * 1000
+MIN_ROLLBACK_AFTER_MS = 1000
+"""No container starts faster on a busy host."""
+
+
+def _check_pace(service: Service, pace: UpgradePace) -> None:
+    if not 1 <= pace.batch_size <= MAX_SCALE:
+        raise RefusedError("InvalidOption", f"expected a batch of 1 to {MAX_SCALE}, got {pace.batch_size}", "batchSize")
+    if not 0 <= pace.interval_ms <= MAX_INTERVAL_MS:
+        message = f"expected an interval of at most a day, got {pace.interval_ms} ms"
+        raise RefusedError("InvalidOption", message, "intervalMillis")
+    if pace.start_first and service.retain_ip:
+        message = f"the containers of {service.name} keep their addresses, so the old ones must stop first"
+        raise RefusedError("InvalidOption", message, "startFirst")
+
+
+@handles(UpgradeService)
+def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
+    """A service that runs keeps its old containers; one that is stopped has none to take back, and loses them."""
+    row = changeable_service(txn, command.id)
+    refuse_without_containers(row.name, row.kind)
+    _check_pace(row, command)
+    rollback_after = command.roll_back_after_ms
+    if rollback_after is not None and not MIN_ROLLBACK_AFTER_MS <= rollback_after <= MAX_INTERVAL_MS:
+        message = f"expected 1 s to a day until an upgrade rolls back, got {rollback_after} ms"
+        raise RefusedError("InvalidOption", message, "rollbackAfterMillis")
+    sidekicks = _changed(row, command.sidekicks)
+    check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
+    check_unit(row.name, command.launch, sidekicks)
+    if rolls_back_well(row):
+        raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
+    if row.state == "rolling-back":
+        row = _give_rollback_up(txn, row)
+    elif STAGES[row.state].upgrades:
+        message = f"service {row.name} is {row.state}: finish that upgrade or roll it back first"
+        raise RefusedError("Conflict", message)
+    launch = keep_public_ports(command.launch, row.launch)
+    launch, sidekicks = choose_public_ports(txn, launch, sidekicks, row.environment_id)
+    done = move_service(txn, row, "upgrade")
+    moved = txn.table(Service)[row.id]
+    if not STAGES[moved.state].upgrades:
+        txn.put(with_launch(moved, launch, sidekicks, txn.at))
+        for container in list(txn.allocations.by_service.get(row.id, {}).values()):
+            txn.put(msgspec.structs.replace(container, desired="removed"))
+        return done
+    upgrade = Upgrade(
+        batch_size=command.batch_size,
+        interval_ms=command.interval_ms,
+        start_first=command.start_first,
+        previous=row.launch,
+        previous_sidekicks=row.sidekicks,
+        after=row.create_index,
+        roll_back_after_ms=rollback_after,
+    )
+    txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, txn.at), upgrade=upgrade))
+    return done
+
+
+def _give_rollback_up(txn: Txn, service: Service) -> Service:
+    """Leave one container in each slot, the one that serves: to the next upgrade all of them are old ones."""
+    if service.succession is not None:
+        return msgspec.structs.replace(service, succession=None, scale=service.succession.previous_scale)
+    slots: dict[int | None, tuple[list[Container], list[Container]]] = {}
+    for row in txn.allocations.by_service.get(service.id, {}).values():
+        if service.upgrade is not None and row.desired != "removed":
+            slots.setdefault(row.number, ([], []))[service.upgrade.made(row.create_index)].append(row)
+    for _, (old, new) in sorted(slots.items()):
+        is_back = all(_does_its_work(txn, row) for row in old) or all(row.desired != "running" for row in new)
+        if old and new:
+            for row in sorted(new if is_back else old, key=lambda row: row.id):
+                if not row.sidekick:
+                    set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
+    return service
+
+
+def _does_its_work(txn: Txn, row: Container) -> bool:
+    if row.desired != "running":
+        return not row.launch.start_on_create
+    runs = row.seen.status == "running" and container_health(row) in (None, "healthy")
+    return txn.table(Host)[row.host_id or 0].up and (runs or has_ended(row))
+
+
+def _changed(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, ...]:
+    """Return the sidekicks of a service with those that an upgrade names changed."""
+    found = {each.name.lower(): each for each in service.sidekicks}
+    for each in wanted:
+        before = found.get(each.name.lower())
+        if before is None:
+            message = f"service {service.name} has no sidekick {each.name[:MAX_LABEL]}, and an upgrade adds none"
+            raise RefusedError("InvalidOption", message, "secondaryLaunchConfigs")
+        found[each.name.lower()] = Sidekick(name=before.name, launch=keep_public_ports(each.launch, before.launch))
+    return tuple(found.values())
+
+
+@handles(UpgradeToService)
+def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
+    """The planner moves the scales; links to the service lead to its successor as well from now on."""
+    row, successor = changeable_service(txn, command.id), changeable_service(txn, command.to_id)
+    for each in (row, successor):
+        refuse_without_containers(each.name, each.kind)
+        if is_global(each.launch.labels):
+            raise RefusedError("InvalidOption", f"{each.name} runs on every host and has no scale to move")
+    if row.id == successor.id or row.stack_id != successor.stack_id:
+        message = f"{row.name} can be upgraded to another service of its stack, not to {successor.name}"
+        raise RefusedError("InvalidReference", message, "toServiceId")
+    if not 1 <= command.final_scale <= MAX_SCALE:
+        raise RefusedError("InvalidOption", f"expected a scale of 1 to {MAX_SCALE}", "finalScale")
+    _check_pace(row, command)
+    if row.state == "rolling-back":
+        raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
+    if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
+        raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
+    done = move_service(txn, row, "upgrade")
+    succession = Succession(
+        batch_size=command.batch_size,
+        interval_ms=command.interval_ms,
+        service_id=successor.id,
+        final_scale=command.final_scale,
+        previous_scale=row.scale,
+    )
+    txn.put(msgspec.structs.replace(txn.table(Service)[row.id], succession=succession))
+    if command.update_links:
+        lead_links_to(txn, row, successor)
+    return done
+
+
+@handles(RestartService)
+def restart_service(txn: Txn, command: RestartService) -> Done:
+    row = changeable_service(txn, command.id)
+    refuse_without_containers(row.name, row.kind)
+    _check_pace(row, command)
+    done = move_service(txn, row, "restart")
+    restart = RollingRestart(batch_size=command.batch_size, interval_ms=command.interval_ms, at=txn.at)
+    txn.put(msgspec.structs.replace(txn.table(Service)[row.id], restart=restart))
+    return done
+
+
+@handles(RollBackUpgrade)
+def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
+    row = changeable_service(txn, command.id)
+    done = move_service(txn, row, "rollback")
+    moved = txn.table(Service)[row.id]
+    if row.upgrade is not None and row.upgrade.until is None:
+        upgrade = msgspec.structs.replace(row.upgrade, until=row.create_index)
+        moved = with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)
+        txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
+    return done
+
+
+@handles(RollBackFailedUpgrade)
+def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
+    """Refused if people have decided otherwise in the meantime."""
+    row = changeable_service(txn, command.id)
+    if row.state != "upgrading" or row.upgrade is None or row.upgrade.roll_back_after_ms is None:
+        raise RefusedError("Conflict", f"service {row.name} is {row.state}, and does not roll back by itself")
+    done = roll_back_upgrade(txn, RollBackUpgrade(id=row.id))
+    txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade_failure=command.why))
+    return done
+
+
+@handles(FinishUpgrade)
+def finish_upgrade(txn: Txn, command: FinishUpgrade) -> Done:
+    row = changeable_service(txn, command.id)
+    done = move_service(txn, row, "finishupgrade")
+    if row.state == "upgraded" and row.upgrade is not None:
+        upgrade = msgspec.structs.replace(row.upgrade, is_complete=True)
+        txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade=upgrade))
+    return done
+
+
+@handles(CancelUpgrade)
+def cancel_upgrade(txn: Txn, command: CancelUpgrade) -> Done:
+    return move_service(txn, changeable_service(txn, command.id), "cancelupgrade")
+
+
+@handles(ContinueUpgrade)
+def continue_upgrade(txn: Txn, command: ContinueUpgrade) -> Done:
+    return move_service(txn, changeable_service(txn, command.id), "continueupgrade")
+
+
+@handles(UpgradeStack)
+def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
+    """As in Rancher, services that the new files lack stay."""
+    stack = live_stack(txn, command.id)
+    if stack.state != "active":
+        raise RefusedError("Conflict", f"stack {stack.name} is being removed")
+    if stack.previous is not None:
+        raise RefusedError("Conflict", f"stack {stack.name} is upgraded: finish that upgrade or roll it back first")
+    for change in command.changes:
+        row = changeable_service(txn, change.id)
+        if row.stack_id != stack.id:
+            raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{row.id}")
+        with naming(row.name):
+            if isinstance(change, UpgradeService):
+                upgrade_service(txn, change)
+            else:
+                update_service(txn, change)
+    add_services(txn, stack, command.services, command.links)
+    previous = StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
+    txn.put(msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files)))
+    return Done("stack", stack.id)
+
+
+_FOR_EACH: Mapping[UpgradeMove, tuple[Any, Callable[[Txn, Any], Done]]] = {
+    "finishupgrade": (FinishUpgrade, finish_upgrade),
+    "rollback": (RollBackUpgrade, roll_back_upgrade),
+    "cancelupgrade": (CancelUpgrade, cancel_upgrade),
+    "continueupgrade": (ContinueUpgrade, continue_upgrade),
+}
+
+
+@handles(ChangeStackUpgrade)
+def change_stack_upgrade(txn: Txn, command: ChangeStackUpgrade) -> Done:
+    """A stack is finished as a whole: while one service is on its way, all of them can still go back."""
+    stack, words = live_stack(txn, command.id), IN_WORDS[command.move]
+    services = [row for row in txn.table(Service).values() if row.stack_id == stack.id and row.removed is None]
+    busy = next((row for row in services if row.state in ("upgrading", "canceling-upgrade")), None)
+    if command.move == "finishupgrade" and busy is not None:
+        message = f"service {busy.name} is {busy.state}: wait for it to {words} {stack.name}, or roll {stack.name} back"
+        raise RefusedError("Conflict", message)
+    chosen = [row for row in services if row.state in states_before(command.move)]
+    if stack.previous is not None and command.move in ("finishupgrade", "rollback"):
+        restored = msgspec.structs.asdict(stack.previous) if command.move == "rollback" else {}
+        txn.put(msgspec.structs.replace(stack, previous=None, **restored))
+    elif not chosen:
+        allowed = " or ".join(sorted(states_before(command.move)))
+        raise RefusedError("Conflict", f"to {words} stack {stack.name}, one of its services must be {allowed}")
+    make, change = _FOR_EACH[command.move]
+    for row in chosen:
+        change(txn, make(id=row.id))
+    return Done("stack", stack.id)

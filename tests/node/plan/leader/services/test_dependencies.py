@@ -1,0 +1,131 @@
+"""Services that wait for others of their stack, and jobs that are tried again."""
+
+from random import Random
+from typing import Any
+
+import pytest
+
+from node.commands import ActivateService, Batch, CreateService, DeactivateService, UpdateService, UpgradeService
+from node.model import ContainerStatus, Sidekick, State
+from node.plan.host.agent import plan_host
+from node.plan.host.agent_steps import AgentMemory
+from node.plan.leader.rounds import Planner
+from node.state import apply
+from node.state.tables.health import START_ONCE
+from tests.fakes.states import done, launch, with_service
+from tests.node.plan.host.test_agent import make
+from tests.node.plan.leader.services.test_lifecycle import ALL_UP, NOW, live, planned, report, settled, shop
+
+JOB = launch(labels={START_ONCE: "true"})
+
+
+def waiting(condition: str, **db: Any) -> State:
+    """`web` depends on `db`, whose first container is 1."""
+    return planned(with_service(shop(scale=1, depends_on={"DB": condition}), "db", **db))
+
+
+def seen(state: State, status: Any, starts: int = 1, **more: Any) -> State:
+    return report(state, state.containers[1], ContainerStatus(status=status, starts=starts, **more))
+
+
+def has_begun(state: State) -> bool:
+    return any(row.service_id == 1 and row.desired == "running" for row in live(state))
+
+
+@pytest.mark.parametrize(
+    ("condition", "status", "more", "message"),
+    [
+        ("started", "pulling", {}, "start"),
+        ("started", "error", {"message": "no image"}, "start: shop_db_1 has failed: no image"),
+        ("started", "running", {"health": "starting"}, None),
+        ("started", "exited", {"exit_code": 0}, None),
+        ("healthy", "running", {"health": "starting"}, "be healthy"),
+        ("healthy", "running", {"health": "healthy"}, None),
+        ("healthy", "running", {}, None),
+        ("completed", "running", {}, "complete"),
+        ("completed", "exited", {"exit_code": 3}, "complete: shop_db_1 exited with code 3; see `node logs shop_db_1`"),
+        ("completed", "exited", {"exit_code": 0}, None),
+    ],
+)
+def test_service_waits_until_its_condition_holds(
+    condition: str, status: str, more: dict[str, Any], message: str | None
+) -> None:
+    state = planned(seen(waiting(condition, launch=JOB), status, **more), Random(2))
+    assert has_begun(state) == (message is None)
+    assert state.services[1].message == (message and f"waits for DB to {message}")
+
+
+def test_dependency_that_needs_a_person_is_named_with_the_reason() -> None:
+    for state, words in (
+        (planned(shop(depends_on={"db": "started"})), "the stack has no service db"),
+        (waiting("started", start_on_create=False), "it is stopped"),
+        (waiting("completed"), "it is kept running"),
+        (settled(waiting("started", scale=4, launch=launch(ports=("80:80",)))), "db: no host fits"),
+    ):
+        assert words in (state.services[1].message or "")
+        assert not has_begun(state)
+        assert has_begun(planned(done(state, UpdateService(id=1, depends_on={})), Random(2)))
+
+
+def test_service_waits_for_a_sidekick_of_another() -> None:
+    state = shop(depends_on={"vpn": "started"})
+    state = planned(with_service(state, "db", sidekicks=(Sidekick(name="vpn", launch=launch()),)))
+    assert not has_begun(planned(seen(state, "running")))
+    assert has_begun(settled(state, Random(2)))
+
+
+def test_only_activation_waits_also_the_second_one() -> None:
+    rng = Random(2)
+    state = done(settled(waiting("started"), rng), DeactivateService(id=2))
+    state = settled(done(state, UpdateService(id=1, scale=2)), rng)
+    assert (state.services[1].state, len(live(state))) == ("active", 3)
+    state = settled(done(settled(done(state, DeactivateService(id=1))), ActivateService(id=1)))
+    assert not has_begun(state)
+    assert has_begun(settled(done(state, ActivateService(id=2))))
+
+
+def test_upgrade_of_a_waiting_service_waits_too() -> None:
+    state = planned(done(waiting("started"), UpgradeService(id=1, launch=launch(user="1"))), Random(2))
+    assert not has_begun(state)
+    assert settled(state, Random(2)).services[1].state == "upgraded"
+
+
+def test_same_leader_goes_on_in_the_round_after_the_report() -> None:
+    state, planner, rng = waiting("started"), Planner(), Random(2)
+    assert not planner.round(state, ALL_UP, NOW, rng).commands
+    state = seen(state, "running")
+    assert has_begun(done(state, Batch(commands=planner.round(state, ALL_UP, NOW, rng).commands)))
+
+
+def test_cycle_is_refused_however_it_is_closed() -> None:
+    state = with_service(shop(depends_on={"db": "started"}), "api", depends_on={"web": "healthy"})
+    for command, cycle in (
+        (
+            CreateService(uuid="u", stack_id=1, name="db", launch=JOB, depends_on={"api": "started"}),
+            "db → api → web → db",
+        ),
+        (UpdateService(id=1, depends_on={"Web": "started"}), "web → web"),
+        (UpdateService(id=2, name="db"), "db → web → db"),
+    ):
+        applied = apply(state, command, at=NOW)
+        assert cycle in str(applied.result)
+        assert applied.state.services == state.services
+
+
+@pytest.mark.parametrize(
+    ("policy", "code", "starts", "again"),
+    [
+        ("on-failure", 1, 50, True),
+        ("on-failure:0", 1, 50, True),
+        ("on-failure", 0, 1, False),
+        ("on-failure:2", 1, 2, True),
+        ("on-failure:2", 1, 3, False),
+        *((policy, 1, 1, False) for policy in (None, "no", "always", "unless-stopped")),
+    ],
+)
+def test_job_is_tried_again_as_its_policy_says(policy: str | None, code: int, starts: int, again: bool) -> None:
+    state = planned(shop(hosts=1, scale=1, launch=launch(labels=JOB.labels, restart_policy=policy)))
+    there = make(state.containers[1], "exited", exit_code=code, finished=NOW)
+    state = planned(seen(state, "exited", starts, exit_code=code, started=there.started))
+    assert bool(plan_host(state, 1, (there,), AgentMemory(), NOW, state_is_current=True).actions) == again
+    assert state.services[1].state == ("activating" if again else "active")
