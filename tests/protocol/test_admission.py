@@ -4,6 +4,7 @@ from math import nan
 from random import Random
 
 import msgspec
+import msgspec
 import pytest
 
 from protocol import admission, tokens
@@ -20,9 +21,7 @@ CLUSTER = admission.ClusterFacts(
 
 def state(**changes: object) -> dict[str, admission.TokenState]:
     known = admission.TokenState(TOKEN.token_id, "1a5", tokens.token_secret_hash(TOKEN.secret))
-    for name, value in changes.items():
-        object.__setattr__(known, name, value)
-    return {TOKEN.token_id: known}
+    return {TOKEN.token_id: msgspec.structs.replace(known, **changes)}
 
 
 def failed(findings: tuple[Finding, ...]) -> list[str]:

@@ -399,7 +399,7 @@ class Acts:
         raft = leader.life.consensus.raft
         return host.node in raft.config.members or not raft.is_config_committed
 
-    async def _move_vote(self, rng: Random) -> None:
+    async def _hand_over(self, rng: Random) -> None:
         host = self.cluster.leader() if rng.random() < 0.7 else self._any(rng, self.cluster.running())
         if host is None or host.life is None or not host.life.consensus.has_state:
             return

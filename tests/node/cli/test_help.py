@@ -180,7 +180,7 @@ def test_interrupt_that_python_drops_in_a_finalizer_is_repeated(tmp_path: Path) 
     program = (
         f"import sys; sys.path.append({str(tmp_path)!r})\n"
         "from node.cli import lazy, main, root\n"
-        "root.ENTRIES['interrupted'] = lazy.Entry('', 'interrupted_command')\n"
+        "root.ENTRIES['interrupted'] = lazy.LazyCommand('', 'interrupted_command')\n"
         "main()\n"
     )
     command = [sys.executable, "-c", program, "interrupted"]
