@@ -76,10 +76,19 @@ def _default(call: Call, name: str) -> str | None:
     return f"{call.urls.base}{DOWNLOADS}/{platform}" if platform in PLATFORMS else DEFAULTS.get(name)
 
 
+def _set(name: str, value: str | None) -> SetSetting:
+    """Refuse a value that would be stored and then have no effect."""
+    if value and name == quotas.SETTING and quotas.read_mib(value) is None:
+        raise ApiError("InvalidFormat", f"{name} is a whole number of MiB, such as {quotas.DEFAULT_MIB}", field="value")
+    if value and name == "api.host" and value.split() != [value]:
+        raise ApiError("InvalidFormat", f"{name} is a URL without spaces, such as http://h1:8080", field="value")
+    return SetSetting(name=name, value=value)
+
+
 def _create(call: Call, data: Input) -> Creation:
     if not data.get("name"):
         raise ApiError("MissingRequired", "name is needed", field="name")
-    return Creation(SetSetting(name=data["name"], value=data.get("value") or ""), identity=f"1s!{data['name']}")
+    return Creation(_set(data["name"], data.get("value") or ""), identity=f"1s!{data['name']}")
 
 
 SETTING = Definition(
@@ -99,7 +108,7 @@ SETTING = Definition(
     may_see=lambda call, row: call.caller.kind == "admin" or row.id in PUBLIC,
     values=_values,
     create=_create,
-    update=lambda call, row, data: SetSetting(name=row.id, value=data.get("value")),
+    update=lambda call, row, data: _set(row.id, data.get("value")),
     delete=lambda call, row: SetSetting(name=row.id, value=None),
     identify=lambda row: f"1s!{row.id}",
     is_admins=True,

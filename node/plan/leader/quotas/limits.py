@@ -241,10 +241,13 @@ def _limit_of(state: State, number: int, quotas: Quotas) -> int:
         return quotas.cluster_bytes
     if number not in state.environments:
         return quotas.account_bytes
-    said = state.settings.get(SETTING, "")
-    if said.isascii() and said.isdecimal() and len(said) <= 6:
-        return min(int(said) * MIB, quotas.cluster_bytes)
-    return quotas.environment_bytes
+    mib = read_mib(state.settings.get(SETTING, ""))
+    return quotas.environment_bytes if mib is None else min(mib * MIB, quotas.cluster_bytes)
+
+
+def read_mib(value: str) -> int | None:
+    """Return the quota in a value of SETTING, or None if it is no number."""
+    return int(value) if value.isascii() and value.isdecimal() and len(value) <= 6 else None
 
 
 def _is_hostless(usage: QuotaUsage, state: State, number: int) -> bool:

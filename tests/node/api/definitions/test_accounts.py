@@ -7,6 +7,7 @@ import pytest
 
 from node.api.http_server.messages import Request, Response
 from node.api.v1 import Api
+from node.plan.leader.quotas.limits import SETTING as QUOTA
 from node.state.tables.accounts import PROVIDER
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client
@@ -279,6 +280,16 @@ async def test_settings_are_written_by_administrators_and_only_some_are_read_by_
     assert (await user.get("/v1/settings/api.host")).body["value"] == "http://h1"
     assert (await user.get("/v1/settings/my.own")).status == 404
     assert (await user.put("/v1/settings/api.host", {"value": "x"})).status == 405
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [*((QUOTA, text) for text in ("1 GB", "1.5", "-1", "６４")), ("api.host", "http://h1 "), ("api.host", "h1 8080")],
+)
+async def test_setting_that_would_have_no_effect_is_refused(name: str, value: str) -> None:
+    root = Client(FakeReplica(), is_local=True)
+    assert (await root.put(f"/v1/settings/{name}", {"value": value})).body["fieldName"] == "value"
+    assert (await root.ask("POST", "/v1/settings", {"name": name, "value": value})).status == 422
 
 
 async def test_keys_that_were_there_before_go_on_working() -> None:
