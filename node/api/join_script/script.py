@@ -108,14 +108,16 @@ if [ -z "$corral" ]; then
     corral=$place/bin/corral
 fi
 
-# Options that were given to Rancher's agent: an address, and labels as a=b&c=d.
+# Options that were given to Rancher's agent: an address, and labels as a=b&c=d, with %26 for an & in one.
 set -- join '@BASE@'
 if [ -n "${CATTLE_AGENT_IP:-}" ]; then
     set -- "$@" --advertise "$CATTLE_AGENT_IP"
 fi
 labels=${CATTLE_HOST_LABELS:-}
 while [ -n "$labels" ]; do
-    set -- "$@" --label "${labels%%&*}"
+    label=${labels%%&*}
+    while [ "$label" != "${label#*%26}" ]; do label="${label%%[%]26*}&${label#*%26}"; done
+    set -- "$@" --label "$label"
     case $labels in
         *'&'*) labels=${labels#*&} ;;
         *) labels= ;;
