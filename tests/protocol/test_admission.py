@@ -4,7 +4,6 @@ from math import nan
 from random import Random
 
 import msgspec
-import msgspec
 import pytest
 
 from protocol import admission, tokens

@@ -71,8 +71,12 @@ def test_setting_is_changed_and_gets_its_default_back(page: Page, cluster: Light
     setting.get_by_role("textbox").fill("http://corral.test")
     setting.get_by_role("button", name="Save").click()
     expect(setting.get_by_text("Saved")).to_be_visible()
+    sent: list[str] = []
+    page.on("request", lambda request: sent.append(request.method))
+    setting.get_by_role("textbox").press("Enter")  # That once erased the value.
     page.reload()
     expect(setting.get_by_role("textbox")).to_have_value("http://corral.test")
+    assert "POST" not in sent
     setting.get_by_role("button", name="Use the default").click()
     expect(setting.get_by_role("textbox")).to_have_value("")
 

@@ -72,6 +72,10 @@ def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page
     page.keyboard.type("9")
     expect(page.get_by_role("table", name="What changes: 1 change")).to_contain_text("nginx:1.8")
     expect(page.get_by_role("button", name="Upgrade")).to_be_enabled()
+    rollback = page.get_by_label("Roll back by itself")
+    rollback.press_sequentially("60 sec\n")  # Once it went ahead, and would never have rolled back.
+    expect(rollback).to_have_attribute("aria-invalid", "true")
+    rollback.fill("")
     page.keyboard.press("Enter")
     expect(page.get_by_role("heading", name="odd", exact=True)).to_be_visible()
     after = service_named(cluster, "odd")

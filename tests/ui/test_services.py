@@ -249,6 +249,16 @@ def test_stack_shows_links_and_compose_files(page: Page, shop: Shop) -> None:
     assert download.value.suggested_filename.endswith(".zip")
 
 
+def test_link_without_a_name_goes_alone(page: Page, shop: Shop) -> None:
+    web, db = shop.add_service("web"), shop.add_service("db")
+    shop.act(web, "setservicelinks", {"serviceLinks": [{"serviceId": db}, {"serviceId": db, "name": "mysql"}]})
+    page.goto(shop.page_of(web, "links"))
+    links = page.get_by_role("row").filter(has=page.get_by_role("link", name="db", exact=True))
+    links.filter(has_not_text="mysql").get_by_role("button").click()
+    expect(links).to_have_count(1)
+    expect(links).to_contain_text("mysql")
+
+
 def test_service_is_deleted_with_its_containers(page: Page, shop: Shop) -> None:
     service = shop.add_service("web", scale=2)
     page.goto(shop.page_of(service))

@@ -97,6 +97,18 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     expect(page.get_by_text("There is no such stack")).to_be_visible()
 
 
+def test_upgrade_that_has_changed_no_service_can_be_finished(page: Page, cluster: LightCluster) -> None:
+    node, stacks = cluster.nodes[0], "/v1/projects/1a5/environments"
+    files = {"dockerCompose": COMPOSE, "environment": {"TAG": "1.8"}}
+    stack = node.ask("POST", stacks, {"name": "same", **files}).body["id"]
+    wait_state(node, f"environments/{stack}", "active")
+    node.ask("POST", f"{stacks}/{stack}?action=upgrade", files)
+    wait_state(node, f"environments/{stack}", "upgraded")
+    page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
+    page.get_by_role("button", name="Finish").click()
+    wait_state(node, f"environments/{stack}", "active")
+
+
 def test_environment_leads_to_its_first_host_and_says_when_it_is_deleted(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     made = node.ask("POST", "/v1/projects", {"name": "test"}).body

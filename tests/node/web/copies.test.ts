@@ -29,6 +29,6 @@ test("settings are copied, but not where a container is or how it is", () => {
     imageUuid: "docker:nginx:1.8",
     privileged: false,
     labels: { team: "web", "io.rancher.scheduler.affinity:host_label": "ssd=true" },
-    ports: ["80/tcp", "53/udp", "443/tcp"],
+    ports: ["80/tcp", "10.0.0.1::53/udp", "443/tcp"],
   });
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { differences } from "../../../node/web/src/api/differences.ts";
-import { countOf } from "../../../node/web/src/api/numbers.ts";
+import { amountOf, countOf } from "../../../node/web/src/api/numbers.ts";
 import { hostPorts, sharedPorts, unfinishedPort } from "../../../node/web/src/launch/checks.ts";
 import { createCommand } from "../../../node/web/src/launch/command.ts";
 import { APART, type Config, configOf, formOf, type LaunchForm } from "../../../node/web/src/launch/form.ts";
@@ -224,4 +224,9 @@ test("an image may be pasted with the command that pulls it", () => {
     assert.equal(nameOfImage(image), "nginx");
   }
   assert.deepEqual(configOf({}, { image: "docker:27-dind" }), { imageUuid: "docker:docker:27-dind" });
+});
+
+test("a time with a unit is not taken for its number", () => {
+  for (const text of ["5 min", "60 sec", "1,5", "1e3", " ", "-1"]) assert.equal(amountOf(text, 1000), text);
+  assert.deepEqual(["0", "1.1", ".5", " ６０"].map((text) => amountOf(text, 1000)), [0, 1100, 500, 60_000]);
 });

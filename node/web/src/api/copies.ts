@@ -8,6 +8,9 @@ const OWN: ReadonlySet<string> = new Set(["count", "requestedHostId", "networkCo
 
 type Field = { readonly create?: boolean };
 
+/** `8080:80` → `80`; `127.0.0.1:8080:80` → `127.0.0.1::80`, which still answers only there. */
+const withoutHostPort = (port: string): string => port.replace(/^\d+:([^:]+)$/, "$1").replace(/:\d+:([^:]+)$/, "::$1");
+
 /** Return what can be set of a container when it is made; `fields` are those of its schema. */
 export function copyOf(container: Container, fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
   const copy: Record<string, unknown> = {};
@@ -17,6 +20,6 @@ export function copyOf(container: Container, fields: Readonly<Record<string, unk
   }
   copy["labels"] = Object.fromEntries(Object.entries(container.labels ?? {}).filter(([name]) => !OURS.test(name)));
   // Both can't have the same ports of one host: Docker chooses others.
-  if (container.ports) copy["ports"] = container.ports.map((port) => port.split(":").at(-1));
+  if (container.ports) copy["ports"] = container.ports.map(withoutHostPort);
   return copy;
 }

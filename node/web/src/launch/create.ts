@@ -32,7 +32,7 @@ export async function createService(
   } catch (error) {
     // A service without its links is not what was asked for.
     if (service) await remove(service.links["self"] ?? "").catch(() => {});
-    else if (!known) await removeIfEmpty(environmentId, error).catch(() => {});
+    if (!known) await removeIfEmpty(environmentId, service?.id, error).catch(() => {});
     throw error;
   }
 }
@@ -47,10 +47,10 @@ async function createStack(name: string): Promise<Environment> {
   }
 }
 
-/** Remove a stack that was just made, unless a service may be in it. */
-async function removeIfEmpty(id: string, why: unknown): Promise<void> {
+/** Remove a stack that was just made, unless a service other than `refused` may be in it. */
+async function removeIfEmpty(id: string, refused: string | undefined, why: unknown): Promise<void> {
   if (!(why instanceof ApiError) || why.mayHaveHappened) return;
   const path = `${listUrl("environments")}/${id}`;
-  const { body } = await request<{ data: unknown[] }>("GET", `${path}/services?limit=1&fields=name`);
-  if (body.data.length === 0) await remove(path);
+  const { body } = await request<{ data: Service[] }>("GET", `${path}/services?limit=2&fields=name`);
+  if (body.data.every((each) => each.id === refused)) await remove(path);
 }

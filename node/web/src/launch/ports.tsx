@@ -17,7 +17,7 @@ export function Ports({ value, onChange, error }: Props) {
     onChange([...value.slice(0, at), ...ports, ...value.slice(at + 1)]);
   const paste = (at: number) => (event: ClipboardEvent) => {
     const ports = (event.clipboardData?.getData("text") ?? "").split(/[\s,]+/).filter(Boolean);
-    if (ports.length < 2 && !ports[0]?.includes(":")) return;
+    if (!ports.some((port) => port.includes(":")) && (ports.length < 2 || value[at])) return;
     event.preventDefault();
     put(at, ports);
   };

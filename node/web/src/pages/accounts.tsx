@@ -177,12 +177,16 @@ function AddAccount({ onClose }: { onClose: () => void }) {
   const [secret, setSecret] = useState<string | null>(null);
   const [isAdmin, setAdmin] = useState(false);
   const isTaken =
-    login !== "" && people().some(({ password }) => password?.publicValue?.toLowerCase() === login.toLowerCase());
+    login !== "" &&
+    people().some(({ password }) => password?.publicValue?.toLowerCase() === login.trim().toLowerCase());
   const why = isTaken ? words.taken : secret === null ? "" : null;
   const add = async () => {
-    const made = await post<Account>("/v1/accounts", { kind: isAdmin ? "admin" : "user", name: name || login });
+    const made = await post<Account>("/v1/accounts", {
+      kind: isAdmin ? "admin" : "user",
+      name: name.trim() || login.trim(),
+    });
     try {
-      await post("/v1/passwords", { accountId: made.id, publicValue: login, secretValue: secret });
+      await post("/v1/passwords", { accountId: made.id, publicValue: login.trim(), secretValue: secret });
     } catch (error) {
       // Without a password it would be of no use, and in the way of the next attempt.
       await remove(made.links["self"] ?? "").catch(() => {});

@@ -73,7 +73,7 @@ export default function Audit() {
         columns={columns(setShown)}
         keyOf={(row) => row.id}
         textOf={(row) =>
-          `${row.description}\n${row.eventType}\n${row.resourceType} ${row.resourceId}\n${row.clientIp}\n${row.responseCode}`
+          `${row.description}\n${row.eventType}\n${whatOf(row)}\n${row.resourceType} ${row.resourceId}\n${row.clientIp}\n${row.responseCode}`
         }
         tools={rows.length === FEW && !isFiltered && <span class="soft">{words.newest(FEW)}</span>}
         empty={<p class="empty">{words.none}</p>}

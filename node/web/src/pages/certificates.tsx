@@ -157,7 +157,7 @@ function Edit({ row, onClose }: { row?: Certificate; onClose: () => void }) {
   const [name, setName] = useState(row?.name ?? "");
   const [cert, setCert] = useState("");
   const [key, setKey] = useState("");
-  const [chain, setChain] = useState("");
+  const [chain, setChain] = useState(row?.certChain ?? "");
   const save = () => {
     const values = { name, cert, certChain: chain || null, ...(key && { key }) };
     return row ? put(row.links["self"] ?? "", values) : post(listUrl("certificates"), values);

@@ -13,14 +13,16 @@ import { speak } from "../words/index.ts";
 
 const words = speak(
   {
-    says: "The new container belongs to no service, and gets data and an address of its own.",
+    says: "The new container belongs to no service, and gets an address of its own.",
     title: (name: string) => `Clone ${name}`,
     withPorts: "It publishes other ports of its host.",
+    shares: (volumes: string) => `On the same host, both use ${volumes}.`,
   },
   {
-    says: "新容器不属于任何服务，并拥有自己的数据和地址。",
+    says: "新容器不属于任何服务，并拥有自己的地址。",
     title: (name: string) => `克隆 ${name}`,
     withPorts: "它会发布主机上的其他端口。",
+    shares: (volumes: string) => `在同一主机上，两者共用 ${volumes}。`,
   },
 );
 
@@ -28,6 +30,7 @@ export function Clone({ container, onClose }: { container: Container; onClose: (
   const taken = (store.value?.rows("containers") ?? []).map((row) => row.name);
   const [name, setName] = useState(copyName(container.name ?? "", taken));
   const [error, setError] = useState<Error | null>(null);
+  const shared = (container.dataVolumes ?? []).filter((each) => each.includes(":")).map((each) => each.split(":")[0]);
   const act = async () => {
     const fields = schemas.value?.get("container")?.resourceFields ?? {};
     try {
@@ -43,6 +46,7 @@ export function Clone({ container, onClose }: { container: Container; onClose: (
       <p>
         {words.says} {container.ports?.length ? words.withPorts : ""}
       </p>
+      {shared.length > 0 && <p class="note">{words.shares(shared.join(", "))}</p>}
       <TextField label={common.name} name="name" value={name} onChange={setName} error={error} isRequired />
     </Ask>
   );

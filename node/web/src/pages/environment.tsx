@@ -97,7 +97,7 @@ function New() {
   const own = useLoaded<{ data: Identity[] }>("/v1/identities").value?.data[0];
   const shown = members ?? (own && me.value?.accountId ? [wanted(own, "owner")] : []);
   const [isAsked, error, run] = useAction(async () => {
-    await post<Project>("/v1/projects", { name, description, members: shown });
+    await post<Project>("/v1/projects", { name: name.trim(), description, members: shown });
     await readProjects();
     go("/settings/env");
   });
@@ -167,10 +167,10 @@ function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise
   const [name, setName] = useState(project.name ?? "");
   const [description, setDescription] = useState(project.description ?? "");
   const [saved, setSaved] = useState({ name, description });
-  const changed = changedFields(saved, { name, description });
+  const changed = changedFields(saved, { name: name.trim(), description });
   const [isAsked, error, run] = useAction(async () => {
     await put(project.links["self"] ?? "", changed);
-    setSaved({ name, description });
+    setSaved({ name: name.trim(), description });
     await Promise.all([readProjects(), onSaved()]);
   });
   const isChanged = Object.keys(changed).length > 0;
@@ -271,6 +271,16 @@ function Finder({ known, onFound }: { known: readonly Wanted[]; onFound: (who: I
   const path = text.trim() ? `/v1/identities?name=${encodeURIComponent(text.trim())}` : undefined;
   const { value, error } = useLoaded<{ data: Identity[] }>(path);
   const found = value?.data.filter((who) => !known.some((member) => member.externalId === who.externalId));
+  const take = (who: Identity) => {
+    onFound(who);
+    setText("");
+  };
+  // Enter would send the form around it, without this member.
+  const takeOnly = (event: KeyboardEvent) => {
+    if (event.key !== "Enter") return;
+    event.preventDefault();
+    if (found?.length === 1 && found[0]) take(found[0]);
+  };
   return (
     <div class="stack">
       <Field label={words.find}>
@@ -280,6 +290,7 @@ function Finder({ known, onFound }: { known: readonly Wanted[]; onFound: (who: I
             type="search"
             autocomplete="off"
             value={text}
+            onKeyDown={takeOnly}
             onInput={(event) => setText(event.currentTarget.value)}
           />
         )}
@@ -288,15 +299,7 @@ function Finder({ known, onFound }: { known: readonly Wanted[]; onFound: (who: I
       {found && (
         <div class="line found" role="status">
           {found.slice(0, FEW).map((who) => (
-            <button
-              key={who.id}
-              type="button"
-              class="button is-small"
-              onClick={() => {
-                onFound(who);
-                setText("");
-              }}
-            >
+            <button key={who.id} type="button" class="button is-small" onClick={() => take(who)}>
               + {wanted(who, "member").name}
             </button>
           ))}

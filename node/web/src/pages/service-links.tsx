@@ -54,7 +54,12 @@ export function Links({ service }: { service: Service }) {
   const maps = (all.value?.data ?? []).filter((each) => !each.removed);
   const remove = async (map: ServiceConsumeMap) => {
     const serviceLink = { serviceId: map.consumedServiceId, name: map.name };
-    await post(service.actions["removeservicelink"] ?? "", { serviceLink });
+    const others = maps.filter((each) => each.serviceId === service.id && each !== map);
+    if (!map.name && others.some((each) => each.consumedServiceId === map.consumedServiceId)) {
+      // Without a name, the API would remove all links to that service.
+      const serviceLinks = others.map((each) => ({ serviceId: each.consumedServiceId, name: each.name }));
+      await post(service.actions["setservicelinks"] ?? "", { serviceLinks });
+    } else await post(service.actions["removeservicelink"] ?? "", { serviceLink });
     setTurn(turn + 1);
   };
   const usedBy = maps.filter((each) => each.consumedServiceId === service.id);

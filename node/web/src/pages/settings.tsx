@@ -96,21 +96,21 @@ function One({ row, label, hint, after }: OneProps) {
   const [typed, setTyped] = useState<string | null>(null);
   const [isSaved, setSaved] = useState(false);
   const [isAsked, error, run] = useAction(async () => {
-    await post("/v1/settings", { name: row.name, value: typed });
+    await post("/v1/settings", { name: row.name, value: typed?.trim() });
     setTyped(null);
     setSaved(true);
     after();
   });
+  const isChanged = typed !== null && typed !== known;
   const submit = (event: Event) => {
     event.preventDefault();
-    void run();
+    if (isChanged) void run();
   };
   const reset = async () => {
     await remove(row.links["self"] ?? "");
     setTyped(null);
     after();
   };
-  const isChanged = typed !== null && typed !== known;
   const field = {
     label,
     value: typed ?? known,

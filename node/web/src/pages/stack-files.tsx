@@ -8,13 +8,13 @@ import { speak } from "../words/index.ts";
 
 export const fileWords = speak(
   {
-    rancherHint: "Optional: scales and health checks, as Rancher writes them.",
+    rancherHint: "Optional: health checks, and the scales of new services, as Rancher writes them.",
     variables: "Variables",
     values: "Values for $NAME in the files",
     needsFile: "A docker-compose.yml is needed",
   },
   {
-    rancherHint: "可选：Rancher 格式的容器数量和健康检查。",
+    rancherHint: "可选：Rancher 格式的健康检查，以及新服务的容器数量。",
     variables: "变量",
     values: "文件中 $NAME 的值",
     needsFile: "需要 docker-compose.yml",

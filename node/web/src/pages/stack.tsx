@@ -177,7 +177,8 @@ function Warnings({ texts }: { texts: readonly string[] }) {
 /** The ways on for all upgrades of the stack at once. */
 function Upgrades({ stack, services }: { stack: Environment; services: readonly Service[] }) {
   const upgrading = services.filter((each) => each.upgrade);
-  if (upgrading.length === 0) return null;
+  // An upgrade from files also waits for its end if it has changed no service.
+  if (upgrading.length === 0 && !stack.actions["finishupgrade"]) return null;
   const kept = upgrading.map((each) => keptOf(each, store.value?.where("containers", "serviceId", each.id) ?? []).size);
   return (
     <section class="turn card" aria-label={words.upgrades}>

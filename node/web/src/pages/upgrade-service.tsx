@@ -1,5 +1,6 @@
 /** Gives a service another image or other settings.  Says what changes, and what becomes of the old containers. */
 import { post } from "../api/client.ts";
+import { amountOf } from "../api/numbers.ts";
 import { imageOf } from "../api/services.ts";
 import type { Service } from "../api/types.ts";
 import { store } from "../context.ts";
@@ -105,7 +106,7 @@ function compared(configs: readonly (Config & { name?: string })[]): object {
   return { ...own, ...Object.fromEntries(sidekicks.map(({ name, ...rest }) => [name, rest])) };
 }
 
-const millis = (seconds: string): number | string => (Number(seconds) ? Math.round(Number(seconds) * 1000) : seconds);
+const millis = (seconds: string): number | string => amountOf(seconds, 1000);
 
 function Form({ service }: { service: Service }) {
   const draft = useDraft(`${service.accountId}/upgrade/${service.id}`, EMPTY);
@@ -117,10 +118,10 @@ function Form({ service }: { service: Service }) {
     const inServiceStrategy = {
       launchConfig,
       secondaryLaunchConfigs,
-      batchSize: Number(value.batchSize) || value.batchSize,
+      batchSize: amountOf(value.batchSize),
       intervalMillis: millis(value.interval),
       startFirst: value.startFirst,
-      ...(value.rollBackAfter && { rollbackAfterMillis: millis(value.rollBackAfter) }),
+      ...(value.rollBackAfter.trim() && { rollbackAfterMillis: millis(value.rollBackAfter) }),
     };
     await post(service.actions["upgrade"] ?? "", { inServiceStrategy });
     draft.drop();

@@ -40,13 +40,14 @@ export function FirstLogin({ verb, needsKey = false }: { verb: string; needsKey?
   const [password, setPassword] = useState("");
   const [again, setAgain] = useState("");
   const [isAsked, error, run] = useAction(async () => {
-    const wish = { enabled: true, accessMode: "unrestricted", username: login, name: name || login, password };
+    const username = login.trim();
+    const wish = { enabled: true, accessMode: "unrestricted", username, name: name.trim() || username, password };
     const key = needsKey ? `${access.trim()}:${secret.trim()}` : undefined;
     await request("POST", "/v1/localauthconfigs", wish, needsKey, key).catch((problem: unknown) => {
       const isRefused = problem instanceof ApiError && (problem.status === 401 || problem.status === 403);
       throw needsKey && isRefused ? new Error(words.wrongKey) : problem;
     });
-    await signIn(login, password);
+    await signIn(username, password);
   });
   const isDifferent = again !== "" && again !== password;
   const submit = (event: Event) => {

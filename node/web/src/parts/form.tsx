@@ -75,7 +75,9 @@ export function TextField({
       {(attributes) => (
         <input
           {...attributes}
-          type={type as "text"}
+          // The browser's own input for numbers drops what is none: `5 min` would be 5.
+          type={type === "number" ? "text" : (type as "text")}
+          {...(type === "number" && { inputMode: "decimal" })}
           value={value}
           placeholder={placeholder}
           required={isRequired ?? false}

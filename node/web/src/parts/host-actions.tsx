@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { get, post, put, remove } from "../api/client.ts";
 import { changedFields, withChanges } from "../api/edits.ts";
 import { drainOf, isAway, labelsOf, nameOf } from "../api/hosts.ts";
+import { amountOf } from "../api/numbers.ts";
 import type { Host } from "../api/types.ts";
 import { store } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -27,6 +28,7 @@ const words = speak(
     deadlineHint: "Empty: never. What is stopped starts again when the drain ends.",
     endDrain: "End the drain",
     editTitle: (name: string) => `Edit ${name}`,
+    labelNames: "Each label needs a name of its own.",
     labelsHint: "Services can ask for hosts with a label.",
     deleteTitle: (name: string) => `Delete ${name}?`,
     deleteEmpty: "It has no containers.",
@@ -46,6 +48,7 @@ const words = speak(
     deadlineHint: "留空：从不停止。被停止的容器会在排空结束后重新启动。",
     endDrain: "结束排空",
     editTitle: (name: string) => `编辑 ${name}`,
+    labelNames: "每个标签都需要一个不重复的名称。",
     labelsHint: "服务可以要求主机带有某个标签。",
     deleteTitle: (name: string) => `删除 ${name}？`,
     deleteEmpty: "它没有容器。",
@@ -110,7 +113,8 @@ function EditHost({ host, onClose }: { host: Host; onClose: () => void }) {
   const [first] = useState({ names: { name, description }, labels });
   const save = async () => {
     const url = host.links["self"] ?? "";
-    const named = labels.filter(([key]) => key);
+    const named = labels.map(([key, text]) => [key.trim(), text.trim()] as const).filter(([key, text]) => key || text);
+    if (named.some(([key]) => !key) || new Map(named).size < named.length) throw new Error(words.labelNames);
     const merged = withChanges(first.labels, named, labelsOf(await get<Host>(url)), ([key]) => key);
     await put(url, { ...changedFields(first.names, { name, description }), labels: Object.fromEntries(merged) });
   };
@@ -126,7 +130,7 @@ function EditHost({ host, onClose }: { host: Host; onClose: () => void }) {
 function DrainHost({ host, onClose }: { host: Host; onClose: () => void }) {
   const [minutes, setMinutes] = useState("");
   const drain = () =>
-    post(host.actions["evacuate"] ?? "", minutes === "" ? {} : { deadlineMillis: Number(minutes) * 60_000 });
+    post(host.actions["evacuate"] ?? "", minutes.trim() ? { deadlineMillis: amountOf(minutes, 60_000) } : {});
   return (
     <Ask title={words.drainTitle(nameOf(host))} verb={words.drain} onClose={onClose} act={drain}>
       <p>{words.drainSays}</p>
