@@ -2,8 +2,10 @@
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Any, Literal
+
+import msgspec
 
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
@@ -168,7 +170,7 @@ def way_out(row: Json) -> str:
 
 def plan_json(plan: Sequence[Planned]) -> str:
     """Return the entries that change or differ, for scripts."""
-    return json.dumps([asdict(each) for each in plan if each.steps or each.differences], indent=2)
+    return json.dumps(msgspec.to_builtins([each for each in plan if each.steps or each.differences]), indent=2)
 
 
 def plan_lines(plan: Sequence[Planned]) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """`node compose` by typing, against the real API on a replica in memory."""
 
 import io
+import json
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -106,6 +107,8 @@ def test_changed_file_is_shown_and_applied_only_by_an_upgrade_that_can_be_taken_
     write(SHOP.replace("web:1", "web:2"))
     shown = compose("diff")
     assert (shown.code, shown.out) == (1, '~ service web\n    image: "web:1" → "web:2"\n')
+    [web] = json.loads(compose("diff --json").out)
+    assert web["differences"] == [{"field": "image", "old": "web:1", "new": "web:2", "effect": "upgrade"}]
     assert compose("up --upgrade --plan").out.startswith("~ service web: upgrade\n")
     assert "WARN Service web is out of sync with local configuration file" in lines(compose("up -d"))
     assert running(served) == old
