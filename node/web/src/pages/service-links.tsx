@@ -1,6 +1,6 @@
 /** The services that a service calls by a name of its own, and those that call it. */
 import { useState } from "preact/hooks";
-import { post } from "../api/client.ts";
+import { get, post } from "../api/client.ts";
 import { isAlias } from "../api/services.ts";
 import type { Service, ServiceConsumeMap } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
@@ -54,7 +54,10 @@ export function Links({ service }: { service: Service }) {
   const maps = (all.value?.data ?? []).filter((each) => !each.removed);
   const remove = async (map: ServiceConsumeMap) => {
     const serviceLink = { serviceId: map.consumedServiceId, name: map.name };
-    const others = maps.filter((each) => each.serviceId === service.id && each !== map);
+    const now = await get<{ data: ServiceConsumeMap[] }>(
+      `${listUrl("serviceconsumemaps")}?serviceId=${service.id}&limit=-1`,
+    );
+    const others = now.data.filter((each) => each.id !== map.id && each.state === "active");
     if (!map.name && others.some((each) => each.consumedServiceId === map.consumedServiceId)) {
       // Without a name, the API would remove all links to that service.
       const serviceLinks = others.map((each) => ({ serviceId: each.consumedServiceId, name: each.name }));
