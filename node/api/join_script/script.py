@@ -108,16 +108,22 @@ if [ -z "$corral" ]; then
     corral=$place/bin/corral
 fi
 
-# Options that were given to Rancher's agent: an address, and labels as a=b&c=d, with %26 for an & in one.
+# Options that were given to Rancher's agent: an address, and labels as a=b&c=d, with %26 for & and %25 for %.
 set -- join '@BASE@'
 if [ -n "${CATTLE_AGENT_IP:-}" ]; then
     set -- "$@" --advertise "$CATTLE_AGENT_IP"
 fi
 labels=${CATTLE_HOST_LABELS:-}
 while [ -n "$labels" ]; do
-    label=${labels%%&*}
-    while [ "$label" != "${label#*%26}" ]; do label="${label%%[%]26*}&${label#*%26}"; done
-    set -- "$@" --label "$label"
+    label='' rest=${labels%%&*}
+    while [ "$rest" != "${rest#*%}" ]; do
+        label=$label${rest%%[%]*} rest=${rest#*%}
+        case $rest in
+            26*) label="$label&" rest=${rest#26} ;;
+            *) label="$label%" rest=${rest#25} ;;
+        esac
+    done
+    set -- "$@" --label "$label$rest"
     case $labels in
         *'&'*) labels=${labels#*&} ;;
         *) labels= ;;

@@ -180,7 +180,8 @@ const quote = (word: string): string => (/^[\w.:/=@%+,-]+$/.test(word) ? word : 
 /** Rancher's names, which the script knows. */
 function scriptLine(command: string, labels: readonly string[], address: string): string {
   const given = [
-    labels.length > 0 && `CATTLE_HOST_LABELS=${quote(labels.map((label) => label.replaceAll("&", "%26")).join("&"))}`,
+    labels.length > 0 &&
+      `CATTLE_HOST_LABELS=${quote(labels.map((label) => label.replace(/[%&]/g, encodeURIComponent)).join("&"))}`,
     address && `CATTLE_AGENT_IP=${quote(address)}`,
   ].filter(Boolean);
   return given.length ? command.replace(/sudo sh$/, `sudo env ${given.join(" ")} sh`) : command;

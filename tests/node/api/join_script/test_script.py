@@ -141,9 +141,9 @@ def test_script_joins_with_the_token_in_the_environment_only(tmp_path: Path) -> 
 
 
 def test_script_passes_on_what_the_agent_was_told(tmp_path: Path) -> None:
-    told = {"CATTLE_AGENT_IP": "10.0.0.7", "CATTLE_HOST_LABELS": "a=R%26D&c=d e"}
+    told = {"CATTLE_AGENT_IP": "10.0.0.7", "CATTLE_HOST_LABELS": "a=R%26D%2526%&c=d e"}
     done = run_script(tmp_path, {**ROOT, **DOCKER, **CORRAL}, **told)
-    assert f"arguments: join {BASE} --advertise 10.0.0.7 --label a=R&D --label c=d e\n" in done.stdout
+    assert f"arguments: join {BASE} --advertise 10.0.0.7 --label a=R&D%26% --label c=d e\n" in done.stdout
 
 
 @pytest.mark.parametrize(
