@@ -63,6 +63,8 @@ STEPS = 1000
 SETTLE_ROUNDS = 150
 OVERLAY = 0.05
 """Chance in each step that a host looks at its overlay."""
+APART_EVERY = 4
+"""In one of so many seeds the last host is in the second environment; wishes hardly ever bring that about."""
 CONFUSED = 0.02
 """Chance that a leader proposes something else than it has planned."""
 FIRST_ENVIRONMENT = 7
@@ -145,6 +147,9 @@ class StateStory:
         other = CreateEnvironment(uuid="e", name="other")
         theirs = CreateStack(uuid="t", environment_id=FIRST_ENVIRONMENT, name="a")
         commands: list[SingleCommand] = [first, *hosts, stack, registry, other, theirs]
+        if self.seed % APART_EVERY == APART_EVERY - 1 and len(hosts) > 1:
+            commands.remove(hosts[-1])
+            commands.append(admission(self._seats[-1].number, FIRST_ENVIRONMENT))
         for command in commands:
             self._offer("people", command)
             self._commit_from("people")
