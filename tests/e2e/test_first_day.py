@@ -309,6 +309,8 @@ def test_any_node_takes_a_change_and_the_client_reads_its_own_write(day: Day, ho
     said = json.dumps({"name": f"made-through-{host}"})
     url = f"http://{host}:8080/v1/projects/1a5/environments"
     json_type = "Content-Type: application/json"
+    # The key is a write through h1: other nodes know it a moment later.
+    eventually(lambda: curl(day.lab, host, "-u", f"{access}:{secret}", url)[0] == 200, f"{host} knows the key")
     status, body = curl(day.lab, host, "-u", f"{access}:{secret}", "-H", json_type, "-d", said, url)
     assert status == 201
     status, read = curl(day.lab, host, "-u", f"{access}:{secret}", f"{url}/{json.loads(body)['id']}")
