@@ -13,7 +13,7 @@ KEEP_SOCKET = """{
 }"""
 """Lets the test speak for the host without a message to the browser for each frame."""
 REPLAY = """async ([from, until, service, container]) => {
-    // A frame is text for each id: making it anew would take longer than what the page does with it.
+    // Only the id differs between frames: encoding each one would take longer than the page needs for it.
     const teller = (resourceType, resource) => {
         const frame = { name: "resource.change", resourceType, resourceId: "ID", data: { resource } };
         const parts = JSON.stringify(frame).split("ID");

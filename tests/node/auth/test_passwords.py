@@ -21,8 +21,8 @@ async def test_right_password_is_told_from_a_wrong_one() -> None:
 
 async def test_unknown_account_costs_what_a_wrong_password_does() -> None:
     """Compares parameters: equal ones mean equal work, while measured times would vary."""
-    nobody, somebody = extract_parameters(passwords._DUMMY_HASH), extract_parameters(await Passwords().hash("x"))
-    assert nobody == somebody
+    dummy, real = extract_parameters(passwords._DUMMY_HASH), extract_parameters(await Passwords().hash("x"))
+    assert dummy == real
     assert await Passwords().verify(None, "x") == Verdict(False)
 
 
