@@ -1,7 +1,6 @@
 """API keys, whose secrets are shown once, and registration tokens, whose secrets administrators can see again."""
 
 import hashlib
-import re
 from collections.abc import Callable
 from typing import Literal
 
@@ -22,6 +21,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.api.join_script.script import pasted_line
@@ -37,8 +37,6 @@ from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_to
 
 KEY_TIMEOUT = 1.0
 """Seconds that a new token waits for the key of a new environment."""
-_URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
-"""The line that new hosts run has the URL, so that it must not have anything that a shell understands."""
 _LOOPBACK = ("localhost", "127.", "[::1]")
 
 
@@ -158,8 +156,7 @@ def _future(call: Call, expires: int | None) -> int | None:
 
 def url_for_hosts(call: Call) -> str:
     """Return the URL with which hosts join: the setting `api.host`, else the client's, unless that is on this host."""
-    told = call.state.settings.get(API_HOST, "").rstrip("/")
-    if _URL.match(url := told if "://" in told else f"http://{told}"):
+    if (url := read_api_host(call.state.settings.get(API_HOST, ""))) is not None:
         return url
     if not call.caller.is_local and not call.urls.base.partition("://")[2].startswith(_LOOPBACK):
         return call.urls.base

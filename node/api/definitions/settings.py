@@ -1,5 +1,6 @@
 """Settings: the values in the state, or else the defaults listed here."""
 
+import re
 from dataclasses import replace
 
 import msgspec
@@ -40,6 +41,8 @@ PUBLIC = frozenset({
     "rancher.compose.windows.url", "rancher.server.image", "vm.enabled",
 })  # fmt: skip
 """Settings that all callers may read."""
+_URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
+"""The line that new hosts run has the URL, so that it must not have anything that a shell understands."""
 
 
 class Setting(msgspec.Struct, frozen=True):
@@ -76,12 +79,18 @@ def _default(call: Call, name: str) -> str | None:
     return f"{call.urls.base}{DOWNLOADS}/{platform}" if platform in PLATFORMS else DEFAULTS.get(name)
 
 
+def read_api_host(value: str) -> str | None:
+    """Return the URL in a value of `api.host`, or None if hosts cannot join with it."""
+    told = value.rstrip("/")
+    return url if _URL.match(url := told if "://" in told else f"http://{told}") else None
+
+
 def _set(name: str, value: str | None) -> SetSetting:
     """Refuse a value that would be stored and then have no effect."""
     if value and name == quotas.SETTING and quotas.read_mib(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a whole number of MiB, such as {quotas.DEFAULT_MIB}", field="value")
-    if value and name == "api.host" and value.split() != [value]:
-        raise ApiError("InvalidFormat", f"{name} is a URL without spaces, such as http://h1:8080", field="value")
+    if value and name == "api.host" and read_api_host(value) is None:
+        raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
     return SetSetting(name=name, value=value)
 
 

@@ -284,7 +284,10 @@ async def test_settings_are_written_by_administrators_and_only_some_are_read_by_
 
 @pytest.mark.parametrize(
     ("name", "value"),
-    [*((QUOTA, text) for text in ("1 GB", "1.5", "-1", "６４")), ("api.host", "http://h1 "), ("api.host", "h1 8080")],
+    [
+        *((QUOTA, text) for text in ("1 GB", "1.5", "-1", "６４")),
+        *(("api.host", text) for text in ("http://h1 ", "h1 8080", "ftp://h1", "h1?x", "h1：8080")),
+    ],
 )
 async def test_setting_that_would_have_no_effect_is_refused(name: str, value: str) -> None:
     root = Client(FakeReplica(), is_local=True)

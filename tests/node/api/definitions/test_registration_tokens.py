@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.commands import SetSetting
 from node.host.join_secrets import JoinSecrets
 from node.peers.link import LinkDownError
 from protocol.ids import NodeId
@@ -70,6 +71,6 @@ async def test_command_has_the_address_that_the_cluster_was_told(told: str, url:
     replica = FakeReplica()
     admit(replica)
     client = opened(replica)
-    await client.put("/v1/settings/api.host", {"value": told})
+    replica.apply(SetSetting(name="api.host", value=told))  # Earlier releases stored any value.
     made = await client.make(URL, {})
     assert made["command"] == f"curl -fsSL {url}/v1/scripts/{made['token']} | sudo sh"
