@@ -1,33 +1,35 @@
-"""Creates the parts of a node and connects them.
+"""Builds a node on its adapters: creates the parts, and lists them in the order of their start.
 
-Starts nothing; node.daemon does.  Parts know each other only through what is passed to them here.
+Starts nothing; node.daemon does.  Parts know each other only through what their constructors get here.  Where two need
+each other, the first gets a lambda, which is not called before the node runs.  See "How to add a part" in
+docs/architecture.md.
 """
 
-import random
-import secrets
-import time
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
 
-import msgspec
 import trio
 
-from dns.control import LISTEN, ServerOptions
+from dns.control import ServerOptions
 from dns.messages import VERSION as DNS_PROTOCOL
-from node.config import FEATURE_LEVEL, VERSION, Folders
-from node.consensus.crash_loop import RECORD_BYTES, CrashLoopGuard
-from node.consensus.driver import SNAPSHOT_EVERY, Consensus
+from node.adapters import Adapters, Options
+from node.api.calls.access import Access
+from node.api.calls.call import NodeContext
+from node.api.serving import api_part
+from node.api.sockets.feed import Feed
+from node.api.sockets.merged_logs import MergedLogs
+from node.auth.ring import derive_keys
+from node.config import FEATURE_LEVEL, VERSION
+from node.consensus.crash_loop import CrashLoopGuard
+from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
-from node.consensus.ports import Applied
-from node.failpoints import entries_per_snapshot
 from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
 from node.host.certificate_renewal import CertificateRenewal
-from node.host.claims import Claims, find_place
+from node.host.claims import Claims
 from node.host.doctor import Doctor
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -36,354 +38,377 @@ from node.host.image_puller import ImagePuller
 from node.host.join_secrets import JoinSecrets
 from node.host.local_identity import LocalIdentity
 from node.host.lookups import Lookups
-from node.host.machine import Machine
 from node.host.names import Names
 from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
-from node.host.resolvers import HostResolvers
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.usage import Usages
-from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
-from node.overlay.docker_firewall import has_lost_rules
+from node.operations import NodeOperations
+from node.parts import Part, Parts
 from node.peers.credentials import TlsContexts
 from node.peers.gossip import Gossip
 from node.peers.invalid_input import InvalidInputLog
-from node.peers.link import Handler, Link
+from node.peers.link import LinkHooks
 from node.peers.reachability import HostReachability
 from node.peers.streams import Streams
 from node.plan.api_names import api_names
-from node.plan.host.troubles import Trouble, TroubleNotice
-from node.plan.host.waking import Part, loops_to_wake
-from node.ports import StreamingEngine
+from node.plan.host.troubles import TroubleNotice
+from node.plan.host.waking import changed_topics
+from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
-from node.store.lasting import open_lasting
-from node.store.log import LogStore
-from node.store.threaded import ThreadedStore
-from node.tasks.supervisor import Supervisor
-from node.tasks.wakeup import Wakeup
 from protocol.ids import Incarnation, NodeId
-from protocol.messages import Kind
-from protocol.raft.vocabulary import DEFAULT_LIMITS, Timing
 from protocol.seal import Keyring
 from protocol.swim.events import Event
 from protocol.swim.messages import Meta
-from protocol.swim.timing import SwimTiming
 
-TIMING = Timing(election_timeout=0.7, election_spread=0.4, heartbeat_interval=0.25)
-"""A killed leader is noticed at once by its broken connections.  Heartbeats are only for leaders that hang or are cut
-off: with these values writes mostly continue within a second, and a delay of half a second causes no election."""
-GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3, silent_after=TIMING.heartbeat_interval + 0.1)
-"""A third fewer probes than by default, to spare idle hosts.  A confirmed suspicion then lasts 2.25 s.  A host that
-Raft hears counts as silent when a heartbeat is 0.1 s late."""
+MAX_SEEDS = 64
 
 
-class Options(msgspec.Struct, frozen=True):
-    """Options of this run of the daemon."""
+class Node:
+    """One run of a host's daemon; `parts` is its list, and the other attributes are what several parts share."""
 
-    folders: Folders
-    engine: str = "docker"
-    bind: str = "0.0.0.0"
-    dns_listen: tuple[str, ...] = LISTEN
-    voters: int | None = None
-    """The number of voters while this node leads; None leaves it to protocol.raft.voters."""
+    def __init__(self, identity: Identity, folder: DataFolder, options: Options, adapters: Adapters) -> None:
+        self.me, self._options, self._adapters = identity.node, options, adapters
+        self.identity = LocalIdentity(folder, identity, adapters.offload)
+        self.stop = trio.Event()
+        """Set when the daemon has to end."""
+        self.api_stop = trio.Event()
+        """Set when the API has to finish its requests and take no more."""
+        self._woken_for: State | None = None
+        self._make_base(identity, folder)
+        self._make_host(identity, folder)
+        self._make_for_api(identity, folder)
+        self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
+        self.consensus.listen(self._on_state)
+        self.consensus.listen(self._feed.note)
+        self.consensus.listen_group(partial(self.parts.wake, "group"))
+        self.gossip.listen(self._on_member)
 
-    @property
-    def has_overlay(self) -> bool:
-        """Whether there is an overlay; the in-memory engine has none."""
-        return self.engine == "docker"
+    def _list_parts(self, identity: Identity) -> list[Part]:
+        me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
+        engine, rng = adapters.engine, adapters.rng
+        addresses = AddressTracker(
+            self.identity, consensus, adapters.find_address, lambda: self.parts.wake("own address")
+        )
+        return [
+            Part("probes", self._probes.run, is_base=True),
+            Part(
+                "gossip",
+                partial(self.gossip.run, adapters.datagrams),
+                wakes_on=("own address",),
+                wake=lambda: self.gossip.update_meta(meta_of(self.identity.current)),
+                is_base=True,
+            ),
+            Part(
+                "link",
+                partial(link.run, adapters.peer_listeners),
+                wakes_on=("hosts", "group"),
+                wake=link.drop_removed,
+                alarms=lambda: removal_alarms(link.refused_by, consensus.consensus),
+                is_base=True,
+                is_supervised=False,
+            ),
+            consensus.part,
+            Part("voter connections", wakes_on=("group",), wake=self._connect_to_voters),
+            Part("gossip seeds", self._join_gossip),
+            self._admission.part,
+            self._leader_loop.part,
+            *([self._overlay_loop.part] if self._overlay_loop else []),
+            self._agent.part,
+            EngineHealth(me, consensus, engine, self._agent, self._has_lost_rules).part,
+            HealthChecks(me, consensus, rng.random, adapters.check_health).part,
+            ImagePuller(me, consensus, engine, seal_private=identity.seal_private).part,
+            self._names.part,
+            self.host_reporter.part,
+            Part("host certificate", self._renewal.run),
+            Part("host address", addresses.track_own),
+            Part("known hosts", addresses.track_others),
+            Part("audit writer", self.audit_writer.run),
+            KeyDistributor(me, identity.seal_private, consensus, rng).part,
+            self.claims.part,
+            self._doctor.part,
+            self._usages.part,
+            self._lookups.part,
+            self._join_secrets.part,
+            self._comparer.part,
+            self._api_certificate.part,
+            self._feed.part,
+            # Last, so that a node whose API answers is usable.
+            api_part(
+                self._make_context(identity),
+                self._feed,
+                self._streams,
+                listen=adapters.open_api_listeners,
+                contexts=self._api_certificate.shown.current,
+                wait_state=consensus.wait_state,
+                stop=self.api_stop,
+            ),
+        ]
 
+    def _make_base(self, identity: Identity, folder: DataFolder) -> None:
+        """Create what talks to other nodes."""
+        adapters, notice = self._adapters, TroubleNotice()
+        self._invalid_inputs = InvalidInputLog()
+        self._credentials = TlsContexts(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
+        self._overlay_port = identity.overlay_port if adapters.overlay else None
+        self._probes = ProbeService(overlay_port=self._overlay_port)
+        self.gossip = Gossip(
+            self.me,
+            meta_of(identity),
+            Keyring(identity.gossip_key),
+            probe_keys=self._probes.keys,
+            # Must grow over restarts: other nodes ignore older incarnations than they know.
+            incarnation=Incarnation(adapters.now_ms() // 1000),
+            rng=adapters.rng,
+            timing=adapters.gossip_timing,
+            invalid_inputs=self._invalid_inputs,
+            is_host=lambda node: not self.consensus.has_state or self.consensus.is_host(node),
+            watched=lambda: self.consensus.last_heard(),
+            labels=lambda now: notice.labels(self.parts.trouble(), now),
+        )
+        self.link = adapters.make_link(self._credentials, self._link_hooks(), self._invalid_inputs)
+        # Indexes in another cluster, whose data folder this may have been, mean other entries.
+        release = f"{VERSION} in {identity.cluster_id}"
+        self.consensus: Consensus = adapters.make_consensus(
+            self.me,
+            adapters.storage,
+            self.link,
+            members=lambda: self.gossip.members,
+            now_ms=adapters.now_ms,
+            rng=adapters.rng,
+            timing=adapters.timing,
+            limits=adapters.limits,
+            snapshot_every=adapters.snapshot_every,
+            offload=adapters.offload,
+            crash_loop=CrashLoopGuard(adapters.applying, release=release, where=str(folder.applying_file)),
+            supervisor=adapters.supervisor,
+            on_unreadable=self.link.drop,
+            before_part=lambda: self.claims.before_part(),
+        )
 
-@dataclass(slots=True, eq=False)
-class Base:
-    """The parts that end last: those that talk to the other nodes."""
+    def _link_hooks(self) -> LinkHooks:
+        return LinkHooks(
+            resolve=self._address_of,
+            may_speak=lambda node: self.consensus.may_speak(node),
+            is_host=lambda node: self.consensus.is_host(node),
+            on_message=lambda node, payload: self.consensus.deliver(node, payload),
+            on_lost=lambda node: self.consensus.peer_lost(node),
+            handler_of=lambda kind: self.parts.handlers.get(kind),
+            taker_of=lambda kind: self.consensus.takers.get(kind),
+            streamer=lambda caller, payload, channel: self._streams.serve(caller, payload, channel),
+            environment_of=lambda node: f"1a{host.environment_id}" if (host := self._host_of(node)) else None,
+            feature_level=lambda: self.consensus.state.feature_level if self.consensus.has_state else 1,
+            is_leaving=lambda: self.operations.wants_to_leave,
+        )
 
-    store: LogStore
-    credentials: TlsContexts
-    link: Link
-    gossip: Gossip
-    probes: ProbeService
-    consensus: Consensus
-    admission: Admission
-    invalid_inputs: InvalidInputLog
-
-
-@dataclass(slots=True, eq=False)
-class Parts:
-    """All parts of a node."""
-
-    identity: Identity
-    options: Options
-    base: Base
-    engine: StreamingEngine
-    leader_loop: LeaderLoop
-    overlay_loop: OverlayLoop | None
-    agent: Agent
-    engine_health: EngineHealth
-    health_checks: HealthChecks
-    image_puller: ImagePuller
-    names: Names
-    local_identity: LocalIdentity
-    host_reporter: HostReporter
-    certificate_renewal: CertificateRenewal
-    address_tracker: AddressTracker
-    doctor: Doctor
-    streams: Streams
-    usages: Usages
-    lookups: Lookups
-    join_secrets: JoinSecrets
-    comparer: SecretComparer
-    api_certificate: SignedByCluster | OwnFiles
-    audit_writer: AuditWriter
-    key_distributor: KeyDistributor
-    supervisor: Supervisor
-    claims: Claims
-
-
-def now_ms() -> int:
-    """Return the wall clock time in milliseconds since the epoch."""
-    return time.time_ns() // 1_000_000
-
-
-def assemble(identity: Identity, folder: DataFolder, options: Options) -> Parts:
-    """Create the parts of a node and connect them."""
-    base = _assemble_base(identity, folder, options)
-    consensus, gossip = base.consensus, base.gossip
-    engine = _make_engine(identity, folder, options)
-    overlay_loop = _make_overlay_loop(identity, consensus, engine, options)
-    machine = Machine()
-    agent = _make_agent(identity, consensus, engine, overlay_loop)
-    local_identity = LocalIdentity(folder, identity)
-    renewal = CertificateRenewal(local_identity, consensus, base.link, base.admission, base.credentials, now=time.time)
-    names = _make_names(identity, base, folder, options)
-    parts = Parts(
-        identity=identity,
-        options=options,
-        base=base,
-        engine=engine,
-        leader_loop=LeaderLoop(
-            identity.node,
+    def _make_host(self, identity: Identity, folder: DataFolder) -> None:
+        """Create the loops that other parts use."""
+        me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
+        self.audit_writer = AuditWriter(me, consensus)
+        self._admission = Admission(
+            identity,
             consensus,
-            dead_since=gossip.dead_since,
-            lost=lambda: names.lost,
-            plan_seals=base.admission.plan_seals,
+            link,
+            self._probes,
+            self._overlay_port,
+            now=lambda: consensus.time_ms() / 1000,
+            limit=trio.Semaphore(MAX_JOINS_AT_ONCE),
+            audit=self.audit_writer.note,
+            rng=adapters.rng,
+        )
+        self._renewal = CertificateRenewal(
+            self.identity, consensus, link, self._admission, self._credentials, self._now
+        )
+        overlay_loop = self._overlay_loop = self._make_overlay_loop(identity)
+        self._agent = Agent(
+            me,
+            consensus,
+            adapters.engine,
+            ready=overlay_loop.ready if overlay_loop else None,
+            now_ms=adapters.now_ms,
+            seal_private=identity.seal_private,
+            host_search=lambda: adapters.resolvers.current().search,
+        )
+        self._names = self._make_names(folder)
+        self._leader_loop = LeaderLoop(
+            me,
+            consensus,
+            dead_since=self.gossip.dead_since,
+            lost=lambda: self._names.lost,
+            plan_seals=self._admission.plan_seals,
             now_ms=consensus.time_ms,
-            rng=random.SystemRandom(),
-            wanted_voters=options.voters,
-        ),
-        overlay_loop=overlay_loop,
-        agent=agent,
-        engine_health=_make_engine_health(identity, consensus, engine, agent, options),
-        health_checks=HealthChecks(identity.node, consensus, random.SystemRandom().random),
-        image_puller=ImagePuller(identity.node, consensus, engine, seal_private=identity.seal_private),
-        names=names,
-        local_identity=local_identity,
-        host_reporter=HostReporter(local_identity, consensus, engine, _overlay_facts(overlay_loop), machine),
-        certificate_renewal=renewal,
-        address_tracker=AddressTracker(local_identity, consensus, _address_finder(options)),
-        doctor=_make_doctor(base, options, local_identity, engine, overlay_loop, names),
-        streams=Streams(identity.node, consensus, engine, base.link),
-        usages=Usages(identity.node, machine, base.link, now_ms),
-        lookups=Lookups(
-            identity.node,
+            rng=adapters.rng,
+            wanted_voters=self._options.voters,
+        )
+        self.host_reporter = HostReporter(
+            self.identity,
             consensus,
-            engine,
-            base.link,
-            lambda: names.resolvers.current().servers,
-            stand_in=options.dns_listen[0] if options.engine == "memory" else None,
-        ),
-        comparer=SecretComparer(identity.node, identity.seal_private, lambda: consensus.state, base.link),
-        join_secrets=JoinSecrets(identity.node, identity.seal_private, lambda: consensus.state, base.link),
-        api_certificate=_make_api_certificate(folder, renewal),
-        audit_writer=AuditWriter(identity.node, consensus),
-        key_distributor=KeyDistributor(identity.node, identity.seal_private, consensus, random.SystemRandom()),
-        supervisor=consensus.supervisor,
-        claims=_make_claims(local_identity, base, folder, overlay_loop),
-    )
-    _connect(parts)
-    return parts
+            adapters.engine,
+            overlay_facts=overlay_loop.facts if overlay_loop else lambda: ("", 0),
+            machine=adapters.machine,
+            is_leaving=lambda: self.operations.wants_to_leave,
+        )
+        start = f"{adapters.rng.getrandbits(128):032x}"
+        cut = overlay_loop.cut if overlay_loop else trio.lowlevel.checkpoint
+        self.claims = Claims(self.identity, consensus, link, start, adapters.place, folder.starts_file, cut)
 
+    def _make_overlay_loop(self, identity: Identity) -> OverlayLoop | None:
+        if self._adapters.overlay is None:
+            return None
+        return OverlayLoop(
+            self.me,
+            lambda: self.identity.current.address,
+            identity.overlay_private,
+            self.consensus,
+            self._adapters.engine,
+            self._adapters.overlay,
+            on_news=lambda: self.parts.wake("overlay"),
+        )
 
-def _assemble_base(identity: Identity, folder: DataFolder, options: Options) -> Base:
-    rng, invalid_inputs = random.SystemRandom(), InvalidInputLog()
-    credentials = TlsContexts(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
-    overlay_port = identity.overlay_port if options.has_overlay else None
-    probes = ProbeService(overlay_port=overlay_port)
-    gossip = Gossip(
-        identity.node,
-        meta_of(identity),
-        Keyring(identity.gossip_key),
-        probe_keys=probes.keys,
-        # Must grow over restarts: other nodes ignore older incarnations than they know.
-        incarnation=Incarnation(int(time.time())),
-        rng=rng,
-        timing=GOSSIP_TIMING,
-        invalid_inputs=invalid_inputs,
-    )
-    store, link = LogStore(folder.log_file, must_exist=True), Link(credentials, invalid_inputs)
-    snapshot_every = entries_per_snapshot(SNAPSHOT_EVERY)
-    # Indexes in another cluster, whose data folder this may have been, mean other entries.
-    release = f"{VERSION} in {identity.cluster_id}"
-    applying = open_lasting(folder.applying_file, RECORD_BYTES)
-    consensus = Consensus(
-        identity.node,
-        ThreadedStore(store),
-        link,
-        members=lambda: gossip.members,
-        now_ms=now_ms,
-        rng=rng,
-        timing=TIMING,
-        limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
-        snapshot_every=snapshot_every,
-        crash_loop=CrashLoopGuard(applying, release=release, where=str(folder.applying_file)),
-    )
-    joins = trio.Semaphore(MAX_JOINS_AT_ONCE)
-    admission = Admission(identity, consensus, link, probes, overlay_port, lambda: consensus.time_ms() / 1000, joins)
-    return Base(store, credentials, link, gossip, probes, consensus, admission, invalid_inputs)
+    def _make_names(self, folder: DataFolder) -> Names:
+        options, adapters = self._options, self._adapters
+        server = ServerOptions(
+            control=options.folders.dns_socket,
+            listen=options.dns_listen,
+            state=folder.zone_file,
+            log=folder.path / "dns.log",
+            release=f"{VERSION}+{DNS_PROTOCOL}",
+        )
+        reachability = adapters.host_answers and HostReachability(self._address_of, adapters.host_answers)
+        return Names(
+            self.me,
+            self.consensus,
+            lambda: self.gossip.dead,
+            server,
+            adapters.now_ms,
+            also_allow=() if adapters.overlay else ("127.0.0.0/8",),
+            find_server=adapters.find_dns_server,
+            unreachable=reachability.unreachable if reachability else None,
+            resolvers=adapters.resolvers,
+            bridge_addresses=lambda: self._agent.bridge_addresses,
+        )
 
+    def _make_for_api(self, identity: Identity, folder: DataFolder) -> None:
+        """Create what the API uses besides the state."""
+        me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
+        self._feed = Feed(adapters.now_ms, lambda: consensus.applied_index)
+        self._streams = Streams(me, consensus, adapters.engine, link)
+        self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
+        stand_in = None if adapters.overlay else self._options.dns_listen[0]
+        self._lookups = Lookups(
+            me, consensus, adapters.engine, link, lambda: adapters.resolvers.current().servers, stand_in
+        )
+        self._join_secrets = JoinSecrets(me, identity.seal_private, lambda: consensus.state, link)
+        self._comparer = SecretComparer(me, identity.seal_private, lambda: consensus.state, link)
+        self._api_certificate = self._make_api_certificate(identity, folder)
+        self._doctor = Doctor(
+            lambda: self.identity.current,
+            consensus,
+            link,
+            self._probes,
+            adapters.engine,
+            self._overlay_loop,
+            overlay_is_probed=adapters.overlay is not None,
+            now=self._now,
+            names_alarms=lambda: self._names.alarms,
+            ask_names=partial(ask_names, self._options.dns_listen),
+            part_alarms=lambda: adapters.supervisor.alarms,
+        )
+        remove_overlay = [self._overlay_loop.remove] if self._overlay_loop else []
+        self.operations = NodeOperations(
+            self.identity,
+            consensus,
+            self.audit_writer,
+            examine=self._doctor.examine,
+            api_certificate=self._api_certificate.shown,
+            copies=lambda: self.claims.findings,
+            cleanups=(self._agent.remove_all, *remove_overlay, self._names.stop_server),
+            wake_leader=self._leader_loop.wakeup.set,
+            now_ms=adapters.now_ms,
+            stop=self.stop,
+        )
 
-def _handlers_of(parts: Parts) -> Mapping[Kind, Handler]:
-    """Return who answers which requests of other nodes."""
-    base, consensus = parts.base, parts.base.consensus
-    return {
-        Kind.PREFLIGHT: base.admission.answer_preflight,
-        Kind.JOIN: base.admission.answer_join,
-        Kind.ADMIT: base.admission.answer_admit,
-        Kind.RENEW: base.admission.answer_renew,
-        Kind.PROBE: parts.doctor.answer_probe,
-        Kind.USAGE: parts.usages.answer,
-        Kind.LOOKUP: parts.lookups.answer,
-        Kind.CLAIM: parts.claims.answer,
-        Kind.JOIN_SECRET: parts.join_secrets.answer,
-        Kind.COMPARE_SECRET: parts.comparer.answer,
-        **consensus.handlers,
-    }
+    def _make_api_certificate(self, identity: Identity, folder: DataFolder) -> SignedByCluster | OwnFiles:
+        if identity.api_tls.certificate is not None and identity.api_tls.key is not None:
+            return OwnFiles(Path(identity.api_tls.certificate), Path(identity.api_tls.key), self._now)
+        return SignedByCluster(
+            folder.api_tls_file,
+            self.me,
+            identity.ca_pem,
+            names=lambda: api_names(self.consensus.state, host) if (host := self._host_of(self.me)) else (),
+            ask=self._renewal.ask_certificate,
+            now=self._now,
+            offload=self._adapters.offload,
+        )
 
+    def _make_context(self, identity: Identity) -> NodeContext:
+        consensus, now_ms, rng = self.consensus, self._adapters.now_ms, self._adapters.rng
+        keys = derive_keys(Keyring(identity.gossip_key))
+        return NodeContext(
+            replica=consensus,
+            now_ms=now_ms,
+            rng=rng,
+            access=Access(consensus, keys.signing, now_ms=now_ms, clock=trio.current_time, rng=rng),
+            keys=keys,
+            join_info=self._admission.join_info,
+            operations=self.operations,
+            linearizable_read=consensus.linearizable_read,
+            audit=self.audit_writer.note,
+            offload=self._adapters.offload,
+            plain_http=identity.api_tls.plain_http,
+            alarms=lambda: self.parts.alarms(),
+            quota_alarms=lambda: consensus.quotas.alarms,
+            refusals=self._invalid_inputs.counts,
+            lost=lambda: self._names.lost,
+            usages=self._usages,
+            lookups=self._lookups,
+            join_secrets=self._join_secrets,
+            comparer=self._comparer,
+            logs=MergedLogs(self._streams, consensus),
+        )
 
-def _connect(parts: Parts) -> None:
-    """Connect the parts: handlers of the link, and the wakeups after changes."""
-    base = parts.base
-    link, consensus = base.link, base.consensus
-    link.connect(
-        resolve=_resolver(base.gossip, consensus),
-        may_speak=consensus.may_speak,
-        is_host=consensus.is_host,
-        environment_of=_environment_finder(consensus),
-        feature_level=lambda: consensus.state.feature_level if consensus.has_state else 1,
-        on_message=consensus.deliver,
-        on_lost=consensus.peer_lost,
-        handlers=_handlers_of(parts),
-        takers=consensus.takers,
-        streamer=parts.streams.serve,
-    )
+    def _on_state(self, state: State, changes: Sequence[Change]) -> None:
+        before, self._woken_for = self._woken_for, state
+        self.parts.wake(*changed_topics(self.me, before, state, changes))
 
-    def on_member(event: Event) -> None:
-        link.hint_changed(event.member.node)
-        parts.leader_loop.wakeup.set()
-        parts.names.wakeup.set()
+    def _on_member(self, event: Event) -> None:
+        self.link.hint_changed(event.member.node)
+        self.parts.wake("gossip")
 
-    def on_identity(identity: Identity) -> None:
-        base.gossip.update_meta(meta_of(identity))
-        if parts.overlay_loop:
-            parts.overlay_loop.address = identity.address
-            parts.overlay_loop.wakeup.set()
-        parts.host_reporter.wakeup.set()
+    def _connect_to_voters(self) -> None:
+        if self.me in (voters := self.consensus.raft.config.voters):
+            self.link.keep_warm(voter for voter in voters if voter != self.me)
 
-    parts.address_tracker.on_address = on_identity
-    base.admission.audit = parts.audit_writer.note
-    if parts.overlay_loop:
-        parts.overlay_loop.on_news = parts.host_reporter.wakeup.set
-    consensus.listen(_waker(parts))
-    consensus.on_unreadable = link.drop
-    consensus.before_part = parts.claims.before_part
+    async def _join_gossip(self, *, task_status: trio.TaskStatus[None]) -> None:
+        """Contact the addresses that are saved in the identity, and those in the state on disk."""
+        hosts = self.consensus.state.hosts.values() if self.consensus.has_state else ()
+        known = [(host.address, host.peer_port) for host in hosts if host.state != "removed" and host.node != self.me]
+        self.gossip.join(tuple(dict.fromkeys((*self.identity.current.seeds, *known)))[:MAX_SEEDS])
+        task_status.started()
 
-    def on_group() -> None:
-        link.drop_removed()
-        me, voters = parts.identity.node, consensus.raft.config.voters
-        if me in voters:
-            link.keep_warm(voter for voter in voters if voter != me)
-        parts.leader_loop.wakeup.set()
+    def _host_of(self, node: NodeId) -> Host | None:
+        return host_of_node(self.consensus.state, node) if self.consensus.has_state else None
 
-    consensus.listen_group(on_group)
-    parts.names.bridge_addresses = lambda: parts.agent.bridge_addresses
-    notice = TroubleNotice()
-    base.gossip.labels = lambda now: notice.labels(_trouble_of(parts), now)
-    base.gossip.watched = consensus.last_heard
-    base.gossip.listen(on_member)
-    base.gossip.know_hosts(_host_check(consensus))
-
-
-def _trouble_of(parts: Parts) -> Trouble | None:
-    """Return the worst problem of this host, which gossip tells the others."""
-    return parts.base.consensus.trouble or parts.names.trouble or parts.claims.trouble
-
-
-def _host_check(consensus: Consensus) -> Callable[[NodeId], bool]:
-    """Return a function that tells whether a node is a host; without a state all nodes count as hosts."""
-    hosts: Mapping[int, Host] = {}
-    nodes: frozenset[NodeId] = frozenset()
-
-    def is_host(node: NodeId) -> bool:
-        nonlocal hosts, nodes
-        if not consensus.has_state:
-            return True
-        if consensus.state.hosts is not hosts:
-            hosts = consensus.state.hosts
-            nodes = frozenset(host.node for host in hosts.values() if host.state != "removed")
-        return node in nodes
-
-    return is_host
-
-
-def _waker(parts: Parts) -> Applied:
-    """Return a function that wakes the parts that a change of the state concerns."""
-    overlay_loop = (parts.overlay_loop.wakeup,) if parts.overlay_loop else ()
-    wakeups: dict[Part, tuple[Wakeup, ...]] = {
-        "planners": (parts.leader_loop.wakeup,),
-        "hosts": (parts.host_reporter.wakeup, parts.api_certificate.wakeup, parts.claims.wakeup, *overlay_loop),
-        "names": (parts.names.wakeup, parts.health_checks.wakeup),
-        "pulls": (parts.image_puller.wakeup,),
-        "secrets": (parts.key_distributor.wakeup,),
-        "agent": (parts.agent.wakeup,),
-    }
-    seen: State | None = None
-
-    def wake(state: State, changes: Sequence[Change]) -> None:
-        nonlocal seen
-        before, seen = seen, state
-        for part in loops_to_wake(parts.identity.node, before, state, changes):
-            if part == "hosts":
-                parts.base.link.drop_removed()
-            for wakeup in wakeups[part]:
-                wakeup.set()
-
-    return wake
-
-
-def _resolver(gossip: Gossip, consensus: Consensus) -> Callable[[NodeId], tuple[str, int] | None]:
-    def resolve(node: NodeId) -> tuple[str, int] | None:
-        """Return the address that the node gossips, or else the one in the state."""
-        if (address := gossip.address_of(node)) is not None:
+    def _address_of(self, node: NodeId) -> tuple[str, int] | None:
+        """Return the address that a node gossips, or else the one in the state."""
+        if (address := self.gossip.address_of(node)) is not None:
             return address
-        host = host_of_node(consensus.state, node) if consensus.has_state else None
-        return (host.address, host.peer_port) if host else None
+        return (host.address, host.peer_port) if (host := self._host_of(node)) else None
 
-    return resolve
+    def _now(self) -> float:
+        return self._adapters.now_ms() / 1000
 
-
-def _environment_finder(consensus: Consensus) -> Callable[[NodeId], str | None]:
-    def find(node: NodeId) -> str | None:
-        """Return the environment of a host as certificates contain it."""
-        host = host_of_node(consensus.state, node) if consensus.has_state else None
-        return None if host is None else f"1a{host.environment_id}"
-
-    return find
+    async def _has_lost_rules(self) -> bool:
+        look = self._adapters.has_lost_rules
+        return look is not None and bool(await self._adapters.offload(look))
 
 
 def meta_of(identity: Identity) -> Meta:
+    """Return what gossip says about this node."""
     return Meta(
         name=identity.name,
         address=identity.address,
@@ -395,150 +420,10 @@ def meta_of(identity: Identity) -> Meta:
     )
 
 
-def _make_claims(identity: LocalIdentity, base: Base, folder: DataFolder, overlay_loop: OverlayLoop | None) -> Claims:
-    claims = Claims(
-        identity, base.consensus, base.link, secrets.token_hex(16), find_place(folder.path), folder.starts_file
-    )
-    if overlay_loop is not None:
-        claims.cut = overlay_loop.cut
-    return claims
-
-
-def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:
-    """Return the engine that was chosen; only its modules are loaded."""
-    if options.engine == "memory":
-        from node.engine.memory import MemoryEngine
-
-        return MemoryEngine(now_ms)
-    from node.engine.dockerd import DockerEngine
-
-    return DockerEngine(identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=options.folders.secrets)
-
-
-def _make_overlay_loop(
-    identity: Identity, consensus: Consensus, engine: StreamingEngine, options: Options
-) -> OverlayLoop | None:
-    if not options.has_overlay:
-        return None
-    from node.overlay.overlay import Overlay
-
-    return OverlayLoop(
-        me=identity.node,
-        address=identity.address,
-        private_key=identity.overlay_private,
-        consensus=consensus,
-        engine=engine,
-        overlay=Overlay(),
-        wakeup=Wakeup(),
-        ready=trio.Event(),
-    )
-
-
-def _address_finder(options: Options) -> Callable[[Identity], str | None]:
-    def find(identity: Identity) -> str | None:
-        """Return the address that this host has now, or None if that is unclear."""
-        if not options.has_overlay or has_address(identity.address):
-            return identity.address
-        try:
-            return pick_advertise_address(local_interfaces(), None, overlay_network=identity.overlay_network).address
-        except AddressUnclear:
-            return None
-
-    return find
-
-
-def _make_agent(
-    identity: Identity, consensus: Consensus, engine: StreamingEngine, overlay_loop: OverlayLoop | None
-) -> Agent:
-    ready = overlay_loop.ready if overlay_loop else trio.Event()
-    if overlay_loop is None:
-        ready.set()
-    resolvers = HostResolvers()
-    return Agent(
-        identity.node,
-        consensus,
-        engine,
-        ready=ready,
-        now_ms=now_ms,
-        seal_private=identity.seal_private,
-        host_search=lambda: resolvers.current().search,
-    )
-
-
-def _make_engine_health(
-    identity: Identity, consensus: Consensus, engine: StreamingEngine, agent: Agent, options: Options
-) -> EngineHealth:
-    health = EngineHealth(identity.node, consensus, engine, agent)
-    if options.has_overlay:
-        health.has_lost_rules = partial(trio.to_thread.run_sync, has_lost_rules)
-    return health
-
-
-def _make_names(identity: Identity, base: Base, folder: DataFolder, options: Options) -> Names:
-    reachability = HostReachability(_resolver(base.gossip, base.consensus))
-    return Names(
-        me=identity.node,
-        consensus=base.consensus,
-        dead=lambda: base.gossip.dead,
-        options=_dns_options(folder, options),
-        now_ms=now_ms,
-        wakeup=Wakeup(),
-        also_allow=() if options.has_overlay else ("127.0.0.0/8",),
-        # With the in-memory engine, containers end with their daemon.
-        unreachable=reachability.unreachable if options.has_overlay else None,
-    )
-
-
-def _make_doctor(
-    base: Base,
-    options: Options,
-    local_identity: LocalIdentity,
-    engine: StreamingEngine,
-    overlay_loop: OverlayLoop | None,
-    names: Names,
-) -> Doctor:
-    return Doctor(
-        lambda: local_identity.current,
-        base.consensus,
-        base.link,
-        base.probes,
-        engine,
-        overlay_loop,
-        overlay_is_probed=options.has_overlay,
-        now=time.time,
-        names_alarms=lambda: names.alarms,
-        ask_names=partial(ask_names, options.dns_listen),
-        part_alarms=lambda: base.consensus.supervisor.alarms,
-    )
-
-
-def _make_api_certificate(folder: DataFolder, renewal: CertificateRenewal) -> SignedByCluster | OwnFiles:
-    identity, consensus = renewal.identity.current, renewal.consensus
-    if identity.api_tls.certificate is not None and identity.api_tls.key is not None:
-        return OwnFiles(Path(identity.api_tls.certificate), Path(identity.api_tls.key), time.time)
-
-    def names() -> tuple[str, ...]:
-        host = host_of_node(consensus.state, identity.node) if consensus.has_state else None
-        return api_names(consensus.state, host) if host else ()
-
-    return SignedByCluster(
-        folder.api_tls_file, identity.node, identity.ca_pem, names, ask=renewal.ask_certificate, now=time.time
-    )
-
-
-def _overlay_facts(overlay_loop: OverlayLoop | None) -> Callable[[], tuple[str, int]]:
-    def facts() -> tuple[str, int]:
-        report = overlay_loop.report if overlay_loop else None
-        return (report.kind or "", report.mtu or 0) if report else ("", 0)
-
-    return facts
-
-
-def _dns_options(folder: DataFolder, options: Options) -> ServerOptions:
-    return ServerOptions(
-        control=options.folders.dns_socket,
-        listen=options.dns_listen,
-        state=folder.zone_file,
-        log=Path(folder.path / "dns.log"),
-        release=f"{VERSION}+{DNS_PROTOCOL}",
-    )
+def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
+    """Tell a voter that was removed while it was down: there is no leader for it, and all other voters refuse it."""
+    others = {*view.voters} - {view.node}
+    if view.stale_since is None or not others or not others <= {*refused_by}:
+        return ()
+    advice = "`node leave --force` removes what is left of it here; then join again"
+    return (f"THE OTHER HOSTS REFUSE THIS ONE: it was removed from the cluster; {advice}",)

@@ -4,16 +4,19 @@ Before it leaves, a node checks that the others keep a majority.  Then it remove
 Raft group, and finally removes its containers, networks and files.
 """
 
-import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import trio
 
 from node.api.http_server.errors import ApiError
-from node.assembly import Parts, now_ms
 from node.commands import RemoveHost, SetHostState
 from node.config import sends_keys_in_clear
+from node.consensus.driver import Consensus
+from node.host.api_certificate import Shown
+from node.host.audit_writer import AuditWriter
+from node.host.local_identity import LocalIdentity
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
 from node.ports import EngineError, Unavailable
@@ -34,25 +37,38 @@ def keeps_majority(voters: Collection[NodeId], alive: Collection[NodeId], leavin
     return not staying or sum(voter in alive for voter in staying) > len(staying) // 2
 
 
+@dataclass(slots=True, eq=False)
 class NodeOperations:
-    """The operations of this node; `is_leaving` is set when leaving can no longer be undone."""
+    """The operations of this node."""
 
-    def __init__(self, parts: Parts, stop: trio.Event) -> None:
-        self._parts = parts
-        self._stop = stop
-        self.is_leaving = False
+    identity: LocalIdentity
+    consensus: Consensus
+    audit_writer: AuditWriter
+    examine: Callable[[], Awaitable[Sequence[Finding]]]
+    api_certificate: Shown
+    copies: Callable[[], Sequence[Finding]]
+    """Returns findings on copies of this host."""
+    cleanups: Sequence[Callable[[], Awaitable[None]]]
+    """Remove the traces of the cluster from this host, in this order; they raise EngineError."""
+    wake_leader: Callable[[], None]
+    now_ms: Callable[[], int]
+    stop: trio.Event
+    wants_to_leave: bool = False
+    """Whether this host's removal is intended, and so is no error to log."""
+    has_left: bool = False
+    """Whether leaving can no longer be undone."""
 
     async def doctor(self) -> Sequence[Mapping[str, Any]]:
         """Return the findings about this host and its paths to others."""
-        findings = [*await self._parts.doctor.examine(), *self._examine_api(), *self._parts.claims.findings]
+        findings = [*await self.examine(), *self._examine_api(), *self.copies()]
         return [
             {"check": each.check, "level": each.level, "detail": each.detail, "try": each.try_} for each in findings
         ]
 
     def _examine_api(self) -> tuple[Finding, ...]:
         """Return findings on the API's certificate and on plain HTTP."""
-        identity = self._parts.local_identity.current
-        certificate = self._parts.api_certificate.shown.check(time.time())
+        identity = self.identity.current
+        certificate = self.api_certificate.check(self.now_ms() / 1000)
         if not sends_keys_in_clear(identity.address, identity.api_tls.plain_http):
             return (certificate,)
         why = "taken from anywhere: keys in it can be read on the way"
@@ -61,7 +77,7 @@ class NodeOperations:
 
     async def transfer(self, host_id: int | None) -> None:
         """Transfer leadership to a host, or to the most up-to-date voter."""
-        consensus = self._parts.base.consensus
+        consensus = self.consensus
         host = None if host_id is None else consensus.state.hosts.get(host_id)
         if host_id is not None and (host is None or host.state == "removed"):
             raise ApiError("Not Found", "there is no such host")
@@ -72,7 +88,7 @@ class NodeOperations:
 
     async def leave(self, *, force: bool) -> None:
         """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends."""
-        consensus, me = self._parts.base.consensus, self._parts.identity.node
+        consensus, me = self.consensus, self.identity.current.node
         host = host_of_node(consensus.state, me)
         others = [h for h in consensus.state.hosts.values() if h.state != "removed" and h.node != me]
         if not others and not force:
@@ -84,22 +100,22 @@ class NodeOperations:
                 self._check_majority()
                 await self._leave_secrets(host)
                 await consensus.step_down()
-                self._note_wish(True)
+                self.wants_to_leave = True
                 await self._tell_of_leaving(host)
                 who = f"root on {host.name}" if consensus.state.feature_level >= 3 else ""
                 await consensus.submit(RemoveHost(id=host.id, who=who))
                 await self._transfer_leadership()
             except (Unavailable, ApiError):
                 if not force:
-                    self._note_wish(False)
+                    self.wants_to_leave = False
                     raise
         await self._remove_traces()
-        self.is_leaving = True
-        self._stop.set()
+        self.has_left = True
+        self.stop.set()
 
     async def _leave_secrets(self, host: Host) -> None:
         """If this is the last host of its environment, wait until others hold the keys of its secrets."""
-        consensus = self._parts.base.consensus
+        consensus = self.consensus
         if not would_lose_secrets(consensus.state, host):
             return
         await consensus.submit(SetHostState(id=host.id, state="inactive"))
@@ -109,10 +125,9 @@ class NodeOperations:
 
     async def _tell_of_leaving(self, host: Host) -> None:
         """Write an audit entry while this host is still a member.  Only root on this host can ask it to leave."""
-        audit_writer = self._parts.audit_writer
-        audit_writer.note(
+        self.audit_writer.note(
             AuditEntry(
-                created=now_ms(),
+                created=self.now_ms(),
                 event=LEAVE,
                 who=f"root on {host.name}",
                 account_id=ADMIN_ACCOUNT_ID,
@@ -124,16 +139,12 @@ class NodeOperations:
             )
         )
         with trio.move_on_after(TELL_TIMEOUT):
-            await audit_writer.flush()
-
-    def _note_wish(self, is_leaving: bool) -> None:
-        """Tell the parts that would log it as an error that this host's removal is intended."""
-        self._parts.host_reporter.is_leaving = self._parts.base.link.is_leaving = is_leaving
+            await self.audit_writer.flush()
 
     def _check_majority(self) -> None:
-        consensus = self._parts.base.consensus
+        consensus = self.consensus
         alive = {m.node for m in consensus.members.values() if m.status in ("alive", "suspect")}
-        if not keeps_majority(consensus.raft.config.voters, alive, self._parts.identity.node):
+        if not keeps_majority(consensus.raft.config.voters, alive, self.identity.current.node):
             raise ApiError(
                 "Conflict",
                 "without this host too few voters are alive to decide anything; bring the others back first "
@@ -142,22 +153,19 @@ class NodeOperations:
 
     async def _transfer_leadership(self) -> None:
         """Wait until the Raft group works without this node's vote."""
-        consensus, me = self._parts.base.consensus, self._parts.identity.node
+        consensus, me = self.consensus, self.identity.current.node
         with trio.move_on_after(TRANSFER_TIMEOUT):
             while consensus.is_leader and me in consensus.raft.config.voters:
-                self._parts.leader_loop.wakeup.set()
+                self.wake_leader()
                 await trio.sleep(0.1)
             await trio.sleep(SETTLE)
             return
         raise Unavailable("no other host has taken over this host's vote; see `node status`, or leave with --force")
 
     async def _remove_traces(self) -> None:
-        parts = self._parts
         try:
-            await parts.agent.remove_all()
-            if parts.overlay_loop is not None:
-                await parts.overlay_loop.remove()
+            for cleanup in self.cleanups:
+                await cleanup()
         except EngineError as error:
             again = "see to that, and `node leave --force` takes away the rest"
             raise ApiError("Conflict", f"this host is not clean yet: {error}; {again}") from None
-        await parts.names.stop_server()

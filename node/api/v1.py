@@ -3,10 +3,9 @@
 Authenticates before anything else, and converts all errors to the API's format.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from random import Random
 from types import MappingProxyType
 from typing import Any
 
@@ -15,16 +14,9 @@ import trio
 
 from node.api.audit.entries import Asked, entry_of, name_caller
 from node.api.calls import browser
-from node.api.calls.access import Access
 from node.api.calls.call import (
-    AsksNames,
     Call,
-    ComparesSecrets,
-    Here,
-    HostUsages,
-    OpensJoinSecrets,
-    Operations,
-    ReadsLogs,
+    NodeContext,
     Urls,
 )
 from node.api.calls.context import Scope, caller_of, role_of, scope_of, unauthorized, urls_of
@@ -52,14 +44,10 @@ from node.api.resources.transform import transform
 from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_socket
 from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
-from node.auth.ring import ClusterKeys
 from node.commands import AnyCommand, Batch
-from node.config import PlainHttp
-from node.model import AuditEntry, RefusedError, host_of_node
+from node.model import RefusedError, host_of_node
 from node.plan.leader.features import outdated_members
-from node.plan.leader.quotas.limits import QuotaAlarm
-from node.ports import Offload, Replica, Unavailable
-from protocol.ids import NodeId
+from node.ports import Unavailable
 
 READ_TIMEOUT = 5.0
 """How long a linearizable read waits for a majority."""
@@ -91,61 +79,11 @@ class _Exchange:
 class Api:
     """Handles requests; one object for each node."""
 
-    def __init__(
-        self,
-        replica: Replica,
-        *,
-        now_ms: Callable[[], int],
-        rng: Random,
-        join_info: Callable[[], bytes],
-        operations: Operations | None = None,
-        alarms: Callable[[], Sequence[str]] = tuple,
-        quota_alarms: Callable[[], Sequence[QuotaAlarm]] = tuple,
-        linearizable_read: Callable[[float], Awaitable[None]] | None = None,
-        refusals: Mapping[str, int] | None = None,
-        keys: ClusterKeys | None = None,
-        sockets: SocketRoutes | None = None,
-        access: Access | None = None,
-        usages: HostUsages | None = None,
-        lookups: AsksNames | None = None,
-        join_secrets: OpensJoinSecrets | None = None,
-        comparer: ComparesSecrets | None = None,
-        plain_http: PlainHttp = "anywhere",
-        lost: Callable[[], Collection[NodeId]] = frozenset,
-        logs: ReadsLogs | None = None,
-        audit: Callable[[AuditEntry], None] = lambda entry: None,
-        offload: Offload = trio.to_thread.run_sync,
-    ) -> None:
-        self._replica = replica
-        self._now_ms = now_ms
-        self._rng = rng
-        self._join_info = join_info
-        self._operations = operations
-        self._linearizable_read = linearizable_read
-        self._keys = keys
-        self._sockets = sockets or {}
-        refused = {} if refusals is None else refusals
-        self._here = Here(
-            replica,
-            rng,
-            alarms,
-            refused,
-            keys,
-            usages,
-            plain_http,
-            quota_alarms,
-            lookups,
-            join_secrets,
-            lost,
-            logs,
-            comparer,
-        )
-        # Without keys, no session is valid and no login works.
-        self._access = access or Access(replica, (), now_ms=now_ms, clock=lambda: now_ms() / 1000, rng=rng)
-        self._audit = audit
-        self._index = Index(replica.state)
-        self._compressor = Compressor(offload)
-        self._offload = offload
+    def __init__(self, context: NodeContext, sockets: SocketRoutes | None = None) -> None:
+        """The node must have a state."""
+        self._node, self._replica, self._sockets = context, context.replica, sockets or {}
+        self._index = Index(context.replica.state)
+        self._compressor = Compressor(context.offload)
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
         """Check the handshake of a websocket."""
@@ -169,7 +107,7 @@ class Api:
         return lambda socket: found.route.serve(call, socket, params)
 
     def _ticketed(self, request: Request, claim: str, token: str) -> Call:
-        claims = None if self._keys is None else tickets.read(self._keys, token, self._now_ms())
+        claims = tickets.read(self._node.keys, token, self._node.now_ms())
         if claims is None or claim not in claims:
             raise ApiError(
                 "Unauthorized", "this needs a token of the last five minutes, as the resource's action gives it"
@@ -199,7 +137,7 @@ class Api:
         if not exchange.is_html:
             return await self._compressor.compress(request, exchange.call, exchange.params, response)
         page = partial(self._page, request, response, exchange.call)
-        return page() if len(response.body) <= SMALL_PAGE_BYTES else await self._offload(page)
+        return page() if len(response.body) <= SMALL_PAGE_BYTES else await self._node.offload(page)
 
     async def _renew_index(self) -> None:
         """Forget what was computed for an earlier state; in pieces, because it may be 100,000 objects."""
@@ -216,9 +154,9 @@ class Api:
         """Write an audit entry."""
         state = self._replica.state
         host = host_of_node(state, self._replica.consensus.node)
-        entry = entry_of(asked, response, state, host, self._now_ms())
+        entry = entry_of(asked, response, state, host, self._node.now_ms())
         if entry is not None:
-            self._audit(entry)
+            self._node.audit(entry)
 
     def _page(self, request: Request, response: Response, call: Call | None) -> Response:
         """Return the answer as an HTML page."""
@@ -234,7 +172,7 @@ class Api:
     async def _answer(self, request: Request, exchange: "_Exchange") -> Response:
         urls, headers = urls_of(request, Scope()), exchange.headers
         headers["X-API-Schemas"] = f"{urls.base}/v1/schemas"
-        if (cookie := browser.new_cookie(request, urls, self._rng)) is not None:
+        if (cookie := browser.new_cookie(request, urls, self._node.rng)) is not None:
             headers[cookie[0]] = cookie[1]
         params = exchange.params = parse_params(request.query)
         query = dict(params)
@@ -270,14 +208,14 @@ class Api:
         """Return what a joining host must know about the cluster."""
         if asked.method != "GET" or (asked.path.scope, asked.path.id) != (None, None):
             return None
-        return _json(200, self._join_info())
+        return _json(200, self._node.join_info())
 
     async def _answer_token(self, asked: Asked, urls: Urls) -> Response | None:
         """Log in or out."""
         if (asked.path.scope, asked.path.id) != (None, None):
             return None
         asked.caller = self._caller_or_stranger(asked.request, dict(asked.params))
-        status, body, headers = await answer_token(asked, urls, self._replica.state, self._access)
+        status, body, headers = await answer_token(asked, urls, self._replica.state, self._node.access)
         return _json(status, msgspec.json.encode(body), headers)
 
     async def _answer_script(self, asked: Asked, urls: Urls) -> Response | None:
@@ -286,7 +224,7 @@ class Api:
         if asked.method != "GET" or path.link not in (None, wheel.NAME):
             return None
         token = path.id or ""
-        if not script.is_welcome(self._replica.state, token, self._now_ms()):
+        if not script.is_welcome(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
         if path.link is not None:
             return await send_package()
@@ -296,10 +234,10 @@ class Api:
 
     async def _answer_package(self, asked: Asked, urls: Urls) -> Response | None:
         """Return the package to callers with a ticket for it."""
-        return await send_package() if has_ticket(asked, self._keys, self._now_ms()) else None
+        return await send_package() if has_ticket(asked, self._node.keys, self._node.now_ms()) else None
 
     def _caller_or_stranger(self, request: Request, query: Mapping[str, str]) -> Caller:
-        return caller_of(request, query, self._replica.state, self._access.keys, self._now_ms())
+        return caller_of(request, query, self._replica.state, self._node.access.keys, self._node.now_ms())
 
     def _caller(self, request: Request, query: Mapping[str, str]) -> Caller:
         caller = self._caller_or_stranger(request, query)
@@ -335,8 +273,8 @@ class Api:
             return False
         if wish != "linearizable":
             raise ApiError("InvalidOption", "X-Corral-Read is `local` or `linearizable`", field="X-Corral-Read")
-        if self._linearizable_read is not None:
-            await self._linearizable_read(READ_TIMEOUT)
+        if self._node.linearizable_read is not None:
+            await self._node.linearizable_read(READ_TIMEOUT)
         return True
 
     def _call(
@@ -355,13 +293,13 @@ class Api:
         return Call(
             state=state,
             log_index=self._replica.applied_index,
-            now=self._now_ms(),
+            now=self._node.now_ms(),
             caller=caller,
             scope=scope.environment_id,
             role=role,
             urls=urls,
             index=self._index,
-            here=self._here,
+            node=self._node,
             query=query,
             client=client,
             is_viewed="_role" in query,
@@ -392,7 +330,7 @@ class Api:
         planned = _plan(call, definition, path, method, data, action)
         _check_has_plan(call, planned)
         if isinstance(planned, methods.Operation):
-            answer = await methods.operate(call, planned, self._operations)
+            answer = await methods.operate(call, planned, self._node.operations)
             return (200 if planned.action.output != definition.id else 202), answer
         if isinstance(planned, methods.Submission):
             return await self._submit(exchange, call, planned)
@@ -412,7 +350,7 @@ class Api:
         return msgspec.structs.replace(command, who=who)
 
     async def _submit(self, exchange: _Exchange, call: Call, change: methods.Submission) -> Answer:
-        command = await change.command(self._access) if callable(change.command) else change.command
+        command = await change.command(self._node.access) if callable(change.command) else change.command
         check_command(call, command)
         try:
             if asks_for_plan(call):

@@ -38,6 +38,8 @@ from node.failpoints import failpoint
 from node.features import needed_level
 from node.logs import tell_error
 from node.model import Done, Refused, RefusedError, State
+from node.parts import Part
+from node.peers.link import Handler, Taker
 from node.plan.host.troubles import Trouble
 from node.plan.leader.features import explain_needed_level, outdated_alarms
 from node.ports import MemberView, Offload, Unavailable
@@ -77,8 +79,6 @@ log = logging.getLogger("corral.consensus")
 class Consensus(LocalReplica):
     """This node's member of the Raft group, and the state it has applied."""
 
-    before_part: Callable[[], Awaitable[None]] = staticmethod(trio.lowlevel.checkpoint)
-    """Awaited once, with the state from the disk, before this node sends or answers anything in the group."""
     _resting: Raft | None = None
     """The core while it leads, has committed everything, and the driver waits for input."""
 
@@ -96,12 +96,13 @@ class Consensus(LocalReplica):
         snapshot_every: int = SNAPSHOT_EVERY,
         offload: Offload = trio.to_thread.run_sync,
         crash_loop: CrashLoopGuard | None = None,
+        supervisor: Supervisor | None = None,
+        on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None,
+        before_part: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
-        self._me = me
-        self._storage = storage
-        self._transport = transport
-        self._now_ms = now_ms
-        self._rng = rng
+        """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
+        self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
+        self._storage, self._transport, self._now_ms, self._rng = storage, transport, now_ms, rng
         self._timing = timing or Timing()
         self._limits = limits
         self._offload = offload
@@ -110,9 +111,14 @@ class Consensus(LocalReplica):
         self._inbox, self._steps_without_timer = Inbox(), 0
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
         self._calls: list[Callable[[Raft, float], None]] = []
-        self._machine = machine = StateMachine(self.crash_loop)
+        self._machine = machine = StateMachine(
+            self.crash_loop,
+            cut=lambda entries: self._group.state_check.cut(entries),
+            on_result=lambda proposal, result: self._proposals.note_applied(proposal, result),
+            on_progress=lambda: self._group.note_applied(),
+        )
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
-        self._proposals = Proposals(
+        self._proposals: Proposals = Proposals(
             me,
             transport,
             leader=self._context.leader,
@@ -126,21 +132,32 @@ class Consensus(LocalReplica):
         self._snapshots = Snapshots(
             self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
         )
-        self._group = group = Group(self._context, offload=offload, make_snapshot=self._snapshots.make)
-        machine.connect(
-            cut=group.state_check.cut, on_result=self._proposals.note_applied, on_progress=group.note_applied
-        )
-        self.handlers = {Kind.SUBMIT: self._proposals.answer, **group.handlers}
-        """What answers the other members, by kind of request."""
-        self.takers = {Kind.EXECUTE: self._proposals.execute}
+        self._group: Group = Group(self._context, offload=offload, make_snapshot=self._snapshots.make)
+        self.takers: Mapping[int, Taker] = {Kind.EXECUTE: self._proposals.execute}
         """As `handlers`, for requests that are answered later."""
-        self.quotas, self.supervisor = machine.quotas, Supervisor()
+        self.quotas, self.supervisor = machine.quotas, supervisor or Supervisor()
         self._group_listeners: list[Callable[[], None]] = []
         self._commit_on_disk, self._caught_up = Index(0), CaughtUp()
         self._keepalives = Keepalives(self._timing.heartbeat_interval)
         self._stale_since: int | None = None
         self._disk, self._core, self._clocks = DiskFailure(), CoreFailure(), Clocks()
-        self.on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None
+
+    @property
+    def handlers(self) -> Mapping[Kind, Handler]:
+        """What answers the other members, by kind of request."""
+        return {Kind.SUBMIT: self._proposals.answer, **self._group.handlers}
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "consensus",
+            self.run,
+            handlers=self.handlers,
+            alarms=lambda: self.alarms,
+            trouble=lambda: self.trouble,
+            is_base=True,
+            is_supervised=False,
+        )
 
     @property
     def alarms(self) -> tuple[str, ...]:
@@ -215,7 +232,7 @@ class Consensus(LocalReplica):
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Load the disk and drive the core until cancelled; start again after each failure of the disk or the core."""
         raft = await self._make_core()
-        await self.before_part()
+        await self._before_part()
         if self.crash_loop.bars():
             self._stay_read_only(raft)
         task_status.started()
@@ -423,12 +440,12 @@ class Consensus(LocalReplica):
             self._caught_up.note_heard(raft, sender, message)
             self._clocks.note(sender, message, now)
         except ProtocolError as error:
-            self.on_unreadable(sender, str(error))
+            self._on_unreadable(sender, str(error))
         except MemoryError:
             raise
         except Exception as error:
             self._core.note_message(sender, now)
-            self.on_unreadable(sender, f"a message that broke the core: {tell_error(error)}")
+            self._on_unreadable(sender, f"a message that broke the core: {tell_error(error)}")
             raise BrokenCoreError(f"the core failed at a message of node {sender[:8]}") from error
 
     def _run_timer(self, raft: Raft, now: float) -> None:

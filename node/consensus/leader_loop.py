@@ -15,6 +15,7 @@ from node.commands import Batch, SealCaKey, SingleCommand
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import RefusedError, State
+from node.parts import Part
 from node.plan.host.troubles import read_only_nodes, troubled_nodes
 from node.plan.leader.builder import Failure
 from node.plan.leader.features import plan_feature_level
@@ -87,6 +88,10 @@ class LeaderLoop:
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
+
+    @property
+    def part(self) -> Part:
+        return Part("leader loop", self.run, wakes_on=("any row", "gossip", "group"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Plan whenever this node leads, until cancelled."""

@@ -31,11 +31,17 @@ log = logging.getLogger("corral.consensus")
 class StateMachine:
     """The state after the entry at `index`, None until the first one or a snapshot."""
 
-    _cut: Callable[[Sequence[Entry]], Sequence[Entry]]
-    _on_result: Callable[[str, Result], None]
-    _on_progress: Callable[[], None]
-
-    def __init__(self, guard: CrashLoopGuard) -> None:
+    def __init__(
+        self,
+        guard: CrashLoopGuard,
+        *,
+        cut: Callable[[Sequence[Entry]], Sequence[Entry]],
+        on_result: Callable[[str, Result], None],
+        on_progress: Callable[[], None],
+    ) -> None:
+        """`cut` shortens a piece, so that the state can be seen at a certain index.  `on_result` gets the id of each
+        proposal and its result."""
+        self._cut, self._on_result, self._on_progress = cut, on_result, on_progress
         self._guard = guard
         self.state: State | None = None
         self.index = Index(0)
@@ -51,20 +57,6 @@ class StateMachine:
         self._last_at = 0
         self.quotas = QuotaWatch()
         self.listen(self.quotas.note)
-
-    def connect(
-        self,
-        *,
-        cut: Callable[[Sequence[Entry]], Sequence[Entry]],
-        on_result: Callable[[str, Result], None],
-        on_progress: Callable[[], None],
-    ) -> None:
-        """Name the parts that take part in each step, before the first one.
-
-        `cut` shortens a piece, so that the state can be seen at a certain index.  `on_result` gets the id of each
-        proposal and its result.
-        """
-        self._cut, self._on_result, self._on_progress = cut, on_result, on_progress
 
     def listen(self, listener: Applied) -> None:
         """Call `listener` with each new state, in order; it must not block."""

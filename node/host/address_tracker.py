@@ -29,7 +29,7 @@ class AddressTracker:
     consensus: Consensus
     find_address: Callable[[Identity], str | None]
     """Returns the address this host has now; None while that is unclear."""
-    on_address: Callable[[Identity], None] = lambda identity: None
+    on_address: Callable[[], None] = lambda: None
     """Called after this host's address has changed."""
 
     async def track_own(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -50,7 +50,7 @@ class AddressTracker:
             # The others are told in any case: they must not look for this host at its old address.
             log.error("this host's new address could not be saved: %s", error)
             self.identity.set_unsaved(address=address)
-        self.on_address(self.identity.current)
+        self.on_address()
 
     async def track_others(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Save the addresses of the hosts that are alive, until cancelled."""

@@ -16,6 +16,7 @@ from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.logs import tell_error
 from node.model import Host, RefusedError, State, host_of_node
+from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids
 from node.plan.host.agent_steps import (
     STOP_TIMEOUT,
@@ -72,7 +73,7 @@ log = logging.getLogger("corral.agent")
 
 
 class Agent:
-    """The agent's loop; it starts no container before `ready` is set, since there is no network yet."""
+    """The agent's loop; it starts no container before `ready` is set, if there is one, since the network is missing."""
 
     def __init__(
         self,
@@ -80,7 +81,7 @@ class Agent:
         consensus: Consensus,
         engine: Engine,
         *,
-        ready: trio.Event,
+        ready: trio.Event | None = None,
         now_ms: Callable[[], int],
         seal_private: bytes = b"",
         host_search: Callable[[], tuple[str, ...]] = tuple,
@@ -110,6 +111,10 @@ class Agent:
         self._trouble: str | None = None
         """Why the engine cannot be used; logged once."""
         self._listing_since: float | None = None
+
+    @property
+    def part(self) -> Part:
+        return Part("agent", self.run, wakes_on=("own containers",), wake=self.wakeup.set)
 
     @property
     def lists_for(self) -> float:
@@ -166,8 +171,9 @@ class Agent:
         self.wakeup.set()
 
     async def _wake_when_ready(self) -> None:
-        await self._ready.wait()
-        self.wakeup.set()
+        if self._ready is not None:
+            await self._ready.wait()
+            self.wakeup.set()
 
     async def remove_all(self) -> None:
         """Stop and remove all containers of the cluster on this host; EngineError names those that remain."""
@@ -219,7 +225,7 @@ class Agent:
         self.bridge_addresses = {one.uuid: one.address for one in have if one.address is not None}
         is_current = self._consensus.is_current
         knows_enough = self._knows_enough(state)
-        may_run = self._ready.is_set() and knows_enough
+        may_run = (self._ready is None or self._ready.is_set()) and knows_enough
         plan = await in_slices(
             host_steps(
                 state,

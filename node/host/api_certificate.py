@@ -16,8 +16,9 @@ import trio
 
 from node.joining.admission import Renewal
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS
+from node.parts import Part
 from node.peers.link import LinkDownError, RequestFailedError
-from node.ports import Unavailable
+from node.ports import Offload, Unavailable
 from node.store.files import write_private
 from node.tasks.wakeup import Wakeup
 from protocol.errors import ProtocolError
@@ -127,8 +128,13 @@ class SignedByCluster:
     ask: Callable[[Renewal], Awaitable[bytes]]
     """Has the leader sign a certificate."""
     now: Callable[[], float]
+    offload: Offload = trio.to_thread.run_sync
     shown: Shown = field(default_factory=Shown)
     wakeup: Wakeup = field(default_factory=Wakeup)
+
+    @property
+    def part(self) -> Part:
+        return Part("API certificate", self.run, wakes_on=("hosts",), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Use the certificate of the last run, and renew it when necessary, until cancelled."""
@@ -171,7 +177,7 @@ class SignedByCluster:
         certificate = certificate_from_der(await self.ask(Renewal(new_csr(self.node, key), for_api=True)))
         verify_issued_by(certificate, certificate_from_pem(self.ca_pem.encode()), utc(self.now()))
         verify_key(certificate, key)
-        await trio.to_thread.run_sync(write_private, self.file, key_to_pem(key) + certificate_to_pem(certificate))
+        await self.offload(write_private, self.file, key_to_pem(key) + certificate_to_pem(certificate))
         level = logging.DEBUG if self.shown.certificate is None else logging.INFO
         self._show(certificate)
         log.log(level, "the API has a new certificate, for %s", ", ".join(names_of(certificate)[1:]))
@@ -208,15 +214,18 @@ class OwnFiles:
     now: Callable[[], float]
     look_every: float = LOOK_EVERY
     shown: Shown = field(default_factory=Shown)
-    wakeup: Wakeup = field(default_factory=Wakeup)
     _seen: tuple[object, ...] = ()
+
+    @property
+    def part(self) -> Part:
+        return Part("API certificate", self.run)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Use the files now, and again after each change."""
         await self._look()
         task_status.started()
         while True:
-            await self.wakeup.wait(at_most=self.look_every)
+            await trio.sleep(self.look_every)
             await self._look()
 
     async def _look(self) -> None:

@@ -19,6 +19,7 @@ from node.commands import ClaimHost
 from node.consensus.driver import Consensus
 from node.host.local_identity import LocalIdentity
 from node.model import Host, RefusedError, host_of_node
+from node.parts import Part
 from node.peers.link import PeerCaller
 from node.plan.host.claims import CLAIMS_SINCE, explain_copy, judge_replies, remember
 from node.plan.host.troubles import Trouble
@@ -115,6 +116,18 @@ class Claims:
     _is_settled: bool = False
     _copy: tuple[str, float] | None = None
     """The address of a copy of this host, and when it last tried to start."""
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "claim",
+            self.run,
+            wakes_on=("hosts",),
+            wake=self.wakeup.set,
+            handlers={Kind.CLAIM: self.answer},
+            alarms=lambda: self.alarms,
+            trouble=lambda: self.trouble,
+        )
 
     @property
     def findings(self) -> tuple[Finding, ...]:

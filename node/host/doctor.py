@@ -17,6 +17,7 @@ from node.joining.preflight import ProbeTarget, ask_docker, check_certificate, m
 from node.joining.probes import ProbeService
 from node.logs import tell_error
 from node.model import Host, host_of_node
+from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.engine_health import explain_engine, hosts_without_engine
 from node.plan.host.troubles import troubled_hosts
@@ -72,6 +73,10 @@ class Doctor:
     """Asks this host's DNS server a question, as a container does."""
     part_alarms: Callable[[], Sequence[str]] = tuple
     """Returns the failing parts of this daemon."""
+
+    @property
+    def part(self) -> Part:
+        return Part("doctor", handlers={Kind.PROBE: self.answer_probe})
 
     async def examine(self) -> tuple[Finding, ...]:
         """Return all findings, first those about this host."""

@@ -15,6 +15,7 @@ from node.commands import ReportHost
 from node.consensus.driver import Consensus
 from node.host.agent import Agent
 from node.model import SILENT_ENGINE, EngineTrouble, RefusedError, host_of_node
+from node.parts import Part
 from node.plan.engine_health import WORDS
 from node.ports import Engine, EngineError, Unavailable
 from protocol.ids import NodeId
@@ -58,6 +59,10 @@ class EngineHealth:
     """Whether Docker's firewall rules are gone."""
     trouble: EngineTrouble = ""
     _rules_due: float = field(default=0.0)
+
+    @property
+    def part(self) -> Part:
+        return Part("engine health", self.run)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Ask until cancelled."""

@@ -16,6 +16,7 @@ import trio
 from node.commands import ReportHealth
 from node.consensus.driver import Consensus
 from node.model import HealthCheck, RefusedError
+from node.parts import Part
 from node.plan.host.health_checks import FIRST_WAIT, CheckTarget, Schedule
 from node.ports import Unavailable
 from node.state.rules.health_checks import judge_status, read_request_line
@@ -95,6 +96,12 @@ class HealthChecks:
     wakeup: Wakeup = field(default_factory=Wakeup)
     _changed: Wakeup = field(default_factory=Wakeup)
     _running: int = 0
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "health checks", self.run, wakes_on=("containers", "services", "stacks", "hosts"), wake=self.wakeup.set
+        )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check until cancelled."""

@@ -13,6 +13,7 @@ from node.consensus.driver import Consensus
 from node.host.local_identity import LocalIdentity
 from node.host.machine import Hardware, Machine
 from node.model import Host, HostFacts, RefusedError, host_of_node
+from node.parts import Part
 from node.ports import Engine, EngineError, EngineVersion, Unavailable
 from node.store.identity import Identity
 from node.tasks.wakeup import Wakeup
@@ -37,9 +38,13 @@ class HostReporter:
     wakeup: Wakeup = field(default_factory=Wakeup)
     is_reported: trio.Event = field(default_factory=trio.Event)
     """Set after the first report: then the cluster counts this host as active."""
-    is_leaving: bool = False
+    is_leaving: Callable[[], bool] = lambda: False
     """Whether this host has asked to be removed: then its removal is not logged as an error."""
     _is_removed: bool = False
+
+    @property
+    def part(self) -> Part:
+        return Part("host facts", self.run, wakes_on=("hosts", "own address", "overlay"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Report until cancelled."""
@@ -82,7 +87,7 @@ class HostReporter:
         if self._is_removed:
             return
         self._is_removed = True
-        if self.is_leaving:
+        if self.is_leaving():
             log.info("the cluster has removed this host, as it asked")
         else:
             log.error("this host was removed from the cluster: `node leave --force` removes what is left of it here")

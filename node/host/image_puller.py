@@ -13,6 +13,7 @@ from node.commands import AnyCommand, ReportPull
 from node.host.agent import carry_out
 from node.logs import name_error
 from node.model import Done, PullTask, RefusedError, State, host_of_node
+from node.parts import Part
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import find_login
 from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG, pulls_of_host
@@ -52,6 +53,10 @@ class ImagePuller:
         self._busy: set[int] = set()
         self._limit = trio.CapacityLimiter(AT_ONCE)
         self.wakeup = Wakeup()
+
+    @property
+    def part(self) -> Part:
+        return Part("image puller", self.run, wakes_on=("pull_tasks",), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Pull the images that the state wants on this host, until cancelled."""

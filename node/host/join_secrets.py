@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 import trio
 
 from node.model import JoinToken, State
+from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.secret_keys import hosts_to_ask
 from node.ports import AsksPeers
@@ -37,6 +38,10 @@ class JoinSecrets:
         self._link = link
         self._known: dict[bytes, str] = {}
         """By the hash that the state has."""
+
+    @property
+    def part(self) -> Part:
+        return Part("join secrets", handlers={Kind.JOIN_SECRET: self.answer})
 
     def latest(self, token: JoinToken) -> str | None:
         """Return the secret of a token, None if it is not known here."""

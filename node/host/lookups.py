@@ -20,6 +20,7 @@ from dns.zone import NAMESERVER_ADDRESS
 from node.host.resolvers import parse_resolv_conf
 from node.logs import tell_error
 from node.model import Container, host_of_node
+from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.lookup import (
     Lookup,
@@ -61,6 +62,10 @@ class Lookups:
     """Returns the resolvers of this host."""
     stand_in: str | None = None
     """Where the DNS server listens if containers are only in memory, and have no network with its address."""
+
+    @property
+    def part(self) -> Part:
+        return Part("lookups", handlers={Kind.LOOKUP: self.answer})
 
     async def ask(self, container: Container, query: bytes) -> Lookup:
         """Send `query` as a container does; raise LookupFailed if its host cannot."""

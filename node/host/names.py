@@ -18,6 +18,7 @@ from dns.zone import NAMESERVER_ADDRESS, Zone, is_prefix
 from node.consensus.driver import Consensus
 from node.host.resolvers import HostResolvers
 from node.model import host_of_node
+from node.parts import Part
 from node.plan.host.names import NameRenderer, bridge_clients
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 from node.tasks.wakeup import Wakeup
@@ -104,7 +105,7 @@ class Names:
     dead: Callable[[], frozenset[NodeId]]
     options: ServerOptions
     now_ms: Callable[[], int]
-    wakeup: Wakeup
+    wakeup: Wakeup = field(default_factory=Wakeup)
     also_allow: tuple[str, ...] = ()
     """Networks that may send queries, besides this host's containers."""
     find_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
@@ -126,6 +127,17 @@ class Names:
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
     _ended: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "names",
+            self.run,
+            wakes_on=("containers", "services", "stacks", "hosts", "gossip"),
+            wake=self.wakeup.set,
+            alarms=lambda: self.alarms,
+            trouble=lambda: self.trouble,
+        )
 
     @property
     def alarms(self) -> tuple[str, ...]:

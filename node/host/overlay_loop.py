@@ -13,6 +13,7 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.model import Host, host_of_node
+from node.parts import Part
 from node.plan.host.overlay_model import OverlayReport, gateway_of
 from node.plan.host.peers import render_overlay
 from node.ports import Engine, EngineError, NetworkSpec
@@ -38,21 +39,30 @@ class OverlayLoop:
     """The overlay's loop; `ready` is set once containers can be attached."""
 
     me: NodeId
-    address: str
+    address: Callable[[], str]
+    """Returns the address that this host has now."""
     private_key: bytes
     consensus: Consensus
     engine: Engine
     overlay: "Overlay"
-    wakeup: Wakeup
-    ready: trio.Event
     on_news: Callable[[], None] = lambda: None
     """Called when the kind of tunnel or the MTU has changed."""
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    ready: trio.Event = field(default_factory=trio.Event)
     report: OverlayReport | None = None
     trouble: str | None = None
     """Why the overlay is incomplete, for `node status` and `node doctor`."""
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
     _ended: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def part(self) -> Part:
+        return Part("overlay", self.run, wakes_on=("hosts", "own address"), wake=self.wakeup.set)
+
+    def facts(self) -> tuple[str, int]:
+        """Return the kind of tunnel and its MTU; empty and 0 while there is none."""
+        return (self.report.kind or "", self.report.mtu or 0) if self.report else ("", 0)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Apply the plan until cancelled, or until `remove` is called."""
@@ -132,15 +142,14 @@ class OverlayLoop:
         host = host_of_node(state, self.me)
         if host is None or not host.subnet:
             return
-        config = render_overlay(state, host, self.private_key, self.address)
+        config = render_overlay(state, host, self.private_key, self.address())
         report = await self.overlay.apply(config)
         if report.mtu is not None:
             # Docker creates the bridge, with the tunnel's MTU; then the rest of the plan can follow.
             await self.engine.ensure_network(_network_of(host, report.mtu))
             report = await self.overlay.apply(config) if report.failures else report
-        is_news = self.report is None or (self.report.kind, self.report.mtu) != (report.kind, report.mtu)
-        self.report = report
-        if is_news:
+        before, self.report = self.facts(), report
+        if self.facts() != before:
             self.on_news()
         if report.failures:
             raise RuntimeError("; ".join(report.failures))

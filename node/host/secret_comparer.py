@@ -14,6 +14,7 @@ import trio
 
 from node.host.join_secrets import MAX_ASKED, REPLY_TIMEOUT
 from node.model import SealedSecret, Secret, State, host_of_node
+from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.secret_keys import hosts_to_ask
 from node.ports import AsksPeers
@@ -41,6 +42,10 @@ class SecretComparer:
         self._seal_private = seal_private
         self._state = state
         self._link = link
+
+    @property
+    def part(self) -> Part:
+        return Part("secret comparer", handlers={Kind.COMPARE_SECRET: self.answer})
 
     async def has_value(self, row: Secret, value: bytes) -> bool | None:
         """Return whether the secret has this value, None if no host can tell now."""

@@ -23,6 +23,7 @@ from node.model import (
     Secret,
     State,
 )
+from node.parts import Part
 from node.plan.host.secret_keys import AnyDuty, MakeKey, Reseal, ShareKey, secrets_steps
 from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
@@ -63,6 +64,12 @@ class KeyDistributor:
         self._since: dict[tuple[type[AnyDuty], int], float] = {}
         """When each duty was first seen, by type and environment."""
         self.wakeup = Wakeup()
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "secret keys", self.run, wakes_on=("environments", "hosts", "environment_keys"), wake=self.wakeup.set
+        )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Distribute keys until cancelled."""

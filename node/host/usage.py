@@ -11,6 +11,7 @@ import trio
 
 from node.host.machine import Machine
 from node.model import Host
+from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.machine import SeenUsage, Usage, decode_usage, encode_usage
 from node.ports import AsksPeers
@@ -43,6 +44,10 @@ class Usages:
     now_ms: Callable[[], int]
     _asked: dict[int, _Asked] = field(default_factory=dict)
     _under_way: dict[int, trio.Event] = field(default_factory=dict)
+
+    @property
+    def part(self) -> Part:
+        return Part("usage", handlers={Kind.USAGE: self.answer})
 
     def latest(self, host_id: int) -> SeenUsage | None:
         """Return the latest load of a host, or None."""

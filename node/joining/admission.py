@@ -5,9 +5,9 @@ sealed to each voter, and is opened only for the moment of signing.
 """
 
 import logging
-import secrets
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from random import Random, SystemRandom
 
 import msgspec
 import trio
@@ -19,6 +19,7 @@ from node.joining.preflight import PairReport, ProbeTarget, probe_pair, target_o
 from node.joining.probes import ProbeService
 from node.logs import tell_error
 from node.model import AuditEntry, HostFacts, RefusedError, State, host_of_node
+from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.api_names import api_names
 from node.plan.facts import cluster_facts, join_entry
@@ -92,13 +93,13 @@ def encode_renewal(renewal: Renewal) -> bytes:
     return msgspec.msgpack.encode(renewal)
 
 
-def seal_ca_key(ca_key_pem: bytes, seal_key: bytes) -> bytes:
+def seal_ca_key(ca_key_pem: bytes, seal_key: bytes, rng: Random) -> bytes:
     """Seal the CA key: only the holder of the private half of `seal_key` can open it."""
     return seal_to(
         seal_key,
         ca_key_pem,
-        ephemeral_private=new_private_key(secrets.token_bytes(32)),
-        nonce=secrets.token_bytes(NONCE_BYTES),
+        ephemeral_private=new_private_key(rng.randbytes(32)),
+        nonce=rng.randbytes(NONCE_BYTES),
         context=CA_CONTEXT,
     )
 
@@ -118,6 +119,19 @@ class Admission:
     audit: Callable[[AuditEntry], None] = lambda entry: None
     """Called with an audit entry for each host that joined, and for each refused token."""
     probe: Callable[[str, ProbeTarget, bytes], Awaitable[PairReport]] = probe_pair
+    rng: Random = field(default_factory=SystemRandom)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "admission",
+            handlers={
+                Kind.PREFLIGHT: self.answer_preflight,
+                Kind.JOIN: self.answer_join,
+                Kind.ADMIT: self.answer_admit,
+                Kind.RENEW: self.answer_renew,
+            },
+        )
 
     def join_info(self) -> bytes:
         """Return the body of GET /v1/join, which needs no token."""
@@ -211,7 +225,7 @@ class Admission:
         if not plan.give:
             return ()
         key = self._ca_key_pem(state)
-        return tuple(SealCaKey(node=host.node, sealed=seal_ca_key(key, host.seal_key)) for host in plan.give)
+        return tuple(SealCaKey(node=host.node, sealed=seal_ca_key(key, host.seal_key, self.rng)) for host in plan.give)
 
     async def _admit(self, request: JoinRequest) -> JoinReply | JoinRefused:
         state = self.consensus.state

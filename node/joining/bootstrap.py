@@ -112,7 +112,7 @@ def bootstrap_cluster(
     commands = (
         _init_cluster(cluster_id, certificate_to_der(ca), settings),
         _admit_first_host(identity, settings),
-        SealCaKey(node=node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private))),
+        SealCaKey(node=node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private), rng)),
         *_first_token(token, public_of(identity.seal_private), rng),
         CreateApiKey(
             uuid=str(uuid.uuid4()),

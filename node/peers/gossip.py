@@ -59,35 +59,31 @@ class Gossip:
         rng: Random,
         timing: SwimTiming | None = None,
         invalid_inputs: InvalidInputLog | None = None,
+        is_host: Callable[[NodeId], bool] = lambda node: True,
+        watched: Watched = dict,
+        labels: Callable[[float], dict[str, str]] = lambda now: {},
     ) -> None:
+        """`is_host` is asked about nodes that the core does not know yet; `watched` returns when Raft last heard the
+        members that it hears all the time; `labels` returns this node's, and is called at least once for each probe."""
         self._me = me
         self._invalid_inputs = invalid_inputs or InvalidInputLog()
         self._keyring = keyring
         self._rng = rng
         self._timing = timing or SwimTiming()
-        self._is_host: Callable[[NodeId], bool] = lambda node: True
-        self.watched: Watched = dict
-        """Returns when Raft last heard the members that it hears all the time."""
+        self._is_host, self._watched, self._labels = is_host, watched, labels
         self._swim = self._make_core(meta, incarnation)
         self._listeners: list[Callable[[Event], None]] = []
         self._waiting = trio.CancelScope()
         """Cancelling it makes the driver take the core's output."""
         self._views: dict[NodeId, MemberView] | None = None
         self._probe_keys = probe_keys
-        self.labels: Callable[[float], dict[str, str]] = lambda now: {}
-        """Returns this node's labels; called at least once for each probe."""
 
     def _make_core(self, meta: Meta, incarnation: Incarnation) -> Swim:
         now = trio.current_time()
         swim = Swim(self._me, meta, timing=self._timing, rng=self._rng, now=now, incarnation=incarnation)
         swim.know_hosts(self._is_host)
-        swim.know_watched(lambda: self.watched())
+        swim.know_watched(self._watched)
         return swim
-
-    def know_hosts(self, is_host: Callable[[NodeId], bool]) -> None:
-        """Have the core ask `is_host` about nodes that it does not know yet."""
-        self._is_host = is_host
-        self._swim.know_hosts(is_host)
 
     @property
     def members(self) -> Mapping[NodeId, MemberView]:
@@ -166,7 +162,7 @@ class Gossip:
             self._swim.join(seeds, trio.current_time())
 
     def _update_labels(self, now: float) -> None:
-        meta, labels = self._swim.members[self._me].meta, self.labels(now)
+        meta, labels = self._swim.members[self._me].meta, self._labels(now)
         if meta.labels != labels:
             self._swim.update_meta(msgspec.structs.replace(meta, labels=labels), now)
             self._views = None

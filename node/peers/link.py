@@ -9,11 +9,10 @@ import logging
 import socket
 import ssl
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
-from types import MappingProxyType
 
 import trio
 
@@ -111,6 +110,26 @@ Resolve = Callable[[NodeId], tuple[str, int] | None]
 """Returns the current address of a node's peer port, if known."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LinkHooks:
+    """What the link asks of its node, and tells it."""
+
+    resolve: Resolve
+    may_speak: Callable[[NodeId], bool]
+    is_host: Callable[[NodeId], bool]
+    handler_of: Callable[[int], Handler | None]
+    """Returns who answers a kind of frame."""
+    taker_of: Callable[[int], Taker | None] = lambda kind: None
+    streamer: Streamer | None = None
+    on_message: Callable[[NodeId, bytes], None] = lambda node, payload: None
+    on_lost: Callable[[NodeId], None] = lambda node: None
+    environment_of: Callable[[NodeId], str | None] = lambda node: None
+    """Returns the environment of a host as certificates contain it."""
+    feature_level: Callable[[], int] = lambda: 1
+    is_leaving: Callable[[], bool] = lambda: False
+    """Whether this node leaves on request: then refusals by peers are not logged as errors."""
+
+
 @dataclass(slots=True, eq=False)
 class _Peer:
     """This side of the connection to one peer."""
@@ -130,12 +149,12 @@ class _Peer:
 class Link:
     """Serves the peer port, and keeps a connection to each peer that this node sends to."""
 
-    def __init__(self, credentials: TlsContexts, invalid_inputs: InvalidInputLog | None = None) -> None:
+    def __init__(
+        self, credentials: TlsContexts, hooks: LinkHooks, invalid_inputs: InvalidInputLog | None = None
+    ) -> None:
         self._credentials = credentials
         self._invalid_inputs = invalid_inputs or InvalidInputLog()
-        self._handlers: dict[int, Handler] = {}
-        self._takers: dict[int, Taker] = {}
-        self._streamer: Streamer | None = None
+        self._hooks = hooks
         self._peers: dict[NodeId, _Peer] = {}
         self._nursery: trio.Nursery | None = None
         self._connections = 0
@@ -146,34 +165,6 @@ class Link:
         self._refused: set[NodeId] = set()
         self.refused_by: set[NodeId] = set()
         """Peers that refuse this node because they do not know it as a member."""
-        self.is_leaving = False
-        """Whether this node leaves on request: then refusals by peers are not logged as errors."""
-
-    def connect(
-        self,
-        *,
-        resolve: Resolve,
-        may_speak: Callable[[NodeId], bool],
-        is_host: Callable[[NodeId], bool],
-        on_message: Callable[[NodeId, bytes], None],
-        on_lost: Callable[[NodeId], None],
-        handlers: Mapping[Kind, Handler],
-        environment_of: Callable[[NodeId], str | None] = lambda node: None,
-        feature_level: Callable[[], int] = lambda: 1,
-        takers: Mapping[Kind, Taker] = MappingProxyType({}),
-        streamer: Streamer | None = None,
-    ) -> None:
-        """Set the callbacks and handlers; call once, before `run`."""
-        self._resolve = resolve
-        self._may_speak = may_speak
-        self._is_host = is_host
-        self._environment_of = environment_of
-        self._feature_level = feature_level
-        self._on_message = on_message
-        self._on_lost = on_lost
-        self._handlers = {int(kind): handler for kind, handler in handlers.items()}
-        self._takers = {int(kind): taker for kind, taker in takers.items()}
-        self._streamer = streamer
 
     async def run(
         self, listeners: list[trio.SocketListener], *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -192,7 +183,7 @@ class Link:
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         """Send a request and return the reply; LinkDownError if none comes, RequestFailedError if the peer refuses."""
-        if (level := SINCE.get(kind, 1)) > self._feature_level():
+        if (level := SINCE.get(kind, 1)) > self._hooks.feature_level():
             raise RequestFailedError(
                 f"this needs feature level {level} on all hosts: upgrade those of earlier releases"
             )
@@ -256,7 +247,7 @@ class Link:
         """
         if peer := self._peers.get(node):
             peer.kick.set()
-            if peer.connected and self._resolve(node) not in (None, peer.where):
+            if peer.connected and self._hooks.resolve(node) not in (None, peer.where):
                 peer.conversation.cancel()
 
     def drop(self, node: NodeId, why: str) -> None:
@@ -267,10 +258,10 @@ class Link:
 
     def drop_removed(self) -> None:
         """Close all connections with nodes that are no longer members."""
-        for node in [node for node in self._peers if not self._may_speak(node)]:
+        for node in [node for node in self._peers if not self._hooks.may_speak(node)]:
             self._peers.pop(node).scope.cancel()
         for node, scopes in self._incoming.items():
-            if not self._may_speak(node):
+            if not self._hooks.may_speak(node):
                 for scope in scopes:
                     scope.cancel()
 
@@ -289,14 +280,14 @@ class Link:
             while True:
                 since = inf
                 try:
-                    peer.where = self._resolve(peer.node)
+                    peer.where = self._hooks.resolve(peer.node)
                     if (channel := await self._connect(peer.node)) is not None:
                         since = trio.current_time()
                         await self._converse(peer, channel)
                 except* Exception:
                     log.exception("the connection to node %s failed and is made again", peer.node[:8])
                 if since < inf:
-                    self._on_lost(peer.node)
+                    self._hooks.on_lost(peer.node)
                 if trio.current_time() >= since + LAST_BACKOFF:  # A peer that refuses this node hangs up at once.
                     backoff = FIRST_BACKOFF
                 _drain(peer)
@@ -306,7 +297,7 @@ class Link:
                 backoff = min(backoff * 2, LAST_BACKOFF)
 
     async def _connect(self, node: NodeId) -> Channel | None:
-        where = self._resolve(node)
+        where = self._hooks.resolve(node)
         return None if where is None else await self._connect_to(node, where)
 
     async def _connect_to(self, node: NodeId, where: tuple[str, int]) -> Channel | None:
@@ -351,7 +342,7 @@ class Link:
             self.refused_by.discard(peer.node)  # It had not heard of us yet, and has now.
         elif peer.node not in self.refused_by:
             self.refused_by.add(peer.node)
-            if self.is_leaving:
+            if self._hooks.is_leaving():
                 log.info("node %s closed the connection: this node is leaving", peer.node[:8])
             else:
                 log.error("node %s refuses us: %s", peer.node[:8], frame.payload[:200].decode("utf-8", "replace"))
@@ -419,20 +410,20 @@ class Link:
             scopes.add(scope)
             try:
                 opening = await self._read_requests(caller, channel, FrameReader())
-                if opening is not None and self._streamer is not None:
-                    await self._streamer(caller, opening.payload, channel)
+                if opening is not None and self._hooks.streamer is not None:
+                    await self._hooks.streamer(caller, opening.payload, channel)
             finally:
                 scopes.discard(scope)
                 if not scopes:
                     self._incoming.pop(caller.node, None)
                 if opening is None:  # The end of a stream does not mean that its node is lost.
-                    self._on_lost(caller.node)
+                    self._hooks.on_lost(caller.node)
 
     def _why_refused(self, caller: PeerCaller, node: NodeId) -> bytes | None:
         """Return the reply to a node whose messages are refused, or None if they are accepted."""
-        if not self._may_speak(node):
+        if not self._hooks.may_speak(node):
             return REFUSAL
-        known = self._environment_of(node)
+        known = self._hooks.environment_of(node)
         is_elsewhere = None not in (known, caller.environment_id) and known != caller.environment_id
         return ELSEWHERE if is_elsewhere else None
 
@@ -460,14 +451,14 @@ class Link:
                         self._note_unknown(caller, frame)
                         continue
                     if frame.kind == Kind.RAFT and caller.node is not None:
-                        self._on_message(caller.node, frame.payload)
+                        self._hooks.on_message(caller.node, frame.payload)
                         continue
-                    if frame.kind == Kind.STREAM and caller.node is not None and self._is_host(caller.node):
+                    if frame.kind == Kind.STREAM and caller.node is not None and self._hooks.is_host(caller.node):
                         nursery.cancel_scope.cancel()
                         return frame
                     if not outbox.has_room:
                         await outbox.wait_for_room()  # Read no more requests while the peer does not read its replies.
-                    if caller.node is not None and (taker := self._takers.get(frame.kind)) is not None:
+                    if caller.node is not None and (taker := self._hooks.taker_of(frame.kind)) is not None:
                         if deferred.count >= DEFERRED_AT_ONCE:
                             await deferred.wait_for_place()
                         self._take(taker, caller, frame, outbox, deferred)
@@ -489,7 +480,7 @@ class Link:
 
         deferred.count += 1
         try:
-            if not self._is_host(caller.node or NodeId("")):
+            if not self._hooks.is_host(caller.node or NodeId("")):
                 raise ProtocolError(UNKNOWN_ASKER)
             taker(caller, frame.payload, reply)
         except ProtocolError as error:
@@ -505,11 +496,11 @@ class Link:
             limit.release()
 
     async def _reply_to(self, caller: PeerCaller, frame: Frame) -> tuple[Kind, bytes]:
-        handler = self._handlers.get(frame.kind)
+        handler = self._hooks.handler_of(frame.kind)
         if handler is None or (caller.node is None and frame.kind not in OPEN_TO_STRANGERS):
             self._note_unknown(caller, frame)
             return Kind.FAILED, f"requests of kind {frame.kind} are not known here".encode()
-        if caller.node is not None and not self._is_host(caller.node):
+        if caller.node is not None and not self._hooks.is_host(caller.node):
             return Kind.FAILED, UNKNOWN_ASKER.encode()
         try:
             return Kind.REPLY, await handler(caller, frame.payload)

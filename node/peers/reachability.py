@@ -7,7 +7,7 @@ are.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import trio
 
@@ -23,8 +23,10 @@ log = logging.getLogger("corral.reach")
 class HostReachability:
     """Remembers which dead members are unreachable as hosts, too."""
 
-    def __init__(self, resolve: Callable[[NodeId], tuple[str, int] | None]) -> None:
-        self._resolve = resolve
+    def __init__(
+        self, resolve: Callable[[NodeId], tuple[str, int] | None], answers: Callable[[str, int], Awaitable[bool]]
+    ) -> None:
+        self._resolve, self._answers = resolve, answers
         self._lost: set[NodeId] = set()
 
     async def unreachable(self, dead: frozenset[NodeId]) -> frozenset[NodeId]:
@@ -37,7 +39,7 @@ class HostReachability:
 
     async def _ask(self, node: NodeId) -> None:
         where = self._resolve(node)
-        if where is None or not await answers(*where):
+        if where is None or not await self._answers(*where):
             log.info("host of node %s is unreachable: DNS leaves out its containers", node[:8])
             self._lost.add(node)
 

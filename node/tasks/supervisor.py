@@ -9,7 +9,6 @@ import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from math import inf
-from typing import Literal
 
 import trio
 
@@ -19,35 +18,6 @@ from node.logs import name_error
 from node.store.errors import CorruptStoreError, NewerStateError, StoreFailedError
 from node.store.files import CorruptFileError
 from node.store.identity import FolderInUseError
-
-PartName = Literal[
-    "leader loop",
-    "overlay",
-    "agent",
-    "engine health",
-    "health checks",
-    "image puller",
-    "names",
-    "host facts",
-    "host certificate",
-    "known hosts",
-    "host address",
-    "audit writer",
-    "secret keys",
-    "API certificate",
-    "feed",
-    "API",
-    "state check",
-    "quotas",
-    "snapshots",
-    "snapshot loading",
-    "keepalive",
-    "timer",
-    "gossip",
-    "probes",
-    "claim",
-]
-"""All supervised parts; tests/node/test_parts.py lets each of them fail."""
 
 FIRST_WAIT, LAST_WAIT = 1.0, 60.0
 """Seconds before a part restarts: after its first failure, and at most."""
@@ -99,7 +69,7 @@ class Trouble:
 class Supervisor:
     """The parts of one daemon and their failures."""
 
-    _troubles: dict[PartName, Trouble] = field(default_factory=dict)
+    _troubles: dict[str, Trouble] = field(default_factory=dict)
 
     @property
     def alarms(self) -> tuple[str, ...]:
@@ -110,7 +80,7 @@ class Supervisor:
 
     async def run(
         self,
-        name: PartName,
+        name: str,
         part: Callable[..., Awaitable[None]],
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
@@ -138,7 +108,7 @@ class _Start:
             self.status.started()
 
 
-async def _attempt(name: PartName, part: Callable[..., Awaitable[None]], start: _Start) -> Exception | None:
+async def _attempt(name: str, part: Callable[..., Awaitable[None]], start: _Start) -> Exception | None:
     """Run a part and return its error; a cancellation passes through."""
     try:
         await part(task_status=start)

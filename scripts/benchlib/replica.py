@@ -19,10 +19,11 @@ import trio
 import node.assembly  # noqa: F401  Its memory counts.
 from node.consensus.driver import Consensus
 from node.peers.credentials import TlsContexts
-from node.peers.link import Link
+from node.peers.link import Link, LinkHooks
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
 from protocol.ids import Index, NodeId
+from protocol.messages import Kind
 from protocol.raft.messages import make_config
 from protocol.raft.vocabulary import Snapshot
 
@@ -83,9 +84,18 @@ async def timed_offload(function: Callable[..., Any], *args: Any) -> Any:
 async def serve(place: Place, steps: Steps) -> None:
     folder = Path(place.folder)
     folder.mkdir(parents=True, exist_ok=True)
-    link = Link(TlsContexts(key_and_certificate=folder / "node.pem", ca_pem=place.ca_pem))
+    hooks = LinkHooks(
+        resolve=lambda peer: (ADDRESS, place.peers[peer]) if peer in place.peers else None,
+        may_speak=lambda peer: consensus.may_speak(peer),
+        is_host=lambda peer: consensus.is_host(peer),
+        on_message=lambda peer, payload: consensus.deliver(peer, payload),
+        on_lost=lambda peer: consensus.peer_lost(peer),
+        handler_of=lambda kind: consensus.handlers.get(Kind(kind)),
+        taker_of=lambda kind: consensus.takers.get(kind),
+    )
+    link = Link(TlsContexts(key_and_certificate=folder / "node.pem", ca_pem=place.ca_pem), hooks)
     store = TimedStore(LogStore(folder / "state.db"))
-    consensus = Consensus(
+    consensus: Consensus = Consensus(
         place.me,
         store,
         link,
@@ -93,15 +103,6 @@ async def serve(place: Place, steps: Steps) -> None:
         now_ms=lambda: int(time.time() * 1000),
         rng=Random(place.me),
         offload=timed_offload,
-    )
-    link.connect(
-        resolve=lambda peer: (ADDRESS, place.peers[peer]) if peer in place.peers else None,
-        may_speak=consensus.may_speak,
-        is_host=consensus.is_host,
-        on_message=consensus.deliver,
-        on_lost=consensus.peer_lost,
-        handlers=consensus.handlers,
-        takers=consensus.takers,
     )
     async with trio.open_nursery() as nursery:
         await nursery.start(link.run, await trio.open_tcp_listeners(place.port, host=ADDRESS))

@@ -1,15 +1,16 @@
 """A host leaves only if the others keep a majority, and reports what it cannot remove."""
 
 from types import SimpleNamespace
-from typing import cast
+from typing import Any, cast
 
 import pytest
 import trio
 from trio.testing import MockClock
 
 from node.api.http_server.errors import ApiError
-from node.assembly import Parts
 from node.commands import RemoveHost
+from node.consensus.driver import Consensus
+from node.host.api_certificate import Shown
 from node.operations import NodeOperations, keeps_majority
 from node.ports import EngineError, Unavailable
 from protocol.ids import NodeId
@@ -36,19 +37,35 @@ def test_majority_is_counted_among_those_who_stay(
     assert keeps_majority(voters, alive, leaving) is kept
 
 
-class _StuckAgent:
-    async def remove_all(self) -> None:
+def on_stuck_host(consensus: object = None) -> NodeOperations:
+    """Return the operations of h1, which cannot remove its containers."""
+
+    async def remove_all() -> None:
         raise EngineError("failed", "these containers are still here: r-a; `docker rm -f` them")
+
+    identity: Any = SimpleNamespace(current=SimpleNamespace(node=node_id(1)))
+    audit_writer: Any = SimpleNamespace(note=lambda entry: None, flush=trio.lowlevel.checkpoint)
+    return NodeOperations(
+        identity,
+        cast(Consensus, consensus),
+        audit_writer,
+        examine=trio.sleep_forever,
+        api_certificate=Shown(),
+        copies=tuple,
+        cleanups=(remove_all,),
+        wake_leader=lambda: None,
+        now_ms=lambda: 1000,
+        stop=trio.Event(),
+    )
 
 
 async def test_host_that_cannot_be_cleaned_says_what_remains_and_goes_on_running() -> None:
-    stop = trio.Event()
-    operations = NodeOperations(cast(Parts, SimpleNamespace(agent=_StuckAgent())), stop)
+    operations = on_stuck_host()
     with pytest.raises(ApiError, match=r"not clean yet: .*r-a.*leave --force") as refused:
         await operations._remove_traces()
     assert refused.value.status == 409
-    assert not operations.is_leaving
-    assert not stop.is_set()
+    assert not operations.has_left
+    assert not operations.stop.is_set()
 
 
 class _Cluster:
@@ -72,13 +89,7 @@ class _Cluster:
 async def test_host_that_leaves_tells_its_parts_so_and_takes_it_back_when_it_stays(
     autojump_clock: MockClock, is_up: bool
 ) -> None:
-    link, host_reporter = SimpleNamespace(is_leaving=False), SimpleNamespace(is_leaving=False)
-    base = SimpleNamespace(consensus=_Cluster(is_up), link=link)
-    identity = SimpleNamespace(node=node_id(1))
-    audit_writer = SimpleNamespace(note=lambda entry: None, flush=trio.lowlevel.checkpoint)
-    parts = SimpleNamespace(
-        base=base, host_reporter=host_reporter, agent=_StuckAgent(), identity=identity, audit_writer=audit_writer
-    )
+    operations = on_stuck_host(_Cluster(is_up))
     with pytest.raises(ApiError if is_up else Unavailable):
-        await NodeOperations(cast(Parts, parts), trio.Event()).leave(force=False)
-    assert (link.is_leaving, host_reporter.is_leaving) == (is_up, is_up)
+        await operations.leave(force=False)
+    assert operations.wants_to_leave == is_up

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any, cast, get_args
+from typing import Any, cast
 
 import pytest
 import trio
@@ -18,7 +18,8 @@ from trio.testing import MockClock, memory_stream_pair
 
 from dns.control import ServerOptions
 from node import daemon
-from node.api.http_server.server import Server, serve
+from node.api.serving import api_part
+from node.api.sockets.feed import Feed
 from node.commands import CreateEnvironment, CreateService, CreateStack
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
@@ -37,12 +38,13 @@ from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError
+from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
 from node.store.files import CorruptFileError
-from node.tasks.supervisor import PartName, Supervisor
+from node.tasks.supervisor import Supervisor
 from node.tasks.wakeup import Wakeup
 from protocol.messages import Kind
 from protocol.pki import certificate_to_der
@@ -60,7 +62,9 @@ from tests.fakes.consensus import (
 from tests.fakes.overlay import OverlayInMemory
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, launch, node_id
-from tests.node.api.http_server.test_server import ask as ask_server, echo
+from tests.node.api.client import context_of
+from tests.node.api.http_server.test_server import ask as ask_server
+from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
 from tests.node.consensus.test_quota_watch import crowded
 from tests.node.host import (
@@ -78,6 +82,7 @@ from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
 from tests.node.state.tables import test_health
 from tests.node.state.tables.test_pull_tasks import ask as ask_pull
+from tests.node.test_assembly import new_node
 
 STACK = CreateStack(uuid="stack", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop")
 
@@ -118,7 +123,7 @@ class Fault:
 
 @asynccontextmanager
 async def supervised(
-    name: PartName, run: Callable[..., Awaitable[None]], supervisor: Supervisor | None = None
+    name: str, run: Callable[..., Awaitable[None]], supervisor: Supervisor | None = None
 ) -> AsyncIterator[None]:
     """Run a part inside the block, in which it fails once; if a supervisor is given, `run` already uses it."""
     start = run
@@ -166,7 +171,7 @@ async def overlay_is_made_and_removed(folder: Path) -> None:
     fault, overlay, engine = Fault(), OverlayInMemory(bare_host()), MemoryEngine(now_ms)
     async with leading_alone() as consensus:
         faulty = fault.within(overlay, "apply")
-        part = OverlayLoop(ME, "192.0.2.1", bytes(32), consensus, engine, faulty, Wakeup(), trio.Event())
+        part = OverlayLoop(ME, lambda: "192.0.2.1", bytes(32), consensus, engine, faulty)
         fault.is_armed = True
         async with supervised("overlay", part.run):
             await until(part.ready.is_set)
@@ -287,7 +292,7 @@ async def new_address_is_followed(folder: Path) -> None:
     async with leading_alone() as consensus:
         host = host_parts.HostParts(folder, NOW.timestamp(), consensus)
         host.addresses.find_address = fault.before(lambda identity: "192.0.2.77")
-        host.addresses.on_address = lambda identity: told.append(identity.address)
+        host.addresses.on_address = lambda: told.append(host.local_identity.current.address)
         fault.is_armed = True
         async with supervised("host address", host.addresses.track_own):
             await until(lambda: told == ["192.0.2.77"])
@@ -324,7 +329,7 @@ async def api_certificate_is_shown(folder: Path) -> None:
         await until(lambda: signed.shown.certificate is not None, seconds=4000)
     own = OwnFiles(folder / "api.pem", folder / "api.pem", fault.before(leader.now))
     async with supervised("API certificate", own.run):
-        await strike(fault, own.wakeup)
+        await strike(fault)
         await until(lambda: own.shown.certificate is not None)
 
 
@@ -375,13 +380,18 @@ async def api_answers_on_new_listeners(folder: Path) -> None:
         clients.append(send)
         return [MemoryListener(receive, fault)]
 
-    async with supervised("API", Server(listen, partial(serve, echo)).run):
+    replica = FakeReplica()
+    feed, streams = Feed(now_ms, lambda: replica.applied_index), Streams(ME, replica, MemoryEngine(now_ms), NoLink())
+    context, ready = context_of(replica), trio.lowlevel.checkpoint
+    part = api_part(context, feed, streams, listen=listen, contexts=None, wait_state=ready, stop=trio.Event())
+    assert part.run is not None
+    async with supervised(part.name, part.run):
         fault.is_armed = True
         await clients[0].send(memory_stream_pair()[1])
         await until(lambda: len(clients) == 2)
         ours, theirs = memory_stream_pair()
         await clients[1].send(theirs)
-        assert "200 OK" in await ask_server(ours, "GET /v1 HTTP/1.1\r\nHost: h\r\n\r\n")
+        assert "200 OK" in await ask_server(ours, "GET /v1/join HTTP/1.1\r\nHost: h\r\n\r\n")
 
 
 async def states_are_compared(folder: Path) -> None:
@@ -501,7 +511,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
     task_status.started()
 
 
-SCENES: dict[PartName, Callable[[Path], Awaitable[None]]] = {
+SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "host facts": host_says_what_it_is,
     "host certificate": host_certificate_is_renewed,
     "known hosts": others_are_remembered,
@@ -530,11 +540,10 @@ SCENES: dict[PartName, Callable[[Path], Awaitable[None]]] = {
 }
 
 
-@pytest.mark.parametrize("name", get_args(PartName))
+@pytest.mark.parametrize("name", SCENES)
 async def test_part_that_fails_once_begins_again_and_does_its_work(
-    autojump_clock: MockClock, tmp_path: Path, name: PartName
+    autojump_clock: MockClock, tmp_path: Path, name: str
 ) -> None:
-    assert name in SCENES, "a new part needs a scene in which it fails and begins again"
     await SCENES[name](tmp_path)
 
 
@@ -554,17 +563,14 @@ def test_daemon_says_why_it_ends_and_what_to_do(error: Exception, words: str) ->
     assert "hunter2" not in told
 
 
-def test_daemon_starts_no_part_without_the_supervisor() -> None:
-    """Except the two that cannot be restarted alone, and what ends the daemon before they run."""
-    started = re.findall(r"(base|work)\.start\w*\((?:partial\()?([\w.]+)", Path(daemon.__file__).read_text())
-    assert sorted(what for where, what in started if where == "work") == [
-        "_announce",
-        "_cancel_at",
-        "parts.supervisor.run",
-    ]
-    assert {what for where, what in started if where == "base"} == {
-        "_stop_early",
-        "parts.supervisor.run",
-        "parts.base.link.run",
-        "parts.base.consensus.run",
-    }
+async def test_each_part_that_runs_has_a_scene(tmp_path: Path) -> None:
+    """Except the two that cannot be restarted alone, and one that only starts."""
+    running = [part for part in new_node(tmp_path).parts.all if part.run is not None]
+    assert {part.name for part in running if not part.is_supervised} == {"link", "consensus"}
+    assert {part.name for part in running} - SCENES.keys() == {"link", "consensus", "gossip seeds"}
+
+
+def test_daemon_starts_nothing_besides_its_parts() -> None:
+    """Except what ends it, and its first lines in the log."""
+    started = re.findall(r"\w+\.start(?:_soon)?\((\w+)", Path(daemon.__file__).read_text())
+    assert started == ["_stop_on_signal", "_stop_early", "base", "_cancel_at", "work", "_announce"]

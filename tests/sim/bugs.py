@@ -377,7 +377,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "removed host answered",
         "node.peers.link",
-        "        if caller.node is not None and not self._is_host(caller.node):\n",
+        "        if caller.node is not None and not self._hooks.is_host(caller.node):\n",
         "        if False:\n",
         ENTRY,
     ),
@@ -799,7 +799,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "new frame sent before every host knows it",
         "node.peers.link",
-        "if (level := SINCE.get(kind, 1)) > self._feature_level():",
+        "if (level := SINCE.get(kind, 1)) > self._hooks.feature_level():",
         "if (level := SINCE.get(kind, 1)) > 99:",
         RELEASES,
     ),

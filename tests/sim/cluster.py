@@ -1,10 +1,11 @@
-"""Whole nodes of one cluster in one process and in virtual time: the production drivers on simulated ports.
+"""Whole nodes of one cluster in one process and in virtual time: the nodes of node.assembly, with all their
+parts, on simulated adapters.
 
 Each host has a disk, an engine and a DNS server that outlive its daemon.  `Cluster` starts and kills daemons and knows
 who is there; the faults are drawn in `cluster_story`, and what must hold is in `cluster_check`.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
@@ -16,49 +17,38 @@ import trio
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
-from dns.control import ServerOptions
 from dns.zone import Zone
-from node.commands import AdmitHost, InitCluster, Proposal, SealCaKey, SingleCommand, encode_proposal
-from node.config import FEATURE_LEVEL, VERSION
-from node.consensus.crash_loop import RECORD_BYTES, CrashLoopGuard
+from node.assembly import Node
+from node.commands import AdmitHost, Proposal, encode_proposal
+from node.config import FEATURE_LEVEL
+from node.consensus.crash_loop import RECORD_BYTES
 from node.consensus.driver import Consensus
-from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import MemoryEngine
-from node.host.agent import Agent
-from node.host.engine_health import EngineHealth
-from node.host.names import Names
-from node.model import DEFAULT_ENVIRONMENT_ID, Change, State
-from node.peers.gossip import Gossip
-from node.plan.host.troubles import TroubleNotice
-from node.plan.host.waking import Part, loops_to_wake
-from node.plan.leader.seals import plan_seals
+from node.model import State
 from node.ports import EngineContainer
 from node.store.errors import CorruptStoreError, StoreFailedError
-from node.tasks.supervisor import PartName, Supervisor
-from node.tasks.wakeup import Wakeup
-from protocol.ids import Incarnation, Index, NodeId, Term, new_node_id
-from protocol.probe import ProbeKeys
+from node.store.identity import Identity
+from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.core import Raft
 from protocol.raft.messages import Entry, EntryKind, decode_message
 from protocol.raft.vocabulary import Limits, Output, SavedState, Timing, bootstrap
-from protocol.seal import Keyring
-from protocol.swim.events import Event
-from protocol.swim.messages import Address, Meta
+from protocol.swim.messages import Address
+from tests.fakes.overlay import OverlayInMemory
 from tests.sim.cluster_parts import (
     Network,
     Pace,
     Port,
     SimEngine,
+    SimLink,
     SimSocket,
-    SimTransport,
     ZoneKeeper,
     answering,
     ignore_engine_errors,
 )
 from tests.sim.cluster_watch import RaftWatch, Seat
+from tests.sim.nodes import START_MS, admission_of, founding, kernel_of, make_node, write_identity
 from tests.sim.sim_disk import StoreDisk
 
-START_MS = 1_460_440_800_000
 PEER_PORT = 8090
 DATAGRAMS = 1024
 SNAPSHOT_EVERY = 40
@@ -80,30 +70,12 @@ def run_seeded(seed: int, main: Callable[[], Awaitable[None]]) -> None:
         setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", before)  # noqa: B010
 
 
-async def run_here(function: Callable[..., Any], *args: Any) -> Any:
-    """In place of a thread, which virtual time would not wait for."""
-    await trio.sleep(0.01)
-    return function(*args)
-
-
-class Unforgiving(Supervisor):
-    """Lets every error pass: here it is to be found."""
-
-    async def run(
-        self,
-        name: PartName,
-        part: Callable[..., Awaitable[None]],
-        *,
-        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
-    ) -> None:
-        await part(task_status=task_status)
-
-
 class WatchedConsensus(Consensus):
     """The production driver, on a host that may stand still, with its core's outputs shown to the watch."""
 
-    watch: RaftWatch
-    pace: Pace
+    def __init__(self, watch: RaftWatch, pace: Pace, *args: Any, **named: Any) -> None:
+        super().__init__(*args, **named)
+        self.watch, self.pace = watch, pace
 
     async def _wait_for_input(self) -> None:
         await super()._wait_for_input()
@@ -127,14 +99,14 @@ class WatchedConsensus(Consensus):
 class Life:
     """One run of a host's daemon."""
 
-    consensus: Consensus
-    gossip: Gossip
-    leader_loop: LeaderLoop
-    agent: Agent
-    names: Names
-    engine_health: EngineHealth
+    node: Node
+    datagrams: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]]
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     ended: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def consensus(self) -> Consensus:
+        return self.node.consensus
 
 
 @dataclass(eq=False)
@@ -144,7 +116,9 @@ class SimHost:
     node: NodeId
     name: str
     address: Address
+    identity: Identity
     disk: StoreDisk
+    overlay: OverlayInMemory
     engine: SimEngine
     zones: ZoneKeeper
     skew_ms: int
@@ -180,7 +154,6 @@ class Cluster:
         self.rng = Random(seed)
         self.nursery = nursery
         self.hosts: dict[NodeId, SimHost] = {}
-        self.keyring = Keyring(bytes(32))
         self.events = 0
         self._trace = sha256()
         self._watch = watch
@@ -219,10 +192,13 @@ class Cluster:
         engine_rng = Random(self.rng.getrandbits(64))
         skew_ms = self.rng.randint(-3000, 3000)
         node = new_node_id(self.rng)
+        name, address = f"h{number}", Address(f"192.0.2.{number}", PEER_PORT)
         host = SimHost(
             node=node,
-            name=f"h{number}",
-            address=Address(f"192.0.2.{number}", PEER_PORT),
+            name=name,
+            address=address,
+            identity=write_identity(self._data_folder(name), node, name, address, self._rng()),
+            overlay=kernel_of(address.ip),
             disk=StoreDisk(self.folder / f"h{number}", Random(self.rng.getrandbits(64))),
             engine=SimEngine(
                 MemoryEngine(lambda: self.now_ms(host)),
@@ -244,19 +220,7 @@ class Cluster:
         leader = self.leader()
         life = None if leader is None else leader.life
         level = life.consensus.state.feature_level if life is not None and life.consensus.has_state else 1
-        return AdmitHost(
-            uuid=f"host-{host.name}",
-            environment_id=DEFAULT_ENVIRONMENT_ID,
-            node=host.node,
-            name=host.name,
-            address=host.address.ip,
-            peer_port=PEER_PORT,
-            api_port=8080,
-            overlay_port=51820,
-            overlay_key=bytes(32),
-            seal_key=bytes(32),
-            feature_level=level,
-        )
+        return admission_of(host.identity, level)
 
     def found(self) -> SimHost:
         """Write a one-host cluster as `node start` does, and start it."""
@@ -264,12 +228,7 @@ class Cluster:
         host.stage = "member"
         start = bootstrap(host.node)
         entries = list(start.entries)
-        commands: list[SingleCommand] = [
-            InitCluster(cluster_id="c" * 32, ca=b"ca"),
-            self.admission_of(host),
-            SealCaKey(node=host.node, sealed=host.node.encode()),
-        ]
-        for number, command in enumerate(commands):
+        for number, command in enumerate(founding(host.identity, FEATURE_LEVEL, self._rng())):
             proposal = Proposal(id=f"{number:032x}", at=self.now_ms(), command=command)
             index = Index(entries[-1].index + 1)
             entries.append(Entry(index, Term(1), EntryKind.COMMAND, encode_proposal(proposal)))
@@ -303,93 +262,37 @@ class Cluster:
     def _rng(self) -> Random:
         return Random(self.rng.getrandbits(64))
 
+    def _data_folder(self, name: str) -> Path:
+        """Return where a host has its files, but for the log: that is on its `disk`."""
+        return self.folder / f"data-{name}"
+
     def _assemble(self, host: SimHost) -> Life:
-        now_ms = partial(self.now_ms, host)
-        meta = Meta(host.name, *host.address, 8080, FEATURE_LEVEL, DEFAULT_ENVIRONMENT_ID, VERSION)
-        gossip = Gossip(
-            host.node,
-            meta,
-            self.keyring,
-            probe_keys=ProbeKeys(),
-            incarnation=Incarnation(now_ms() // 1000),
+        to_gossip, datagrams = trio.open_memory_channel[tuple[bytes, tuple[str, int]]](DATAGRAMS)
+        node = make_node(
+            self._data_folder(host.name),
+            [other.address for other in self.members() if other is not host],
+            host.zones,
+            storage=host.disk,
+            applying=host.applying,
+            datagrams=SimSocket(host.node, host.address, self.network, datagrams, host.pace),
+            engine=host.engine,
+            overlay=host.overlay,
+            now_ms=partial(self.now_ms, host),
             rng=self._rng(),
-        )
-        consensus = WatchedConsensus(
-            host.node,
-            host.disk,
-            SimTransport(host.node, self.network, partial(self._saw_message, host)),
-            members=lambda: gossip.members,
-            now_ms=now_ms,
-            rng=self._rng(),
+            make_link=partial(SimLink, host.node, self.network, partial(self._saw_message, host)),
+            make_consensus=partial(WatchedConsensus, self.raft_watch, host.pace),
             timing=host.timing,
             limits=LIMITS,
             snapshot_every=SNAPSHOT_EVERY,
-            offload=run_here,
-            crash_loop=CrashLoopGuard(host.applying),
         )
-        consensus.watch, consensus.pace, consensus.supervisor = self.raft_watch, host.pace, Unforgiving()
         self.raft_watch.starts(host.node)
-        leader_loop = LeaderLoop(
-            host.node,
-            consensus,
-            dead_since=gossip.dead_since,
-            plan_seals=partial(_plan_seals, host, consensus),
-            now_ms=consensus.time_ms,
-            rng=self._rng(),
-        )
-        ready = trio.Event()
-        ready.set()
-        agent = Agent(host.node, consensus, host.engine, ready=ready, now_ms=now_ms)
-        names = Names(
-            me=host.node,
-            consensus=consensus,
-            dead=lambda: gossip.dead,
-            options=ServerOptions(Path("unused")),
-            now_ms=now_ms,
-            wakeup=Wakeup(),
-            find_server=partial(_find, host.zones),
-        )
-        health = EngineHealth(host.node, consensus, host.engine, agent)
-        life = Life(consensus, gossip, leader_loop, agent, names, health)
-        self._connect(host, life)
-        return life
-
-    def _connect(self, host: SimHost, life: Life) -> None:
-        """Route what happens as `node.assembly` does."""
-
-        seen: State | None = None
-        wakeups: dict[Part, Wakeup] = {
-            "planners": life.leader_loop.wakeup,
-            "names": life.names.wakeup,
-            "agent": life.agent.wakeup,
-        }
-
-        def on_state(state: State, changes: Sequence[Change]) -> None:
-            nonlocal seen
-            before, seen = seen, state
-            self._watch.saw_state(host, state)
-            concerned = loops_to_wake(host.node, before, state, changes)
-            for part, wakeup in wakeups.items():
-                if part in concerned:
-                    wakeup.set()
-
-        def on_member(event: Event) -> None:
-            life.leader_loop.wakeup.set()
-            life.names.wakeup.set()
-
-        notice = TroubleNotice()
-        life.gossip.labels = lambda now: notice.labels(life.consensus.trouble, now)
-        life.consensus.listen(on_state)
-        life.consensus.listen_group(life.leader_loop.wakeup.set)
-        life.gossip.watched = life.consensus.last_heard
-        life.gossip.listen(on_member)
+        node.consensus.listen(lambda state, changes: self._watch.saw_state(host, state))
+        return Life(node, to_gossip)
 
     async def _live(self, host: SimHost, life: Life) -> None:
-        to_gossip, datagrams = trio.open_memory_channel[tuple[bytes, tuple[str, int]]](DATAGRAMS)
-        socket = SimSocket(host.node, host.address, self.network, datagrams, host.pace)
         with life.scope:
             try:
-                await self._run_parts(host, life, socket, to_gossip)
+                await self._run_parts(host, life)
             except* CorruptStoreError as errors:
                 self._refuse(host, errors)
             except* StoreFailedError:
@@ -409,33 +312,18 @@ class Cluster:
         await trio.sleep(RESTART_AFTER)
         self.start(host)
 
-    async def _run_parts(
-        self,
-        host: SimHost,
-        life: Life,
-        socket: SimSocket,
-        to_gossip: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]],
-    ) -> None:
+    async def _run_parts(self, host: SimHost, life: Life) -> None:
         async with trio.open_nursery() as nursery:
             # As in the daemon, others may speak to this node while it still reads its disk.
-            self.network.open(self._port(host, life, nursery, to_gossip))
+            self.network.open(self._port(host, life, nursery))
             try:
-                await nursery.start(life.gossip.run, socket)
-                await nursery.start(life.consensus.run)
-                life.gossip.join([other.address for other in self.members() if other is not host])
-                for part in (life.leader_loop, life.agent, life.names, life.engine_health):
-                    await nursery.start(part.run)
+                await life.node.parts.start(nursery, base=True)
+                await life.node.parts.start(nursery, base=False)
                 await trio.sleep_forever()
             finally:
                 self.network.close(host.node)
 
-    def _port(
-        self,
-        host: SimHost,
-        life: Life,
-        nursery: trio.Nursery,
-        to: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]],
-    ) -> Port:
+    def _port(self, host: SimHost, life: Life, nursery: trio.Nursery) -> Port:
         def deliver(sender: NodeId, payload: bytes) -> None:
             self.raft_watch.heard_from(host.node, sender)
             life.consensus.deliver(sender, payload)
@@ -452,10 +340,10 @@ class Cluster:
             on_message=deliver,
             on_lost=lose,
             handlers={
-                **life.consensus.handlers,
+                **life.node.parts.handlers,
                 **{kind: answering(taker) for kind, taker in life.consensus.takers.items()},
             },
-            datagrams=to,
+            datagrams=life.datagrams,
             pace=host.pace,
         )
 
@@ -470,18 +358,6 @@ class Watcher:
     def saw_zone(self, host: SimHost, zone: Zone) -> None: ...
 
     def saw_stop(self, host: SimHost, one: EngineContainer) -> None: ...
-
-
-async def _find(zones: ZoneKeeper, options: ServerOptions) -> ZoneKeeper:
-    await trio.lowlevel.checkpoint()
-    return zones
-
-
-def _plan_seals(host: SimHost, consensus: Consensus, state: State) -> tuple[SealCaKey, ...]:
-    """As the daemon does, without the cryptography: a copy says only whose it is."""
-    plan = plan_seals(state, consensus.raft.config.voters, host.node, leads=consensus.is_leader)
-    given = (SealCaKey(node=other.node, sealed=other.node.encode()) for other in plan.give)
-    return (*given, *(SealCaKey(node=node, sealed=None) for node in plan.take_back))
 
 
 def _term_of(host: SimHost) -> int:

@@ -220,7 +220,7 @@ class Acts:
                 await self.cluster.network.request(one.node, other.node, kind, junk, 1.0)
 
         for kind in self.cluster.network.ports[other.node].handlers:
-            self.people.start_soon(ask, kind)
+            self.people.start_soon(ask, Kind(kind))
         self.cluster.network.send(one.node, other.node, rng.randbytes(40))
         self.cluster.network.babblers[one.node] = None
 

@@ -11,10 +11,12 @@ import trio
 from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.model import Container, Service, State, host_of_node
 from node.plan.host.names import render_names
+from node.plan.host.peers import render_overlay
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView
 from node.ports import EngineContainer
 from node.state import state_digest
+from node.state.secrets import keys_of
 from node.state.service_states import STAGES
 from protocol.ids import Index, NodeId
 from protocol.raft.voters import wanted_voters
@@ -196,7 +198,7 @@ class Checker(Watcher):
         if commands:
             return f"still planned: {commands[:3]}"
         differing = self._why_engines_differ(cluster, state) or self._why_names_differ(members, state)
-        return differing or _why_copies_differ(state, raft.config.voters)
+        return differing or _why_copies_differ(state, raft.config.voters) or _why_hosts_lag(members, state)
 
     def _why_engines_differ(self, cluster: Cluster, state: State) -> str | None:
         for service in state.services.values():
@@ -257,6 +259,26 @@ class Checker(Watcher):
 def _why_copies_differ(state: State, voters: Collection[NodeId]) -> str | None:
     copies = state.sealed_ca_keys.keys()
     return None if copies == set(voters) else f"{len(copies)} copies of the CA key for {len(voters)} voters"
+
+
+def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
+    """Return what the loops of a host still owe: its claim, its facts, its tunnel, its copy of a key."""
+    for host in members:
+        row = host_of_node(state, host.node)
+        assert row is not None
+        assert host.life is not None
+        keys = keys_of(state, row.environment_id)
+        is_done = {
+            "claimed its start": row.start == host.life.node.claims.start,
+            "reported its tunnel": row.facts.mtu > 0,
+            "followed the other hosts with its tunnel": host.overlay.applied[-1:]
+            == [render_overlay(state, row, host.identity.overlay_private, host.address.ip)],
+            "got the key of its environment": bool(keys) and all(row.seal_key.hex() in key.copies for key in keys),
+        }
+        for what, holds in is_done.items():
+            if not holds:
+                return f"{host.name} has not {what}"
+    return None
 
 
 def _not_running(zone: Zone, state: State) -> list[str]:

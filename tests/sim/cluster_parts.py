@@ -6,17 +6,17 @@ They stand at the ports of the production drivers and outlive any one run of a d
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 from random import Random
-from typing import TypeVar
+from typing import Any, TypeVar
 from zlib import crc32
 
 import trio
 
 from dns.messages import StatusReply
 from dns.zone import Zone
-from node.consensus.ports import Transport
 from node.engine.memory import MemoryEngine
-from node.peers.link import Handler, LinkDownError, PeerCaller, RequestFailedError, Taker
+from node.peers.link import Handler, Link, LinkDownError, PeerCaller, RequestFailedError, Taker
 from node.ports import (
     ContainerSpec,
     EngineContainer,
@@ -229,7 +229,7 @@ class Port:
     is_member: Callable[[NodeId], bool]
     on_message: Callable[[NodeId, bytes], None]
     on_lost: Callable[[NodeId], None]
-    handlers: dict[Kind, Handler]
+    handlers: dict[int, Handler]
     datagrams: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]]
     pace: "Pace"
 
@@ -333,7 +333,7 @@ class Network:
         """A request and its reply; each may be lost, and the request may be carried out although the reply is."""
         answer: list[bytes | str] = []
         done = trio.Event()
-        self.note("request", sender[:4], to[:4], kind, len(payload))
+        self.note("request", sender[:4], to[:4], kind, 0 if kind is Kind.RENEW else len(payload))  # Signatures vary.
         for _ in range(self._copies()):
             self._later(self._latency(), to, self._question(sender, kind, payload, answer, done))
         with trio.move_on_after(timeout):
@@ -406,21 +406,31 @@ class Network:
         return self.rng.uniform(0.1, 1.0) * self.delay * late
 
 
-@dataclass(eq=False)
-class SimTransport(Transport):
-    """The Transport port of one node."""
+class SimLink(Link):
+    """The peer link of one node, without connections: Network hands its frames to the other node's Port."""
 
-    me: NodeId
-    network: Network
-    watch: Callable[[NodeId, bytes], None]
-    """Told of each Raft message before it leaves."""
+    def __init__(self, me: NodeId, network: Network, watch: Callable[[NodeId, bytes], None], *usual: Any) -> None:
+        """`watch` is told of each Raft message before it leaves."""
+        super().__init__(*usual)
+        self._me, self._network, self._watch = me, network, watch
+
+    async def run(self, listeners: object, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        task_status.started()
+
+    def keep_warm(self, nodes: Iterable[NodeId]) -> None:
+        """There is nothing to connect."""
 
     def send(self, node: NodeId, payload: bytes) -> None:
-        self.watch(node, payload)
-        self.network.send(self.me, node, payload)
+        self._watch(node, payload)
+        self._network.send(self._me, node, payload)
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-        return await self.network.request(self.me, node, kind, payload, timeout)
+        return await self._network.request(self._me, node, kind, payload, timeout)
+
+    async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
+        with suppress(LinkDownError, RequestFailedError):
+            return await self.request(node, kind, payload, timeout=inf)
+        return None
 
 
 @dataclass(eq=False)

@@ -19,7 +19,7 @@ from node.joining.host_io import Conversation, JoinHostIO, Listener, write_membe
 from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
 from node.joining.probes import ProbeService, Reached
 from node.peers.credentials import TlsContexts
-from node.peers.link import PeerCaller
+from node.peers.link import Handler, LinkHooks, PeerCaller
 from node.plan.leader.builder import Failure
 from node.store.identity import DataFolder, Identity
 from protocol.errors import DecodeError
@@ -106,7 +106,7 @@ class Host:
         identity = self.folder.load()
         assert identity is not None
         consensus, papers = cast(Consensus, self.seat), self._papers()
-        self.link = EntryLink(cast(TlsContexts, papers))
+        self.link = EntryLink(cast(TlsContexts, papers), self._hooks())
         self.link.wires, self.link.papers, self.link.name = world.wires, papers, identity.address
         probes = ProbeService(overlay_port=None)
         self.admission = Admission(
@@ -136,7 +136,6 @@ class Host:
             rng=world.rng,
         )
         leader_loop._errors = LoudErrors(logging.getLogger("corral.sim"))
-        self._connect()
         with trio.CancelScope() as self.scope:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.link.run_here)
@@ -146,23 +145,17 @@ class Host:
                 nursery.start_soon(leader_loop.run)
                 task_status.started()
 
-    def _connect(self) -> None:
+    def _hooks(self) -> LinkHooks:
         async def tell_index(caller: PeerCaller, payload: bytes) -> bytes:
             return encode_index(Index(len(self.world.council.states)))
 
-        self.link.connect(
-            resolve=lambda node: None,
-            may_speak=self.seat.may_speak,
-            is_host=self.seat.is_host,
-            on_message=lambda node, payload: None,
-            on_lost=lambda node: None,
-            handlers={
-                Kind.PREFLIGHT: self.admission.answer_preflight,
-                Kind.JOIN: self.admission.answer_join,
-                Kind.ADMIT: self.admission.answer_admit,
-                Kind.RENEW: self.admission.answer_renew,
-                Kind.READ_INDEX: tell_index,
-            },
+        def handler_of(kind: int) -> Handler | None:
+            handlers: dict[int, Handler] = {Kind.READ_INDEX: tell_index}
+            handlers.update(self.admission.part.handlers.items())
+            return handlers.get(kind)
+
+        return LinkHooks(
+            resolve=lambda node: None, may_speak=self.seat.may_speak, is_host=self.seat.is_host, handler_of=handler_of
         )
 
     def switch_off(self) -> None:

@@ -282,7 +282,7 @@ class EntryStory:
         holders = [host for host in self.up() if host.node in council.state.sealed_ca_keys]
         if holders:
             holder, row = self.rng.choice(holders), self.rng.choice(list(council.states[0][1].hosts.values()))
-            sealed = seal_ca_key(holder.admission._ca_key_pem(council.state), row.seal_key)
+            sealed = seal_ca_key(holder.admission._ca_key_pem(council.state), row.seal_key, holder.admission.rng)
             with suppress(RefusedError, Unavailable):
                 await holder.seat.submit(SealCaKey(node=row.node, sealed=sealed))
 

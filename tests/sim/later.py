@@ -1,8 +1,8 @@
 """The release after this one, made up for the tests and loaded beside this one as the packages `later.node` and so on.
 
 Its source is that of this release, with a planted bug if there is one, and with something new of each kind: a field of
-a command and of a row, a command, a kind of frame, and a rule that changes.  Each release has classes of its own, so
-that the two can only meet in bytes.
+a command and of a row, a command, a part with a kind of frame, and a rule that changes.  Each release has classes of
+its own, so that the two can only meet in bytes.
 """
 
 import importlib.abc
@@ -22,7 +22,7 @@ LEVEL = FEATURE_LEVEL + 1
 """What the later release knows."""
 VERSION = "99.0.0"
 
-_OWN_IMPORTS = re.compile(r"^(\s*)(from|import) (node|protocol|dns)(?=[. ])", re.MULTILINE)
+_OWN_IMPORTS = re.compile(r"^(\s*)(from|import) (node|protocol|dns|tests.sim.nodes)(?=[. ])", re.MULTILINE)
 
 MEMBERS = {
     ("node.commands.services", "CreateStack"): f'colour: Annotated[str, Since({LEVEL})] = ""',
@@ -37,6 +37,15 @@ BEFORE = {"node.commands.services": "from typing import Annotated\nfrom node.fea
 AFTER = {
     "node.config": f'VERSION, FEATURE_LEVEL = "{VERSION}", {LEVEL}',
     "protocol.messages": f"SINCE = {{**SINCE, Kind.GREET: {LEVEL}}}",
+    "node.assembly": """
+from protocol.messages import Kind
+
+async def _greet(caller, payload):
+    return b"hello " + payload
+
+_listed = Node._list_parts
+Node._list_parts = lambda *args: [*_listed(*args), Part("greeter", handlers={Kind.GREET: _greet})]
+""",
     "node.commands.services": f"""
 class PaintStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     BY, CHANGES, SINCE = "people", "stacks", {LEVEL}

@@ -1,4 +1,4 @@
-"""One run of a host's daemon, as much of it as two releases have to do with each other.
+"""One run of a host's daemon, the node of node.assembly on simulated wires.
 
 Loaded once for each release (tests/sim/later.py), so all that goes in and out are plain values: names, numbers, bytes.
 """
@@ -6,7 +6,7 @@ Loaded once for each release (tests/sim/later.py), so all that goes in and out a
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from random import Random
 from typing import Any, Literal, cast
@@ -16,13 +16,10 @@ import trio
 
 from node import commands
 from node.config import FEATURE_LEVEL, VERSION
-from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
-from node.consensus.driver import Consensus
-from node.consensus.leader_loop import LeaderLoop
-from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State
+from node.consensus.crash_loop import CrashLoopError
+from node.engine.memory import MemoryEngine
+from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State
 from node.peers.channel import Channel
-from node.peers.credentials import TlsContexts
-from node.peers.gossip import Gossip
 from node.peers.link import Link, LinkDownError, PeerCaller, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
 from node.ports import Unavailable
@@ -30,13 +27,12 @@ from node.state.recent import join_results
 from node.store.errors import NewerStateError
 from node.store.log import LogStore
 from protocol.errors import ProtocolError
-from protocol.ids import Incarnation, Index, NodeId
+from protocol.ids import Index, NodeId
 from protocol.messages import Kind
-from protocol.probe import ProbeKeys
-from protocol.raft.vocabulary import Limits, Output, SavedState, Snapshot
-from protocol.seal import Keyring
-from protocol.swim.messages import Meta
+from protocol.raft.vocabulary import Limits, Output, SavedState, Snapshot, Timing
 from protocol.wire import Frame, encode_frame
+from tests.sim.cluster_parts import ZoneKeeper
+from tests.sim.nodes import make_node
 from tests.sim.release_wires import Datagrams, Place, Port, Wire, Wires
 
 SNAPSHOT_EVERY = 12
@@ -85,33 +81,35 @@ class Disk:
 class WiredLink(Link):
     """The peer link without TLS."""
 
-    def __init__(self, me: str, wires: Wires) -> None:
-        super().__init__(cast("TlsContexts", None))
+    def __init__(self, me: str, wires: Wires, *usual: Any) -> None:
+        super().__init__(*usual)
         self._me, self._wires = me, wires
 
-    def open(self, nursery: trio.Nursery) -> None:
-        """Do what `run` does, without sockets."""
-        self._nursery = nursery
+    async def run(self, listeners: object, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        async with trio.open_nursery() as self._nursery:
+            task_status.started()
+            await trio.sleep_forever()
 
     async def _connect(self, node: NodeId) -> Channel | None:
         return cast("Channel | None", await self._wires.connect(self._me, node))
+
+    async def _connect_to(self, node: NodeId, where: tuple[str, int]) -> Channel | None:
+        return cast("Channel | None", await self._wires.connect(self._me, node, is_brief=True))
 
     async def serve(self, sender: str, wire: Wire) -> None:
         """Serve one connection, as `_serve` does."""
         since = (self._wires.ports[sender], self._wires.ports[self._me])
         try:
-            await self._serve_caller(PeerCaller(NodeId(sender), "192.0.2.1"), cast("Channel", wire))
+            await self._serve_caller(
+                PeerCaller(NodeId(sender), "192.0.2.1", f"1a{DEFAULT_ENVIRONMENT_ID}"), cast("Channel", wire)
+            )
         except* (ProtocolError, *NETWORK_ERRORS) as errors:
             logging.getLogger("corral.link").debug("a connection ended: %s", errors.exceptions)
         finally:
             with trio.CancelScope(shield=True):
                 await wire.close()
-        self._wires.note_end(sender, self._me, since)
-
-
-async def _run_here(function: Callable[..., Any], *args: Any) -> Any:
-    await trio.sleep(0.005)
-    return function(*args)
+        if not wire.is_brief:
+            self._wires.note_end(sender, self._me, since)
 
 
 @dataclass(eq=False)
@@ -124,6 +122,7 @@ class Run:
     now_ms: Callable[[], int]
     saw: Callable[[int, Mapping[str, Any]], None]
     """Told of each state: after which entry, and what is in it."""
+    others: Sequence[Place]
     started_at: float = field(default_factory=trio.current_time)
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     ended: trio.Event = field(default_factory=trio.Event)
@@ -133,76 +132,28 @@ class Run:
     """Why it does not run with what is on the disk."""
 
     def __post_init__(self) -> None:
-        me = NodeId(self.seat.node)
         self._disk = Disk(self.seat.folder / "log.db")
-        self._gossip = Gossip(
-            me,
-            Meta(self.seat.name, *self.seat.place, 8080, FEATURE_LEVEL, DEFAULT_ENVIRONMENT_ID, VERSION),
-            Keyring(bytes(32)),
-            probe_keys=ProbeKeys(),
-            incarnation=Incarnation(self.now_ms() // 100),
-            rng=self._new_rng(),
-        )
-        self._link = WiredLink(me, self.wires)
-        self._consensus = Consensus(
-            me,
-            self._disk,
-            self._link,
-            members=lambda: self._gossip.members,
+        self._to_gossip, datagrams = trio.open_memory_channel[tuple[bytes, Place]](256)
+        self._node = make_node(
+            self.seat.folder,
+            self.others,
+            ZoneKeeper(lambda zone: None),
+            storage=self._disk,
+            applying=self.seat.applying,
+            datagrams=Datagrams(self.seat.place, self.wires, datagrams),
+            engine=MemoryEngine(self.now_ms),
             now_ms=self.now_ms,
-            rng=self._new_rng(),
+            rng=self.rng,
+            make_link=partial(WiredLink, self.seat.node, self.wires),
+            timing=Timing(),
             limits=LIMITS,
             snapshot_every=SNAPSHOT_EVERY,
-            offload=_run_here,
-            crash_loop=CrashLoopGuard(self.seat.applying, release=VERSION),
         )
-        self._leader_loop = LeaderLoop(
-            me,
-            self._consensus,
-            dead_since=self._gossip.dead_since,
-            plan_seals=lambda state: (),
-            now_ms=self._consensus.time_ms,
-            rng=self._new_rng(),
-        )
-        self._connect()
+        self._consensus, self._link = self._node.consensus, cast("WiredLink", self._node.link)
+        self._consensus.listen(lambda state, changes: self.saw(self._consensus.applied_index, picture(state)))
 
-    def _new_rng(self) -> Random:
-        return Random(self.rng.getrandbits(64))
-
-    def _connect(self) -> None:
-        """Route what happens as `node.assembly` does."""
-        consensus = self._consensus
-        self._link.connect(
-            resolve=lambda node: ("", 0),
-            may_speak=consensus.may_speak,
-            is_host=consensus.is_host,
-            feature_level=lambda: consensus.state.feature_level if consensus.has_state else 1,
-            on_message=consensus.deliver,
-            on_lost=consensus.peer_lost,
-            handlers={**consensus.handlers, **self._new_handlers()},
-            takers=consensus.takers,
-        )
-
-        def on_state(state: State, changes: Sequence[Change]) -> None:
-            self.saw(consensus.applied_index, picture(state))
-            self._leader_loop.wakeup.set()
-
-        consensus.listen(on_state)
-        consensus.listen_group(self._leader_loop.wakeup.set)
-        consensus.on_unreadable = self._link.drop
-        self._gossip.watched = consensus.last_heard
-        self._gossip.listen(lambda event: self._leader_loop.wakeup.set())
-
-    def _new_handlers(self) -> dict[Kind, Any]:
-        async def greet(caller: PeerCaller, payload: bytes) -> bytes:
-            await trio.lowlevel.checkpoint()
-            return b"hello " + payload
-
-        return {kind: greet for kind in Kind if kind.name == "GREET"}
-
-    async def live(self, others: Sequence[Place]) -> None:
+    async def live(self) -> None:
         """Run until `scope` is cancelled."""
-        to, datagrams = trio.open_memory_channel[tuple[bytes, Place]](256)
         node = self.seat.node
         with self.scope:
             try:
@@ -211,14 +162,10 @@ class Run:
                         self.seat.name,
                         self.seat.place,
                         lambda sender, wire: nursery.start_soon(self._link.serve, sender, wire),
-                        to,
+                        self._to_gossip,
                     )
-                    socket = Datagrams(self.seat.place, self.wires, datagrams)
-                    self._link.open(nursery)
-                    await nursery.start(self._gossip.run, socket)
-                    await nursery.start(self._consensus.run)
-                    self._gossip.join(others)
-                    await nursery.start(self._leader_loop.run)
+                    await self._node.parts.start(nursery, base=True)
+                    await self._node.parts.start(nursery, base=False)
             except* (NewerStateError, CrashLoopError) as errors:
                 self.why_refused = str(errors.exceptions[0])
             finally:

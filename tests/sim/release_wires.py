@@ -23,6 +23,8 @@ class Wire:
     """One end of a connection, with what of node.peers.channel the peer link uses of one that is up."""
 
     latency: Callable[[], float]
+    is_brief: bool = False
+    """Whether it is made for one question."""
     is_clear: bool = True
     _other: "Wire | None" = None
     _coming: deque[tuple[float, bytes]] = field(default_factory=deque)
@@ -92,12 +94,12 @@ class Wires:
     def latency(self) -> float:
         return self.rng.uniform(0.0005, 0.004)
 
-    async def connect(self, sender: str, to: str) -> Wire | None:
+    async def connect(self, sender: str, to: str, *, is_brief: bool = False) -> Wire | None:
         await trio.sleep(self.latency())
         port = self.ports.get(to)
         if port is None or sender not in self.ports:
             return None
-        ours, theirs = Wire(self.latency), Wire(self.latency)
+        ours, theirs = Wire(self.latency, is_brief), Wire(self.latency, is_brief)
         ours.join(theirs)
         port.serve(sender, theirs)
         return ours

@@ -17,16 +17,16 @@ from typing import Any, Literal
 
 import trio
 
-from node.commands import AdmitHost, InitCluster, Proposal, SealCaKey, SingleCommand, encode_proposal
+from node.commands import Proposal, encode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import RECORD_BYTES
-from node.model import DEFAULT_ENVIRONMENT_ID
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import Entry, EntryKind, encode_config, make_config
 from protocol.raft.vocabulary import HardState, SavedState
-from tests.sim.cluster import START_MS, run_seeded
+from tests.sim.cluster import run_seeded
 from tests.sim.later import LEVEL, load_later
+from tests.sim.nodes import START_MS, admission_of, founding, write_identity
 from tests.sim.release_host import Answer, Run, Seat
 from tests.sim.release_wires import Wires
 from tests.sim.sim_disk import in_memory_folder
@@ -129,24 +129,20 @@ class ReleasesStory:
     def _found(self, size: int) -> None:
         """Give each host the disk of a cluster that they have been together in."""
         nodes = [new_node_id(self.rng) for _ in range(size)]
-        commands: list[SingleCommand] = [
-            InitCluster(cluster_id="c" * 32, ca=b"ca", feature_level=FEATURE_LEVEL),
-            *(_admission(number, node) for number, node in enumerate(nodes, 1)),
-            *(SealCaKey(node=node, sealed=node.encode()) for node in nodes),
+        seats = [
+            Seat(f"h{n}", node, (f"192.0.2.{n}", 8090), self._folder / node, memoryview(bytearray(RECORD_BYTES)))
+            for n, node in enumerate(nodes, 1)
+        ]
+        hosts = [write_identity(each.folder, NodeId(each.node), each.name, each.place, self.rng) for each in seats]
+        commands = [
+            *founding(hosts[0], FEATURE_LEVEL, self.rng),
+            *(admission_of(each, FEATURE_LEVEL) for each in hosts[1:]),
         ]
         entries = [Entry(Index(1), Term(1), EntryKind.CONFIG, encode_config(make_config(nodes[:3], nodes[3:])))]
         for index, command in enumerate(commands, 2):
             data = encode_proposal(Proposal(id=f"{index:032x}", at=START_MS, command=command))
             entries.append(Entry(Index(index), Term(1), EntryKind.COMMAND, data))
-        for number, node in enumerate(nodes, 1):
-            seat = Seat(
-                f"h{number}",
-                node,
-                (f"192.0.2.{number}", 8090),
-                self._folder / node,
-                memoryview(bytearray(RECORD_BYTES)),
-            )
-            seat.folder.mkdir()
+        for seat in seats:
             store = LogStore.create(seat.folder / "log.db")
             store.write_saved(SavedState(HardState(Term(1), None), None, tuple(entries)))
             store.close()
@@ -162,8 +158,9 @@ class ReleasesStory:
             Random(self.rng.getrandbits(64)),
             lambda: START_MS + int(trio.current_time() * 1000),
             lambda index, state: self._look(host, index, state),
+            [other.seat.place for other in self._hosts if other is not host],
         )
-        self._nursery.start_soon(run.live, [other.seat.place for other in self._hosts if other is not host])
+        self._nursery.start_soon(run.live)
         return run
 
     async def _end(self, host: Host) -> None:
@@ -382,19 +379,3 @@ class ReleasesStory:
 def _says_why(run: Run) -> bool:
     told = run.why_refused or " ".join(run.alarms)
     return "feature level" in told and "release" in told
-
-
-def _admission(number: int, node: NodeId) -> AdmitHost:
-    return AdmitHost(
-        uuid=f"host-{number}",
-        environment_id=DEFAULT_ENVIRONMENT_ID,
-        node=node,
-        name=f"h{number}",
-        address=f"192.0.2.{number}",
-        peer_port=8090,
-        api_port=8080,
-        overlay_port=51820,
-        overlay_key=bytes(32),
-        seal_key=bytes(32),
-        feature_level=FEATURE_LEVEL,
-    )

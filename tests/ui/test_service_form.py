@@ -5,7 +5,7 @@ import shlex
 
 from playwright.sync_api import Page, expect
 
-from node.assembly import TIMING
+from node.adapters import TIMING
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
 from tests.ui.conftest import address_of, drop_timers
 

@@ -7,17 +7,19 @@ from random import Random
 from typing import Any, Protocol
 
 import msgspec
+import trio
 
+from node.api.calls.access import Access
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogWish
 from node.auth.access import Caller
 from node.auth.ring import ClusterKeys
 from node.config import PlainHttp
-from node.model import Container, Host, JoinToken, Secret, State
+from node.model import AuditEntry, Container, Host, JoinToken, Secret, State
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.leader.quotas.limits import QuotaAlarm
-from node.ports import ConsensusView, MemberView, Replica
+from node.ports import ConsensusView, MemberView, Offload, Replica
 from protocol.ids import NodeId
 
 SHOW_REMOVED_MS = 300_000
@@ -94,17 +96,26 @@ class Urls(msgspec.Struct, frozen=True):
         return f"{self.root}/{plural.lower()}"
 
 
-class Here(msgspec.Struct, frozen=True):
-    """Facts about the answering node; most answers need none, so they are computed on demand."""
+class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
+    """All that the API uses of the node that answers; most answers need little, so facts are computed on demand."""
 
     replica: Replica
+    now_ms: Callable[[], int]
     rng: Random
+    access: Access
+    keys: ClusterKeys
+    """The keys that sign tickets."""
+    join_info: Callable[[], bytes]
+    """Returns the body of `GET /v1/join`."""
+    operations: Operations | None = None
+    linearizable_read: Callable[[float], Awaitable[None]] | None = None
+    """Returns once a read here is linearizable, or raises Unavailable after so many seconds."""
+    audit: Callable[[AuditEntry], None] = lambda entry: None
+    offload: Offload = trio.to_thread.run_sync
     alarms: Callable[[], Sequence[str]] = tuple
     """The current problems of this node."""
     refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
-    keys: ClusterKeys | None = None
-    """The keys that sign tickets."""
     usages: HostUsages | None = None
     plain_http: PlainHttp = "anywhere"
     """From where this node accepts plain HTTP."""
@@ -131,7 +142,7 @@ class Call:
     """A node.api.definitions.definition.Role."""
     urls: Urls
     index: Index
-    here: Here
+    node: NodeContext
     ticket: Mapping[str, Any] | None = None
     """The claims of the ticket that opened a websocket; then the caller is anonymous."""
     again: Callable[[], "Call"] | None = None
@@ -145,19 +156,19 @@ class Call:
 
     @property
     def consensus(self) -> ConsensusView:
-        return self.here.replica.consensus
+        return self.node.replica.consensus
 
     @property
     def members(self) -> Mapping[NodeId, MemberView]:
-        return self.here.replica.members
+        return self.node.replica.members
 
     @property
     def rng(self) -> Random:
-        return self.here.rng
+        return self.node.rng
 
     @property
-    def keys(self) -> ClusterKeys | None:
-        return self.here.keys
+    def keys(self) -> ClusterKeys:
+        return self.node.keys
 
     def owns(self, environment_id: int | None) -> bool:
         """Whether the caller may see rows of this environment (None: of no environment)."""

@@ -68,10 +68,10 @@ def _alarms(call: Call) -> list[str]:
     is_admin, view = call.caller.kind == "admin", call.consensus
     hosts = troubled_hosts(call.state, call.members, view.voters, view.node)
     engines = [host for host in hosts_without_engine(call.state) if is_admin or call.owns(host.environment_id)]
-    quotas = [each for each in call.here.quota_alarms() if is_admin or call.owns(each.share)]
+    quotas = [each for each in call.node.quota_alarms() if is_admin or call.owns(each.share)]
     return [
         *filter(None, (tell_isolation(call),)),
-        *call.here.alarms(),
+        *call.node.alarms(),
         *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
         *(f"{host.name}: {tell_engine(host)}" for host in engines),
         *(each.text for each in quotas),
@@ -95,8 +95,8 @@ def _values(call: Call, row: Cluster) -> Values:
         "members": _members(call),
         "nodeId": view.node,
         "overlay": {"mode": row.overlay_mode, "network": row.overlay_network},
-        "plainHttp": call.here.plain_http,
-        "refused": dict(call.here.refusals),
+        "plainHttp": call.node.plain_http,
+        "refused": dict(call.node.refusals),
         "role": view.role,
         "snapshotIndex": view.snapshot_index,
         "snapshotted": view.snapshot_at,

@@ -89,7 +89,7 @@ def _remove_key(call: Call, row: ApiKey, data: Input | None = None) -> UpdateApi
 def _token_values(call: Call, row: JoinToken) -> Values:
     values = common_values(row, kind="registrationToken", owner=row.environment_id, state=row.state)
     why = why_over(call.state, row) if row.state == "active" else None
-    secret = None if call.here.join_secrets is None else call.here.join_secrets.latest(row)
+    secret = None if call.node.join_secrets is None else call.node.join_secrets.latest(row)
     shown = {}
     if secret is not None and row.state == "active" and why is None:
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
@@ -109,11 +109,11 @@ def _shown(call: Call, token: ParsedToken) -> Values:
 
 async def _open_tokens(call: Call, text: str | None) -> None:
     """Have the secrets opened that the answer will show."""
-    if call.here.join_secrets is None:
+    if call.node.join_secrets is None:
         return
     rows = rows_of("tokens")(call) if text is None else [find_in("tokens")(call, text)]
     shown = [row for row in rows if row and row.state == "active" and may_see_owned(call, row)]
-    await call.here.join_secrets.refresh(shown)
+    await call.node.join_secrets.refresh(shown)
 
 
 def _create_token(call: Call, data: Input) -> Creation:
@@ -132,8 +132,8 @@ def _create_token(call: Call, data: Input) -> Creation:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)
         except Unavailable:
             return command  # The token works, and is shown only now.
-        if call.here.join_secrets is not None:
-            call.here.join_secrets.note(command.secret_hash, token.secret)
+        if call.node.join_secrets is not None:
+            call.node.join_secrets.note(command.secret_hash, token.secret)
         return msgspec.structs.replace(command, secret=secret)
 
     # Clusters below feature level 3 do not know the field.
@@ -161,7 +161,7 @@ def url_for_hosts(call: Call) -> str:
     if not call.caller.is_local and not call.urls.base.partition("://")[2].startswith(_LOOPBACK):
         return call.urls.base
     host = host_of_node(call.state, call.consensus.node)
-    return call.urls.base if host is None else api_url(host.address, host.api_port, call.here.plain_http)
+    return call.urls.base if host is None else api_url(host.address, host.api_port, call.node.plain_http)
 
 
 def _set_token(state: Literal["active", "inactive", "removed"]) -> Callable[[Call, JoinToken, Input], AnyCommand]:

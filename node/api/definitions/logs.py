@@ -180,12 +180,12 @@ async def _write_file(call: Call, row: Any) -> Response:
     wish, form = _file_wish(call, row), call.query.get("format", "text")
     if form not in ("text", "json"):
         raise ApiError("InvalidOption", "format is one of text, json", field="format")
-    if call.here.logs is None:
+    if call.node.logs is None:
         raise ApiError("ActionNotAvailable", "this node reads no logs")
     is_json = form == "json"
     kept = _Kept((lambda frames: encode_frames(frames, times=wish.times)[1:-1]) if is_json else _TextWriter(wish).write)
     with kept.reading:
-        await call.here.logs.read(wish, kept.add)
+        await call.node.logs.read(wish, kept.add)
     if kept.is_refused:
         raise ApiError("Service Unavailable", "too many large logs are being read: try again in a moment")
     if kept.reading.cancelled_caught:

@@ -95,7 +95,7 @@ def _check_may_set(call: Call, row: Secret) -> None:
 
 
 async def _has_value(call: Call, row: Secret, value: bytes) -> bool | None:
-    return None if call.here.comparer is None else await call.here.comparer.has_value(row, value)
+    return None if call.node.comparer is None else await call.node.comparer.has_value(row, value)
 
 
 async def _compare(call: Call, row: Secret, data: Input) -> Comparison:

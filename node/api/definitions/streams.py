@@ -65,8 +65,6 @@ class SocketAccess(msgspec.Struct, frozen=True):
 
 
 def _access_values(call: Call, row: SocketAccess) -> Values:
-    if call.keys is None:
-        raise ApiError("Service Unavailable", "this node gives no tickets")
     holder = {"caller": msgspec.to_builtins(call.caller), "environmentId": call.scope}
     token = tickets.issue(call.keys, {**row.claims, HOLDER: holder}, call.now)
     if len(token) > tickets.MAX_TOKEN_CHARS:

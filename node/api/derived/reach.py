@@ -8,7 +8,7 @@ from protocol.ids import NodeId
 
 def is_reachable(call: Call, host: Host) -> bool:
     """Whether a host answers, if only its kernel: containers outlive their daemon."""
-    return host.node not in call.here.lost()
+    return host.node not in call.node.lost()
 
 
 def runs(call: Call, row: Container) -> bool:

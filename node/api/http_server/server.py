@@ -9,13 +9,12 @@ import logging
 import socket
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from email.utils import formatdate
 from functools import lru_cache, partial
 
-import msgspec
 import trio
 
 from node.api.http_server.errors import http_error
@@ -88,18 +87,6 @@ async def serve(
         connections.cancel_scope.deadline = trio.current_time() + bounds.stop_timeout
         for pool in pools:
             pool.close_idle()
-
-
-class Server(msgspec.Struct, frozen=True):
-    """A restartable server: it opens its listeners at each start."""
-
-    listen: Callable[[], Awaitable[Sequence[trio.abc.Listener[trio.abc.Stream]]]]
-    serve: Callable[..., Awaitable[None]]
-    """The function `serve` with all arguments but the listeners."""
-
-    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until the server is stopped."""
-        await self.serve(listeners=await self.listen(), task_status=task_status)
 
 
 async def _close_all(listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> None:

@@ -33,8 +33,6 @@ def _describe(call: Call) -> Json:
     self_url = call.urls.collection("commandline")
     url = f"{self_url}/{wheel.NAME}"
     if not call.caller.is_unproven:
-        if call.keys is None:
-            raise ApiError("Service Unavailable", "this node gives no tickets")
         url = f"{url}?token={tickets.issue(call.keys, {_CLAIM: True}, call.now)}"
     return {
         "id": None,
@@ -48,10 +46,10 @@ def _describe(call: Call) -> Json:
     }
 
 
-def has_ticket(asked: Asked, keys: ClusterKeys | None, now: int) -> bool:
+def has_ticket(asked: Asked, keys: ClusterKeys, now: int) -> bool:
     """Whether a request reads the package with a ticket for it."""
     token = dict(asked.params).get("token")
-    if keys is None or token is None or (asked.method, asked.path.id, asked.path.link) != ("GET", wheel.NAME, None):
+    if token is None or (asked.method, asked.path.id, asked.path.link) != ("GET", wheel.NAME, None):
         return False
     return _CLAIM in (tickets.read(keys, token, now) or {})
 

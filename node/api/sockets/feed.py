@@ -23,6 +23,7 @@ from node.api.http_server.turns import with_checkpoints
 from node.api.resources.output import MAX_ANSWER_BYTES, ResourceWriter, embed, is_visible, render
 from node.api.sockets.affected import Changed, Key, affected, differences, find_gone
 from node.model import Change, State, Table
+from node.parts import Part
 from protocol.ids import Index
 
 log = logging.getLogger(__name__)
@@ -166,6 +167,10 @@ class Feed:
         self._is_telling = False
         self._told_index = Index(0)
         self._group_changed = trio.Event()
+
+    @property
+    def part(self) -> Part:
+        return Part("feed", self.run, wakes_on=("group",), wake=self.note_group)
 
     @property
     def told_index(self) -> Index:

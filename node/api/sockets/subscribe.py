@@ -110,7 +110,7 @@ async def _send_news(subscriber: Subscriber, socket: Socket, feed: Feed) -> None
             return
         if subscriber.is_ping_due or trio.current_time() >= ping_at:
             subscriber.is_ping_due = False
-            here = subscriber.call.here.replica
+            here = subscriber.call.node.replica
             await socket.send_text(render_ping(here, index, feed.now_ms()) if subscriber.wishes.is_indexed else PING)
             ping_at = trio.current_time() + PING_EVERY
         with trio.move_on_at(ping_at):

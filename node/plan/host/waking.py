@@ -1,38 +1,32 @@
-"""Which loops of a node may have something to do after a change, so that the others can sleep.  Pure."""
+"""The topics that wake the parts of a node, and which of them a change concerns, so that other parts sleep.  Pure."""
 
 from collections.abc import Sequence
 from typing import Literal, get_args
 
 from msgspec.structs import replace
 
-from node.model import Change, State, host_of_node
+from node.model import Change, State, Table, host_of_node
 from node.plan.host.agent import concerns_host
 from protocol.ids import NodeId
 
-Part = Literal["planners", "hosts", "names", "pulls", "secrets", "agent"]
-"""`hosts` are all loops that need the list of hosts: links to peers, the overlay, this host's own report."""
+Topic = Table | Literal["any row", "own containers", "gossip", "group", "own address", "overlay"]
+"""A table or any row of the state; what this host's containers depend on; a member in gossip; the leader or members of
+the Raft group; this host's address; the kind or MTU of its tunnel."""
 
-_TABLES: dict[Part, frozenset[str]] = {
-    "hosts": frozenset({"hosts"}),
-    "names": frozenset({"containers", "services", "stacks", "hosts"}),
-    "pulls": frozenset({"pull_tasks"}),
-    "secrets": frozenset({"environments", "hosts", "environment_keys"}),
-}
+WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own containers"))
 
 
-def loops_to_wake(node: NodeId, before: State | None, state: State, changes: Sequence[Change]) -> frozenset[Part]:
-    """Return the loops on `node` that `changes` may concern; without changes, the whole state is new and all loops
-    wake."""
+def changed_topics(node: NodeId, before: State | None, state: State, changes: Sequence[Change]) -> frozenset[Topic]:
+    """Return the topics that `changes` may concern on `node`; without changes, the whole state is new."""
     if not changes:
-        return frozenset(get_args(Part))
+        return WHOLE_STATE
     if before is not None and all(_is_reworded(before, state, change) for change in changes):
         return frozenset()
-    touched = {change.table for change in changes}
-    concerned: set[Part] = {"planners", *(part for part, tables in _TABLES.items() if touched & tables)}
+    topics: set[Topic] = {"any row", *(change.table for change in changes)}
     host = host_of_node(state, node)
     if host is not None and concerns_host(state, host.id, changes):
-        concerned.add("agent")
-    return frozenset(concerned)
+        topics.add("own containers")
+    return frozenset(topics)
 
 
 def _is_reworded(before: State, after: State, change: Change) -> bool:

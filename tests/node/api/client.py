@@ -1,7 +1,7 @@
 """A client for the tests: sends requests to an Api, and reads answers as strictly as typed clients do."""
 
 import base64
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,7 +9,7 @@ import msgspec
 import trio
 
 from node.api.calls.access import Access
-from node.api.calls.call import HostUsages, OpensJoinSecrets, Operations, ReadsLogs
+from node.api.calls.call import HostUsages, NodeContext, OpensJoinSecrets, Operations, ReadsLogs
 from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
@@ -49,6 +49,20 @@ class NoLogs:
         await trio.lowlevel.checkpoint()
 
 
+def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
+    """Return the context of an API on this replica; `fields` add to it or replace the usual ones."""
+    usual = {
+        "now_ms": replica.now_ms,
+        "rng": replica.rng,
+        "access": Access(
+            replica, (b"k" * 32,), now_ms=replica.now_ms, clock=lambda: replica.now / 1000, rng=replica.rng
+        ),
+        "keys": KEYS,
+        "join_info": lambda: b'{"cluster_id":"x"}',
+    }
+    return NodeContext(replica=replica, **{**usual, **fields})
+
+
 class Client:
     """Talks to one node's API in process."""
 
@@ -66,20 +80,14 @@ class Client:
         join_secrets: OpensJoinSecrets | None = None,
         logs: ReadsLogs | None = None,
         offload: Offload = trio.to_thread.run_sync,
+        linearizable_read: Callable[[float], Awaitable[None]] | None = None,
     ) -> None:
         self.audited: list[AuditEntry] = []
         """What the audit log was told."""
-        self.api = Api(
+        context = context_of(
             replica,
-            now_ms=replica.now_ms,
-            rng=replica.rng,
-            join_info=lambda: b'{"cluster_id":"x"}',
             operations=operations,
-            access=Access(
-                replica, (b"k" * 32,), now_ms=replica.now_ms, clock=lambda: replica.now / 1000, rng=replica.rng
-            ),
             keys=keys or KEYS,
-            sockets=sockets,
             usages=usages,
             comparer=KeyHolder(),
             lookups=FakeLookups(),
@@ -88,7 +96,9 @@ class Client:
             quota_alarms=lambda: replica.quotas.alarms,
             audit=self.audited.append,
             offload=offload,
+            linearizable_read=linearizable_read,
         )
+        self.api = Api(context, sockets)
         self.key = key
         self.token = token
         self.is_local = is_local

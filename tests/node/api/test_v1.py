@@ -420,14 +420,13 @@ async def test_node_id_is_no_secret_and_matches_the_host() -> None:
 
 async def test_read_waits_for_the_latest_state_when_the_client_says_so() -> None:
     replica = FakeReplica(open_access=True)
-    client = Client(replica)
     waited: list[float] = []
 
     async def wait(timeout: float) -> None:
         await trio.lowlevel.checkpoint()
         waited.append(timeout)
 
-    client.api._linearizable_read = wait
+    client = Client(replica, linearizable_read=wait)
     wishes: tuple[dict[str, str], ...] = ({}, {"X-Corral-Read": "local"})
     for wish in wishes:
         assert (await client.ask("GET", "/v1/clusters", headers=wish)).status == 200
@@ -442,13 +441,11 @@ async def test_read_waits_for_the_latest_state_when_the_client_says_so() -> None
 
 
 async def test_read_of_the_latest_state_is_unavailable_without_a_majority() -> None:
-    client = Client(FakeReplica(open_access=True))
-
     async def wait(timeout: float) -> None:
         await trio.lowlevel.checkpoint()
         raise Unavailable("no majority")
 
-    client.api._linearizable_read = wait
+    client = Client(FakeReplica(open_access=True), linearizable_read=wait)
     answer = await client.ask("GET", "/v1/clusters", headers={"X-Corral-Read": "linearizable"})
     assert (answer.status, answer.body["code"]) == (503, "ServiceUnavailable")
 

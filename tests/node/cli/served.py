@@ -13,7 +13,6 @@ from typing import Any
 import msgspec
 import trio
 
-from node.api.calls.access import Access
 from node.api.http_server.listeners import open_tcp_listeners, open_unix_listener
 from node.api.http_server.server import serve
 from node.api.routes import make_routes
@@ -38,7 +37,7 @@ from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import KeyHolder
 from tests.fakes.states import admit, carried_out, done, found, launch
 from tests.fakes.usages import FakeUsages
-from tests.node.api.client import KEYS
+from tests.node.api.client import KEYS, context_of
 from tests.node.peers.certificates import ca_pem, show
 
 ROUNDS = 20
@@ -191,27 +190,23 @@ def serving(folder: Path) -> Iterator[Served]:
     async def main() -> None:
         tcp = await open_tcp_listeners("127.0.0.1", 0)
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
-        access = Access(replica, (b"k" * 32,), now_ms=replica.now_ms, clock=lambda: replica.now / 1000, rng=replica.rng)
         audit_writer = AuditWriter(ME, replica)
-        api = Api(
+        context = context_of(
             replica,
-            now_ms=replica.now_ms,
-            rng=replica.rng,
             join_info=lambda: msgspec.json.encode({"ca": served.ca}),
             operations=chores,
-            access=access,
             keys=KEYS,
             usages=FakeUsages(),
             comparer=KeyHolder(),
             lookups=served.lookups,
             lost=lambda: served.lost,
             audit=audit_writer.note,
-            sockets={
-                "subscribe": SocketRoute(subscribing(feed)),
-                **stream_routes(Streams(ME, replica, engine, NoLink()), replica),
-            },
         )
-        routes = make_routes(api)
+        sockets = {
+            "subscribe": SocketRoute(subscribing(feed)),
+            **stream_routes(Streams(ME, replica, engine, NoLink()), replica),
+        }
+        routes = make_routes(Api(context, sockets))
         stop = trio.Event()
         served.token = trio.lowlevel.current_trio_token()
         handles.append((served.token, stop))

@@ -43,7 +43,7 @@ async def test_member_that_breaks_the_core_loses_its_link_and_is_ignored_for_a_w
     dropped: list[NodeId] = []
     last = follower.disk.disk.saved.entries[-1]
     async with running(follower.consensus) as consensus:
-        consensus.on_unreadable = lambda node, why: dropped.append(node)
+        consensus._on_unreadable = lambda node, why: dropped.append(node)
         await follower.append(last, (), 3)
         before, first = consensus.state, consensus.raft
         for _ in range(3):

@@ -27,7 +27,7 @@ async def test_host_goes_on_under_its_new_address_when_the_disk_does_not_take_it
     async with following(tmp_path) as host, trio.open_nursery() as nursery:
         told: list[str] = []
         host.addresses.find_address = lambda identity: "192.0.2.77"
-        host.addresses.on_address = lambda identity: told.append(identity.address)
+        host.addresses.on_address = lambda: told.append(host.local_identity.current.address)
         (tmp_path / ".identity.new").mkdir()  # Makes writing the identity file fail.
         await nursery.start(host.run)
         await until(lambda: told == ["192.0.2.77"])

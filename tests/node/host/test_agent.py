@@ -170,6 +170,7 @@ async def test_agent_creates_nothing_before_the_network_is_ready(autojump_clock:
         await host.create_service()
         await trio.sleep(60)
         assert not host.held()
+        assert host.agent._ready is not None
         host.agent._ready.set()
         await until(lambda: host.are_running(1))
 

@@ -44,7 +44,7 @@ async def test_removal_is_an_error_only_for_a_host_that_did_not_ask_for_it(
         await until(host.reporter.is_reported.is_set)
         row = host_of_node(consensus.state, ME)
         assert row is not None
-        host.reporter.is_leaving = is_leaving
+        host.reporter.is_leaving = lambda: is_leaving
         await consensus.submit(RemoveHost(id=row.id))
         for _ in range(3):
             host.reporter.wakeup.set()

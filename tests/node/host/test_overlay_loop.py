@@ -15,7 +15,6 @@ from node.overlay.overlay import Overlay
 from node.plan.host.overlay_model import OverlayConfig, OverlayReport
 from node.ports import EngineError, NetworkSpec
 from node.tasks.supervisor import LAST_WAIT, Supervisor
-from node.tasks.wakeup import Wakeup
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.overlay import OverlayInMemory
 from tests.node.plan.host.test_overlay import bare_host
@@ -74,13 +73,11 @@ async def running_loop(engine: MemoryEngine, overlay: OverlayInMemory) -> AsyncI
     async with leading_alone() as consensus, trio.open_nursery() as nursery:
         loop = OverlayLoop(
             me=ME,
-            address="192.0.2.1",
+            address=lambda: "192.0.2.1",
             private_key=bytes(32),
             consensus=consensus,
             engine=engine,
             overlay=cast(Overlay, overlay),
-            wakeup=Wakeup(),
-            ready=trio.Event(),
         )
         await nursery.start(Supervisor().run, "overlay", loop.run)
         yield loop

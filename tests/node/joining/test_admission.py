@@ -1,6 +1,7 @@
 """The CA key: each voter gets a copy before old copies are removed."""
 
 from dataclasses import dataclass, field
+from random import Random
 
 import msgspec
 import pytest
@@ -58,7 +59,7 @@ def state(*holders: int) -> State:
     hosts = {
         row.id: msgspec.structs.replace(row, seal_key=public_of(PRIVATE[row.id])) for row in cluster.hosts.values()
     }
-    sealed = {node_id(number): seal_ca_key(KEY, public_of(PRIVATE[number])) for number in holders}
+    sealed = {node_id(number): seal_ca_key(KEY, public_of(PRIVATE[number]), Random(1)) for number in holders}
     return msgspec.structs.replace(cluster, hosts=hosts, sealed_ca_keys=sealed)
 
 
@@ -70,7 +71,7 @@ def admission(me: int, *voters: NodeId, leads: bool = True, state: State | None 
 def test_certificate_of_an_api_takes_its_names_from_the_state() -> None:
     ca, ca_key = authority()
     before = state(1)
-    sealed = {A: seal_ca_key(key_to_pem(ca_key), public_of(PRIVATE[1]))}
+    sealed = {A: seal_ca_key(key_to_pem(ca_key), public_of(PRIVATE[1]), Random(1))}
     cluster = msgspec.structs.replace(before.cluster, ca=certificate_to_der(ca))
     leader = admission(1, A, state=msgspec.structs.replace(before, cluster=cluster, sealed_ca_keys=sealed))
     leader.now = NOW.timestamp
@@ -91,7 +92,7 @@ def test_certificate_of_an_api_takes_its_names_from_the_state() -> None:
 def test_renewed_certificate_says_where_the_host_is() -> None:
     ca, ca_key = authority()
     before = done(done(state(1), CreateEnvironment(uuid="e", name="test")), admit(4, 7))
-    sealed = {A: seal_ca_key(key_to_pem(ca_key), public_of(PRIVATE[1]))}
+    sealed = {A: seal_ca_key(key_to_pem(ca_key), public_of(PRIVATE[1]), Random(1))}
     cluster = msgspec.structs.replace(before.cluster, ca=certificate_to_der(ca))
     leader = admission(1, A, state=msgspec.structs.replace(before, cluster=cluster, sealed_ca_keys=sealed))
     leader.now = NOW.timestamp

@@ -124,11 +124,11 @@ async def test_trouble_of_a_member_reaches_the_others_and_so_does_its_end(autoju
     async with pair() as (a, b):
         await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
         assert a.gossip.members[B].trouble == ""
-        b.gossip.labels = lambda now: {LABEL: "disk"}
+        b.gossip._labels = lambda now: {LABEL: "disk"}
         await until(lambda: a.gossip.members[B].trouble == "disk")
         b.gossip.update_meta(Meta("renamed", "127.0.0.1", b.meta.port, 8080, version="1.1"))
         await until(lambda: a.gossip.members[B].name == "renamed" and a.gossip.members[B].trouble == "disk")
-        b.gossip.labels = lambda now: {}
+        b.gossip._labels = lambda now: {}
         await until(lambda: a.gossip.members[B].trouble == "")
 
 

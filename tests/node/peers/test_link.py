@@ -2,9 +2,9 @@
 
 import logging
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -13,15 +13,18 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.peers.credentials import stranger_context
+from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.link import (
     DEFERRED_AT_ONCE,
     HANDSHAKE_TIMEOUT,
+    Handler,
     Link,
     LinkDownError,
+    LinkHooks,
     PeerCaller,
     Reply,
     RequestFailedError,
+    Taker,
 )
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -41,20 +44,36 @@ def later(caller: PeerCaller, payload: bytes, reply: Reply) -> None:
         trio.lowlevel.current_trio_token().run_sync_soon(reply, payload + b"!")
 
 
-@dataclass
 class Node:
-    """A link on a loopback port, with the messages that it received."""
+    """A link on a loopback port, with the messages that it received; `nodes` are those that it can find."""
 
-    me: NodeId
-    link: Link
-    port: int = 0
-    messages: list[tuple[NodeId, bytes]] = field(default_factory=list)
-    lost: list[NodeId] = field(default_factory=list)
-    members: set[NodeId] = field(default_factory=lambda: {A, B})
-    hosts: set[NodeId] = field(default_factory=lambda: {A, B})
-    places: dict[NodeId, str] = field(default_factory=lambda: {A: "1a5"})
-    """The environments in which it knows the other nodes."""
-    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    def __init__(self, me: NodeId, credentials: TlsContexts, nodes: Mapping[NodeId, "Node"], port: int = 0) -> None:
+        self.port, self.is_leaving, self.scope = port, False, trio.CancelScope()
+        self.messages: list[tuple[NodeId, bytes]] = []
+        self.lost: list[NodeId] = []
+        self.members, self.hosts = {A, B}, {A, B}
+        self.places = {A: "1a5"}
+        """The environments in which it knows the other nodes."""
+        self.takers: dict[int, Taker] = {Kind.EXECUTE: later}
+        handlers: dict[int, Handler] = {
+            Kind.SUBMIT: echo,
+            Kind.JOIN: echo,
+            Kind.RENEW: refuse,
+            Kind.PROBE: hang,
+            Kind.ADMIT: fall,
+        }
+        hooks = LinkHooks(
+            resolve=lambda wanted: ("127.0.0.1", nodes[wanted].port) if wanted in nodes else None,
+            may_speak=lambda caller: caller in self.members,
+            is_host=lambda caller: caller in self.hosts,
+            environment_of=lambda caller: self.places.get(caller),
+            on_message=lambda sender, payload: self.messages.append((sender, payload)),
+            on_lost=self.lost.append,
+            handler_of=handlers.get,
+            taker_of=self.takers.get,
+            is_leaving=lambda: self.is_leaving,
+        )
+        self.me, self.link = me, Link(credentials, hooks)
 
 
 async def echo(caller: PeerCaller, payload: bytes) -> bytes:
@@ -77,29 +96,19 @@ async def hang(caller: PeerCaller, payload: bytes) -> bytes:
 @asynccontextmanager
 async def pair(folder: Path, *, cluster_of_b: str = "c" * 32) -> AsyncIterator[tuple[Node, Node]]:
     """Two links that know each other's ports."""
-    a = Node(A, Link(credentials_of(A, folder)))
-    b = Node(B, Link(credentials_of(B, folder, cluster=cluster_of_b)))
-    nodes = {A: a, B: b}
+    nodes: dict[NodeId, Node] = {}
+    a = nodes[A] = Node(A, credentials_of(A, folder), nodes)
+    b = nodes[B] = Node(B, credentials_of(B, folder, cluster=cluster_of_b), nodes)
     async with trio.open_nursery() as nursery:
         for node in nodes.values():
-            await start(node, nodes, nursery)
+            await start(node, nursery)
         yield a, b
         nursery.cancel_scope.cancel()
 
 
-async def start(node: Node, nodes: dict[NodeId, Node], nursery: trio.Nursery) -> None:
+async def start(node: Node, nursery: trio.Nursery) -> None:
     listeners = await trio.open_tcp_listeners(node.port, host="127.0.0.1")
     node.port = listeners[0].socket.getsockname()[1]
-    node.link.connect(
-        resolve=lambda wanted: ("127.0.0.1", nodes[wanted].port) if wanted in nodes else None,
-        may_speak=lambda caller: caller in node.members,
-        is_host=lambda caller: caller in node.hosts,
-        environment_of=node.places.get,
-        on_message=lambda sender, payload: node.messages.append((sender, payload)),
-        on_lost=node.lost.append,
-        handlers={Kind.SUBMIT: echo, Kind.JOIN: echo, Kind.RENEW: refuse, Kind.PROBE: hang, Kind.ADMIT: fall},
-        takers={Kind.EXECUTE: later},
-    )
 
     async def run(task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         with node.scope:
@@ -177,7 +186,7 @@ async def test_request_that_is_not_taken_tells_the_asker_why(tmp_path: Path) -> 
 
 async def test_connection_with_too_many_unanswered_requests_is_read_no_further(tmp_path: Path) -> None:
     async with pair(tmp_path) as (a, b), trio.open_nursery() as nursery:
-        b.link._takers[int(Kind.EXECUTE)] = lambda caller, payload, reply: waiting.append(reply)
+        b.takers[Kind.EXECUTE] = lambda caller, payload, reply: waiting.append(reply)
         waiting: list[Reply] = []
 
         async def ask() -> None:
@@ -241,7 +250,7 @@ async def test_refusal_is_an_error_only_for_a_node_that_did_not_ask_to_go(
 ) -> None:
     caplog.set_level(logging.INFO, "corral.link")
     async with pair(tmp_path) as (a, b):
-        a.link.is_leaving = is_leaving
+        a.is_leaving = is_leaving
         b.members.clear()
         with pytest.raises(LinkDownError):
             await a.link.request(B, Kind.SUBMIT, b"", timeout=1.0)
@@ -317,8 +326,8 @@ async def test_link_reconnects_to_a_peer_that_comes_back(tmp_path: Path) -> None
         await a.link.request(B, Kind.SUBMIT, b"", timeout=PATIENCE)
         b.scope.cancel()
         await until(lambda: B in a.lost)
-        again = Node(B, Link(credentials_of(B, tmp_path)), port=b.port)
-        await start(again, {A: a, B: again}, nursery)
+        again = Node(B, credentials_of(B, tmp_path), {A: a}, port=b.port)
+        await start(again, nursery)
         with trio.fail_after(PATIENCE):
             while True:
                 try:
@@ -341,7 +350,7 @@ async def test_defect_in_taking_a_request_costs_one_connection(tmp_path: Path) -
         raise KeyError("a defect")
 
     async with pair(tmp_path) as (a, b):
-        b.link._takers[int(Kind.EXECUTE)] = fail
+        b.takers[Kind.EXECUTE] = fail
         with pytest.raises(LinkDownError):
             await a.link.request(B, Kind.EXECUTE, b"x", timeout=PATIENCE)
         assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE) == A.encode() + b":x"
@@ -349,7 +358,7 @@ async def test_defect_in_taking_a_request_costs_one_connection(tmp_path: Path) -
 
 async def test_defect_on_the_way_to_a_peer_costs_one_connection(tmp_path: Path) -> None:
     async with pair(tmp_path) as (a, _):
-        resolve, take_reply = a.link._resolve, a.link._take_reply
+        resolve, take_reply = a.link._hooks.resolve, a.link._take_reply
         faults = {"resolve", "reply"}
 
         def fail_once(where: str) -> None:
@@ -365,7 +374,7 @@ async def test_defect_on_the_way_to_a_peer_costs_one_connection(tmp_path: Path) 
             fail_once("reply")
             take_reply(peer, frame)
 
-        a.link._resolve = odd_resolve
+        a.link._hooks = replace(a.link._hooks, resolve=odd_resolve)
         a.link._take_reply = odd_reply  # type: ignore[method-assign]
         with pytest.raises(LinkDownError):
             await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE)

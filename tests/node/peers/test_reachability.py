@@ -51,12 +51,12 @@ async def test_pause_of_this_daemon_makes_no_host_unreachable(autojump_clock: Mo
 
 
 async def test_node_without_an_address_is_lost() -> None:
-    assert await HostReachability(lambda node: None).unreachable(frozenset({ONE})) == {ONE}
+    assert await HostReachability(lambda node: None, answers).unreachable(frozenset({ONE})) == {ONE}
 
 
 async def test_lost_stays_lost_until_gossip_hears_of_it_though_its_kernel_is_back(autojump_clock: MockClock) -> None:
     where = {ONE: ("224.0.0.1", 1), TWO: ("127.0.0.1", 1)}
-    hosts = HostReachability(where.get)
+    hosts = HostReachability(where.get, answers)
     assert await hosts.unreachable(frozenset({ONE, TWO})) == {ONE}
     where[ONE] = ("127.0.0.1", 1)
     assert await hosts.unreachable(frozenset({ONE, TWO})) == {ONE}

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from node.engine.memory import MemoryEngine
 from node.model import Container, ContainerStatus, State
-from node.peers.link import Link
+from node.peers.link import Link, LinkHooks
 from node.peers.stream_ends import WINDOW, StreamClosed, StreamEnd
 from node.peers.stream_messages import (
     Ended,
@@ -90,30 +90,32 @@ async def both(tmp_path: Path) -> AsyncIterator[Both]:
 async def two_nodes(folder: Path) -> AsyncIterator[Both]:
     replica = Replica(grown(2))
     nodes: dict[NodeId, Node] = {}
-    for number in (1, 2):
-        me = node_id(number)
-        link, engine = Link(credentials_of(me, folder)), MemoryEngine(lambda: 1_460_440_800_000)
+
+    def add(me: NodeId) -> None:
+        hooks = LinkHooks(
+            resolve=lambda wanted: ("127.0.0.1", nodes[wanted].port) if wanted in nodes else None,
+            may_speak=lambda caller: caller in nodes,
+            is_host=lambda caller: caller in nodes,
+            on_lost=lambda lost: nodes[me].lost.append(lost),
+            handler_of=lambda kind: None,
+            streamer=lambda *opened: nodes[me].streams.serve(*opened),
+        )
+        link, engine = Link(credentials_of(me, folder), hooks), MemoryEngine(lambda: 1_460_440_800_000)
         nodes[me] = Node(me, link, engine, Streams(me, replica, engine, link))
+
+    add(node_id(1))
+    add(node_id(2))
     async with trio.open_nursery() as nursery:
         for node in nodes.values():
-            await start(node, nodes, nursery)
+            await start(node, nursery)
         asker, runner = nodes.values()
         yield Both(asker, runner, replica)
         nursery.cancel_scope.cancel()
 
 
-async def start(node: Node, nodes: dict[NodeId, Node], nursery: trio.Nursery) -> None:
+async def start(node: Node, nursery: trio.Nursery) -> None:
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     node.port = listeners[0].socket.getsockname()[1]
-    node.link.connect(
-        resolve=lambda wanted: ("127.0.0.1", nodes[wanted].port) if wanted in nodes else None,
-        may_speak=lambda caller: caller in nodes,
-        is_host=lambda caller: caller in nodes,
-        on_message=lambda sender, payload: None,
-        on_lost=node.lost.append,
-        handlers={},
-        streamer=node.streams.serve,
-    )
 
     async def run(task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         with node.scope:

@@ -58,6 +58,7 @@ from node.model import MemberRole
 from protocol.seal import Keyring
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, launch
+from tests.node.api.client import context_of
 from tests.node.api.http_server.test_websocket import Peer
 
 FOLLOW = "/v1/subscribe?eventNames=resource.change"
@@ -72,14 +73,8 @@ class Node:
         self.feed = Feed(self.replica.now_ms, lambda: self.replica.applied_index)
         self.replica.listeners.append(self.feed.note)
         self.nursery = nursery
-        self.api = Api(
-            self.replica,
-            now_ms=self.replica.now_ms,
-            rng=self.replica.rng,
-            join_info=lambda: b"{}",
-            keys=KEYS,
-            sockets=routes or {"subscribe": SocketRoute(subscribing(self.feed))},
-        )
+        sockets = routes or {"subscribe": SocketRoute(subscribing(self.feed))}
+        self.api = Api(context_of(self.replica, keys=KEYS), sockets)
 
     async def ask(self, target: str, *, is_local: bool = True, **headers: str) -> Response | Peer:
         path, _, query = target.partition("?")

@@ -1,0 +1,198 @@
+"""All that a node takes from its host: clock, chance, threads, disk, sockets, Docker and the kernel's network.
+
+`open_adapters` returns the real ones.  The simulator has its own, and builds the same node on them.
+"""
+
+import errno
+import socket
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass, field, replace
+from functools import partial
+from random import Random, SystemRandom
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import trio
+
+from dns.control import LISTEN, ServerOptions, ensure_server
+from node.api.http_server.listeners import open_tcp_listeners, open_unix_listener
+from node.config import Folders
+from node.consensus.crash_loop import RECORD_BYTES
+from node.consensus.driver import SNAPSHOT_EVERY, Consensus
+from node.consensus.ports import Storage
+from node.failpoints import entries_per_snapshot
+from node.host.claims import Place, find_place
+from node.host.health_checks import check_health
+from node.host.machine import Machine
+from node.host.names import ZoneServer
+from node.host.resolvers import HostResolvers
+from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
+from node.model import HealthCheck
+from node.overlay.docker_firewall import has_lost_rules
+from node.peers.credentials import TlsContexts
+from node.peers.datagrams import Datagrams, UdpDatagrams
+from node.peers.invalid_input import InvalidInputLog
+from node.peers.link import Link, LinkHooks
+from node.peers.reachability import answers
+from node.ports import Offload, StreamingEngine
+from node.store.identity import DataFolder, Identity
+from node.store.lasting import open_lasting
+from node.store.log import LogStore
+from node.store.threaded import ThreadedStore
+from node.tasks.supervisor import CannotRunError, Supervisor
+from protocol.raft.vocabulary import DEFAULT_LIMITS, Limits, Timing
+from protocol.swim.timing import SwimTiming
+
+if TYPE_CHECKING:
+    from node.overlay.overlay import Overlay
+
+TIMING = Timing(election_timeout=0.7, election_spread=0.4, heartbeat_interval=0.25)
+"""A killed leader is noticed at once by its broken connections.  Heartbeats are only for leaders that hang or are cut
+off: with these values writes mostly continue within a second, and a delay of half a second causes no election."""
+GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3, silent_after=TIMING.heartbeat_interval + 0.1)
+"""A third fewer probes than by default, to spare idle hosts.  A confirmed suspicion then lasts 2.25 s.  A host that
+Raft hears counts as silent when a heartbeat is 0.1 s late."""
+
+
+class Options(msgspec.Struct, frozen=True):
+    """Options of this run of the daemon."""
+
+    folders: Folders
+    engine: str = "docker"
+    bind: str = "0.0.0.0"
+    dns_listen: tuple[str, ...] = LISTEN
+    voters: int | None = None
+    """The number of voters while this node leads; None leaves it to protocol.raft.voters."""
+
+
+def now_ms() -> int:
+    """Return the wall clock time in milliseconds since the epoch."""
+    return time.time_ns() // 1_000_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Adapters:
+    """The outside of one run of a node; the defaults are the real things, on a host without Docker."""
+
+    storage: Storage
+    applying: memoryview
+    """Outlives a crash: node.consensus.crash_loop."""
+    place: Place
+    datagrams: Datagrams
+    peer_listeners: list[trio.SocketListener]
+    open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
+    engine: StreamingEngine
+    overlay: "Overlay | None" = None
+    find_address: Callable[[Identity], str | None] = lambda identity: identity.address
+    """Returns the address that this host has now, or None if that is unclear."""
+    host_answers: Callable[[str, int], Awaitable[bool]] | None = None
+    """Whether the kernel at an address and port answers; None if containers end with their daemon anyway."""
+    has_lost_rules: Callable[[], bool] | None = None
+    """Whether Docker's firewall rules are gone; blocks."""
+    find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
+    check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
+    machine: Machine = field(default_factory=Machine)
+    resolvers: HostResolvers = field(default_factory=HostResolvers)
+    now_ms: Callable[[], int] = now_ms
+    rng: Random = field(default_factory=SystemRandom)
+    """Also draws keys and nonces."""
+    offload: Offload = trio.to_thread.run_sync
+    supervisor: Supervisor = field(default_factory=Supervisor)
+    make_link: Callable[[TlsContexts, LinkHooks, InvalidInputLog], Link] = Link
+    make_consensus: Callable[..., Consensus] = Consensus
+    timing: Timing = TIMING
+    gossip_timing: SwimTiming = GOSSIP_TIMING
+    limits: Limits = DEFAULT_LIMITS
+    snapshot_every: int = SNAPSHOT_EVERY
+
+
+@asynccontextmanager
+async def open_adapters(identity: Identity, folder: DataFolder, options: Options) -> AsyncIterator[Adapters]:
+    """Open the log and bind the peer port; CannotRunError says why a port cannot be used."""
+    snapshot_every = entries_per_snapshot(SNAPSHOT_EVERY)
+    with closing(LogStore(folder.log_file, must_exist=True)) as store:
+        adapters = Adapters(
+            storage=ThreadedStore(store),
+            applying=open_lasting(folder.applying_file, RECORD_BYTES),
+            place=find_place(folder.path),
+            peer_listeners=await _listen("peer port", options.bind, identity.peer_port),
+            datagrams=_bind_udp(options.bind, identity.peer_port),
+            open_api_listeners=partial(_listen_for_api, options, identity.api_port),
+            engine=_make_engine(identity, folder, options),
+            limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
+            snapshot_every=snapshot_every,
+        )
+        yield adapters if options.engine == "memory" else _with_overlay(adapters)
+
+
+def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:
+    """Return the engine that was chosen; only its modules are loaded."""
+    if options.engine == "memory":
+        from node.engine.memory import MemoryEngine
+
+        return MemoryEngine(now_ms)
+    from node.engine.dockerd import DockerEngine
+
+    return DockerEngine(identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=options.folders.secrets)
+
+
+def _with_overlay(adapters: Adapters) -> Adapters:
+    from node.overlay.overlay import Overlay
+
+    return replace(
+        adapters, overlay=Overlay(), find_address=_find_address, host_answers=answers, has_lost_rules=has_lost_rules
+    )
+
+
+def _find_address(identity: Identity) -> str | None:
+    if has_address(identity.address):
+        return identity.address
+    try:
+        return pick_advertise_address(local_interfaces(), None, overlay_network=identity.overlay_network).address
+    except AddressUnclear:
+        return None
+
+
+async def _listen_for_api(options: Options, port: int) -> list[trio.abc.Listener[Any]]:
+    options.folders.run.mkdir(mode=0o755, parents=True, exist_ok=True)
+    tcp = await _listen("API port", options.bind, port)
+    try:
+        return [*tcp, open_unix_listener(options.folders.api_socket)]
+    except OSError:
+        for listener in tcp:
+            listener.socket.close()
+        raise
+
+
+async def _listen(what: str, bind: str, port: int) -> list[trio.SocketListener]:
+    try:
+        return await open_tcp_listeners(bind, port)
+    except OSError as error:
+        raise _port_taken(error, what, "TCP", bind, port) from None
+
+
+def _bind_udp(bind: str, port: int) -> UdpDatagrams:
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    try:
+        udp.bind((bind, port))
+    except OSError as error:
+        raise _port_taken(error, "peer port", "UDP", bind, port) from None
+    return UdpDatagrams(udp)
+
+
+def _port_taken(error: OSError, what: str, kind: str, bind: str, port: int) -> CannotRunError:
+    """Return the error for a port that cannot be bound; a member cannot change its ports, so do not suggest others."""
+    where = f"{what} {kind} {bind}:{port}"
+    match error.errno:
+        case errno.EADDRINUSE:
+            flag = "t" if kind == "TCP" else "u"
+            find = f"`ss -ln{flag}p 'sport = :{port}'`"
+            return CannotRunError(
+                f"{where} is in use on this host; see who holds it with {find}, stop that, start again"
+            )
+        case errno.EADDRNOTAVAIL:
+            return CannotRunError(f"{where}: this host has no such address; give one that it has with --bind")
+        case _:
+            return CannotRunError(f"{where}: {error.strerror or error}")

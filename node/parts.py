@@ -1,0 +1,78 @@
+"""What a part of the daemon declares about itself, and the loops over a node's list of parts.
+
+node.assembly makes the list.  The model is the list of hooks in Nomad's allocation runner: a part has only the hooks
+that it needs, and the order of the list is the order of the start.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from functools import partial
+
+import trio
+
+from node.peers.link import Handler
+from node.plan.host.troubles import Trouble
+from node.plan.host.waking import Topic
+from node.tasks.supervisor import Supervisor
+from protocol.messages import Kind
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """One loop or service of the daemon."""
+
+    name: str
+    """As logs and alarms call it."""
+    run: Callable[..., Awaitable[None]] | None = None
+    """Takes a `task_status`; the next part starts when it has called `started`.  It is called again after an error."""
+    _: KW_ONLY
+    wakes_on: tuple[Topic, ...] = ()
+    wake: Callable[[], None] | None = None
+    """Called after a change that `wakes_on` names, also before `run`; it must not block."""
+    handlers: Mapping[Kind, Handler] = field(default_factory=dict)
+    """Answer the requests of other nodes, by the kind of their frames."""
+    alarms: Callable[[], Sequence[str]] = tuple
+    """Returns what a person has to know now, each with what to do; `node status` shows it."""
+    trouble: Callable[[], Trouble | None] = lambda: None
+    """Returns what gossip tells the other hosts about this one."""
+    is_base: bool = False
+    """Whether it keeps this node in touch with the others: such parts start first and end last."""
+    is_supervised: bool = True
+    """False if an unexpected error may leave it in a wrong state: then the error ends the daemon."""
+
+
+class Parts:
+    """The ordered parts of one node."""
+
+    def __init__(self, parts: Sequence[Part], supervisor: Supervisor) -> None:
+        """Raise ValueError if two parts have one name or answer one kind of frame, or if a part cannot be woken."""
+        self.all, self._supervisor = tuple(parts), supervisor
+        self.handlers: Mapping[int, Handler] = {kind: each for part in parts for kind, each in part.handlers.items()}
+        self._wakes = [(frozenset(part.wakes_on), part.wake) for part in parts if part.wake is not None]
+        if len({part.name for part in parts}) < len(parts):
+            raise ValueError("two parts have the same name")
+        if len(self.handlers) < sum(len(part.handlers) for part in parts):
+            raise ValueError("two parts answer the same kind of frame")
+        if half := [part.name for part in parts if bool(part.wakes_on) != (part.wake is not None)]:
+            raise ValueError(f"`wakes_on` and `wake` need each other: {', '.join(half)}")
+
+    async def start(self, nursery: trio.Nursery, *, base: bool) -> None:
+        """Start the base parts, or all others, each after the one before it."""
+        for part in self.all:
+            if part.run is not None and part.is_base == base:
+                run = partial(self._supervisor.run, part.name, part.run) if part.is_supervised else part.run
+                await nursery.start(run, name=part.name)  # The watchdog names slow steps by their task.
+
+    def wake(self, *topics: Topic) -> None:
+        """Wake the parts that wait for one of these topics."""
+        for wakes_on, wake in self._wakes:
+            if not wakes_on.isdisjoint(topics):
+                wake()
+
+    def alarms(self) -> tuple[str, ...]:
+        """Return the alarms of all parts, and those about parts that fail."""
+        return (*(alarm for part in self.all for alarm in part.alarms()), *self._supervisor.alarms)
+
+    def trouble(self) -> Trouble | None:
+        """Return the trouble of the first part that has one."""
+        return next(filter(None, (part.trouble() for part in self.all)), None)

@@ -1,0 +1,148 @@
+"""The list of a node's parts, and the loops over it."""
+
+import ast
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from random import Random
+
+import pytest
+import trio
+
+from node import assembly, daemon, operations
+from node.assembly import Node, removal_alarms
+from node.consensus.crash_loop import RECORD_BYTES
+from node.engine.memory import MemoryEngine
+from node.parts import Part, Parts
+from node.peers.link import PeerCaller
+from node.plan.host.waking import Topic
+from node.ports import ConsensusView
+from node.tasks.supervisor import Supervisor
+from protocol.ids import Index, NodeId, Term
+from protocol.messages import Kind
+from tests.fakes.consensus import founded_disk, now_ms
+from tests.sim.cluster_parts import ZoneKeeper
+from tests.sim.nodes import kernel_of, make_node, write_identity
+
+ME, B, C = (NodeId(letter * 32) for letter in "abc")
+
+
+def new_node(folder: Path) -> Node:
+    """Return a node with an overlay, which does not run."""
+    write_identity(folder, ME, "h1", ("192.0.2.1", 8090), Random(1))
+    return make_node(
+        folder,
+        (),
+        ZoneKeeper(lambda zone: None),
+        storage=founded_disk(),
+        applying=memoryview(bytearray(RECORD_BYTES)),
+        datagrams=None,
+        engine=MemoryEngine(now_ms),
+        overlay=kernel_of("192.0.2.1"),
+    )
+
+
+async def answer(caller: PeerCaller, payload: bytes) -> bytes:
+    return payload
+
+
+@pytest.mark.parametrize(
+    ("topic", "woken"),
+    [
+        ("any row", {"leader loop"}),
+        ("own containers", {"agent"}),
+        ("stacks", {"names", "health checks"}),
+        ("pull_tasks", {"image puller"}),
+        ("environment_keys", {"secret keys"}),
+        (
+            "hosts",
+            {"link", "overlay", "health checks", "names", "host facts", "secret keys", "claim", "API certificate"},
+        ),
+        ("gossip", {"leader loop", "names"}),
+        ("group", {"link", "voter connections", "leader loop", "feed"}),
+        ("own address", {"gossip", "overlay", "host facts"}),
+        ("overlay", {"host facts"}),
+    ],
+)
+async def test_topic_wakes_the_parts_that_need_it(tmp_path: Path, topic: Topic, woken: set[str]) -> None:
+    seen: set[str] = set()
+    listed = [replace(part, wake=partial(seen.add, part.name)) for part in new_node(tmp_path).parts.all if part.wake]
+    Parts(listed, Supervisor()).wake(topic)
+    assert seen >= woken
+    assert ("agent" in seen) == (topic == "own containers"), "a look at all containers is dear"
+
+
+async def test_each_kind_of_request_is_answered(tmp_path: Path) -> None:
+    node = new_node(tmp_path)
+    assert {*Kind} - {*node.parts.handlers, *node.consensus.takers} == {Kind.RAFT, Kind.REPLY, Kind.FAILED, Kind.STREAM}
+
+
+async def test_parts_start_in_order_and_each_when_the_one_before_has_started() -> None:
+    steps: list[str] = []
+
+    async def run(name: str, *, task_status: trio.TaskStatus[None]) -> None:
+        steps.append(name)
+        await trio.lowlevel.checkpoint()
+        steps.append(name.upper())
+        task_status.started()
+
+    listed = [Part(name, partial(run, name), is_base=name == "b") for name in "abc"]
+    parts = Parts([*listed, Part("d")], Supervisor())
+    async with trio.open_nursery() as nursery:
+        await parts.start(nursery, base=True)
+        await parts.start(nursery, base=False)
+    assert "".join(steps) == "bBaAcC"
+
+
+async def test_node_has_the_alarms_of_all_parts_and_the_trouble_of_the_first() -> None:
+    disk = Part("disk", alarms=lambda: ("full",), trouble=lambda: "disk")
+    names = Part("names", alarms=lambda: ("old", "deaf"), trouble=lambda: "names")
+    parts = Parts([Part("well"), disk, names], Supervisor())
+    assert (parts.alarms(), parts.trouble()) == (("full", "old", "deaf"), "disk")
+
+
+@pytest.mark.parametrize(
+    ("other", "why"),
+    [
+        (Part("one"), "same name"),
+        (Part("two", handlers={Kind.USAGE: answer}), "same kind"),
+        (Part("two", wakes_on=("hosts",)), "need each other: two"),
+        (Part("two", wake=print), "need each other: two"),
+    ],
+)
+def test_list_with_a_mistake_is_refused(other: Part, why: str) -> None:
+    with pytest.raises(ValueError, match=why):
+        Parts([Part("one", handlers={Kind.USAGE: answer}), other], Supervisor())
+
+
+@pytest.mark.parametrize("file", [assembly.__file__, daemon.__file__, operations.__file__], ids=lambda f: Path(f).name)
+def test_no_attribute_of_a_part_is_set_after_its_construction(file: str) -> None:
+    stored = (
+        ast.unparse(node)
+        for node in ast.walk(ast.parse(Path(file).read_text()))
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) != "self"
+    )
+    assert {*stored} <= {"outer.cancel_scope.deadline"}
+
+
+@pytest.mark.parametrize(
+    ("refused_by", "stale_since", "is_told"),
+    [({B, C}, 1, True), ({B}, 1, False), ({B, C}, None, False), (set(), 1, False)],
+)
+def test_voter_takes_itself_for_removed_only_if_all_others_refuse_it_and_none_leads(
+    refused_by: set[NodeId], stale_since: int | None, is_told: bool
+) -> None:
+    """Otherwise the advice to leave would come when the others are merely down."""
+    view = ConsensusView(
+        node=ME,
+        role="pre-candidate",
+        term=Term(2),
+        leader=None,
+        voters=(ME, B, C),
+        learners=(),
+        commit_index=Index(1),
+        applied_index=Index(1),
+        last_index=Index(1),
+        stale_since=stale_since,
+    )
+    assert any("`node leave --force`" in alarm for alarm in removal_alarms(refused_by, view)) == is_told
