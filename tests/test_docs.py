@@ -21,6 +21,8 @@ README_ORDER = [
     "Working on it",
 ]
 NAMED_FILE = re.compile(r"[A-Za-z0-9_-]+\.(md|py|toml|lock)")
+CITED_DOCUMENT = re.compile(r"(?<![\w./-])\w[\w./-]*\.md\b")
+GENERATED = {"__pycache__", "build", "dist", "node_modules"}
 PROMPT = re.compile(r"(?:h\d)?[#$] ")
 
 
@@ -69,6 +71,26 @@ def _is_module(name: str) -> bool:
 def test_page_links_only_to_files_that_exist(page: Path) -> None:
     links = re.findall(r"\]\(([^)#\s]+)[^)]*\)", page.read_text())
     assert not [link for link in links if "://" not in link and not (page.parent / link).exists()]
+
+
+def files_below(folder: Path) -> Iterator[Path]:
+    """Return the files below a folder, without hidden and generated ones."""
+    for path in folder.iterdir():
+        if not path.name.startswith(".") and path.name not in GENERATED:
+            yield from files_below(path) if path.is_dir() else [path]
+
+
+def test_every_document_that_a_file_cites_is_in_the_repository() -> None:
+    files = list(files_below(ROOT))
+    documents = [path.as_posix() for path in files if path.suffix == ".md"]
+    missing = [
+        f"{path.relative_to(ROOT)}: {name}"
+        for path in files
+        if path.suffix not in (".png", ".gz")
+        for name in CITED_DOCUMENT.findall(path.read_text(errors="replace"))
+        if not any(document.endswith(f"/{name}") for document in documents)
+    ]
+    assert not missing
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name_of)

@@ -388,7 +388,7 @@ def _run_script(call: Call, path: ResourcePath, method: str, request: Request) -
 
 
 def _is_project(path: ResourcePath) -> bool:
-    """Whether the path is a project itself, which is read outside of all scopes (API.md 1.8)."""
+    """Whether the path is a project itself, which is read outside of all scopes."""
     return path.scope is None and (path.type or "").lower() in ("projects", "project")
 
 

@@ -1,7 +1,7 @@
 """Authenticates a caller from its credentials and the replicated state.
 
-Pure.  Decides nothing about single resources: the API finds those within what the caller may see.  Section 2.1 of the
-v1 API lists the kinds of credentials.
+Pure.  Decides nothing about single resources: the API finds those within what the caller may see.  The kinds of
+credentials are in docs/api.md, "Authentication".
 """
 
 import base64

@@ -1,6 +1,6 @@
 """API keys: creates, hashes and compares them.  (node.auth.ring has the cluster's own keys.)
 
-Formats from section 2.1 of the v1 API: the access key has 20 upper-case hex digits, the secret 40 alphanumerics without
+The formats are Rancher's: the access key has 20 upper-case hex digits, the secret 40 alphanumerics without
 the look-alikes O 0 l I.  It is stored as a salted SHA-256; 200 random bits need no slow hash.
 """
 

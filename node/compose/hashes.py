@@ -1,4 +1,4 @@
-"""The hashes by which rancher-compose 0.7 knows that it has nothing to do (API.md 4.6).
+"""The hashes by which rancher-compose 0.7 knows that it has nothing to do (docs/compose.md).
 
 We store them for that program, and compare field by field ourselves.  It hashes its Go structs as YAML would name them:
 keys in order, every key and value followed by a zero byte, empty values left out.  A launch config has what

@@ -86,6 +86,6 @@ def service_name(name: str) -> str:
 
 
 def stack_name(name: str) -> str:
-    """Return the name of a project or its folder as that of a stack (API.md 4.3)."""
+    """Return the name of a project or its folder as that of a stack."""
     name = re.sub(r"[^a-z0-9-]", "-", name.lower())
     return (f"x{name}" if name.startswith("-") else name).rstrip("-")

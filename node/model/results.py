@@ -21,7 +21,7 @@ class Refused(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True,
     """A command that changed nothing, and why."""
 
     code: str
-    """An error code of API.md 1.4 such as NotUnique, InvalidReference, Conflict, Not Found."""
+    """An error code of the API, such as NotUnique, InvalidReference, Conflict, Not Found."""
     message: str
     """What was wrong and what to try, for a person."""
     field: str | None = None

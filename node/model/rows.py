@@ -237,7 +237,7 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 ServiceKind = Literal["service", "dnsService"]
-"""`service` has containers; `dnsService` is a name for other services, those that it is linked to (API.md 6)."""
+"""`service` has containers; `dnsService` is a name for other services, those that it is linked to."""
 
 DependencyCondition = Literal["started", "healthy", "completed"]
 """What an activating service waits for in a service that it depends on."""

@@ -1,6 +1,6 @@
 """The states of a service and the moves between them, for commands, planners and the API.
 
-Section 3 of the v1 API has the names.  docs/processes.md also draws the states that are not built yet.
+The names are those of the v1 API.  docs/processes.md also draws the states that are not built yet.
 """
 
 from collections.abc import Iterable, Mapping

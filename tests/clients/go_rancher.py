@@ -1,4 +1,4 @@
-"""The client library under rancher-compose and the `rancher` command, request by request (API.md 4.2 and 4.3).
+"""The client library under rancher-compose and the `rancher` command, request by request.
 
 It knows what to ask from the schemas that the server gives it, and refuses with its own words what they do not have.
 """

@@ -1,4 +1,4 @@
-"""rancher-compose 0.7.3 as the server sees it: each command's requests in their order (API.md 4.3 to 4.6).
+"""rancher-compose 0.7.3 as the server sees it: each command's requests in their order.
 
 Releases 0.8 and 0.9 ask the same, read more of what the server converts, and make the volumes that a file names.
 Compose files are not read here: a project is the services as the client has them after reading.  Its messages are the

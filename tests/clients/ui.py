@@ -1,4 +1,4 @@
-"""The UI of Rancher 1.0 in a browser, as the server sees it: requests in their order, with cookies (API.md 1.1, 2, 7).
+"""The UI of Rancher 1.0 in a browser, as the server sees it: requests in their order, with cookies.
 
 One object is one browser.  Whatever a node hands out is used as the UI uses it: links and actions by their names, ids
 as they come, the cookie of one answer with the next request.

@@ -1,6 +1,6 @@
 """HTTP and websockets as a client's machine speaks them, over any stream: one connection for each request.
 
-Keeps what was asked, in order, so that a test can hold a client to the sequences of API.md.
+Keeps what was asked, in order, so that a test can hold a client to the sequences of its original.
 """
 
 import base64

@@ -1,4 +1,4 @@
-"""Creates the Call for a request: caller, environment and URLs (API.md 1.8, 2)."""
+"""Creates the Call for a request: caller, environment and URLs (docs/api.md, "Authentication" and "Roles")."""
 
 import re
 from collections.abc import Mapping, Sequence

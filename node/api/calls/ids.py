@@ -1,4 +1,4 @@
-"""Ids as clients see them: `1` + the type's letters + the row's number (API.md 1.7)."""
+"""Ids as clients see them: `1` + the type's letters + the row's number."""
 
 import re
 

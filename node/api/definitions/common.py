@@ -1,6 +1,6 @@
 """Fields and states that most types have, and helper functions for the definitions.
 
-Lists of states contain all states of a state machine in API.md 3, so that clients find every name they know.
+Lists of states contain all states of a state machine in docs/processes.md, so that clients find every name they know.
 """
 
 from collections.abc import Callable, Sequence

@@ -59,7 +59,7 @@ class Field(msgspec.Struct, frozen=True):
 
 
 def define(type_: str, flags: str = "", **more: Any) -> Field:
-    """Define a field; flags as in API.md: c create, u update, N nullable, R required, U unique."""
+    """Define a field; flags: c create, u update, N nullable, R required, U unique."""
     return Field(
         type_,
         create="c" in flags,

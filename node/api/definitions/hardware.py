@@ -1,4 +1,4 @@
-"""A host's `info` in the format of Rancher's clients: sizes in whole megabytes, disks by device (API.md 6.1).
+"""A host's `info` in the format of Rancher's clients: sizes in whole megabytes, disks by device.
 
 The hardware comes from the state, the load from the host itself; `corral.usageAt` is the time of its measurement.
 """

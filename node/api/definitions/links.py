@@ -1,4 +1,4 @@
-"""Links between services, and the service maps that show them to clients (API.md 5 and 6)."""
+"""Links between services, and the service maps that show them to clients."""
 
 from collections.abc import Generator, Iterator
 from heapq import merge

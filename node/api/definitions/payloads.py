@@ -1,6 +1,6 @@
 """Types that occur only inside requests and answers: the input and output of actions, and parts of resources.
 
-They have no lists.  Fields of such types are checked with these definitions.  Rules: API.md 6.
+They have no lists.  Fields of such types are checked with these definitions.
 """
 
 from node.api.definitions.common import LABEL_CHARS

@@ -1,4 +1,4 @@
-"""Running processes, with their start and what delays them: the Processes page of Rancher's UI (API.md 6.2).
+"""Running processes, with their start and what delays them: the Processes page of Rancher's UI.
 
 Rancher has a row for each step of its engine.  Here, processes follow from the states of resources and the tables in
 node.api.derived.processes; finished ones are not listed.

@@ -1,4 +1,4 @@
-"""Image pulls in advance: `rancher-compose pull` and `up --pull` (API.md 4.5)."""
+"""Image pulls in advance: `rancher-compose pull` and `up --pull` (docs/api.md, "Clients of Rancher")."""
 
 from node.api.calls.call import Call
 from node.api.definitions.common import (

@@ -1,4 +1,4 @@
-"""Derives the rights of each role on a type from its definition (API.md 2.3).
+"""Derives the rights of each role on a type from its definition (docs/api.md, "Roles").
 
 Definitions name the rights of `admin` and `project`, and those of `user` if they are more than reading.  The rights of
 all other roles follow from these.

@@ -1,4 +1,4 @@
-"""Stacks that are made or upgraded from compose files: `dockerCompose` and `rancherCompose` (API.md 4.7).
+"""Stacks that are made or upgraded from compose files: `dockerCompose` and `rancherCompose` (docs/compose.md).
 
 The files are read before anything is proposed, and one command has all services: an error changes nothing.  They see
 the stack's variables, and neither the files nor the variables of this host.

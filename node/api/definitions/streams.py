@@ -1,7 +1,7 @@
 """Actions and links that give access to websockets: commands, stats, and a host's Docker; logs.py has those for logs.
 
 Nothing is stored.  They return a ticket, whose claims say what it gives access to; some are for Rancher's clients,
-others for our own websocket handlers (API.md section 7).
+others for our own websocket handlers (docs/api.md, "Logs, exec, stats and Docker").
 """
 
 from collections.abc import Callable, Mapping

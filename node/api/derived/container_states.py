@@ -1,4 +1,4 @@
-"""The state of a container in the API (API.md 3), from its desired state and what its host has reported."""
+"""The state of a container in the API (docs/processes.md), from its desired state and what its host has reported."""
 
 from collections.abc import Mapping
 

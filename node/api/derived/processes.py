@@ -1,6 +1,6 @@
 """The state machines of the v1 API, as tables: the states in which a process can start, run and end.
 
-Clients wait for these names (API.md 3).  Processes that Corral does not support are listed with the reason, which the
+Clients wait for these names.  Processes that Corral does not support are listed with the reason, which the
 API gives when they are called.  Changes nothing; node.state and the planners do.
 """
 

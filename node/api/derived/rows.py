@@ -1,7 +1,7 @@
 """Rows that are computed from others instead of stored: ports, mounts, volumes, addresses, labels and others.
 
 Their ids are the same on all nodes, and stable as long as the thing exists: they are a position in the container's row,
-or a digest of its identity.  Pure; API.md 6 describes each type.
+or a digest of its identity.  Pure; docs/api.md, "Every type", has their fields.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""The error format of the v1 API, and its codes (API.md 1.4)."""
+"""The error format of the v1 API, and its codes."""
 
 import uuid
 from math import ceil

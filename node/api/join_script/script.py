@@ -1,7 +1,7 @@
 """`GET scripts/TOKEN`: the shell script with which a host joins; it needs a valid join token.
 
 The script is POSIX sh, and changes nothing before it knows that the host can join.  It never passes the token as an
-argument, which other users could see in the process list.  Form and variables: API.md 8.
+argument, which other users could see in the process list.  See docs/api.md, "Adding hosts with a script".
 """
 
 import re

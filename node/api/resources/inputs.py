@@ -1,7 +1,7 @@
 """Checks a request's body against a type's fields: drops unknown fields, converts values, checks rules, adds defaults.
 
 Conversions are as lenient as Rancher's: numbers may be text, and a single value may stand for an array.  References
-become row ids.  Rules and codes: API.md 1.4 and 1.5.
+become row ids.
 """
 
 import math

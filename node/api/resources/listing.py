@@ -1,4 +1,4 @@
-"""Collections: filters, order and pages (API.md 1.3)."""
+"""Collections: filters, order and pages (docs/api.md, "Types")."""
 
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -1,4 +1,4 @@
-"""The methods of the API for resources of any type (API.md 1.3 to 1.5)."""
+"""The methods of the API for resources of any type."""
 
 from collections.abc import Mapping
 from typing import Any, NoReturn

@@ -1,4 +1,4 @@
-"""Rows as JSON: `id`, `type`, `links`, `actions`, then the fields by name (API.md 1.2)."""
+"""Rows as JSON: `id`, `type`, `links`, `actions`, then the fields by name."""
 
 import difflib
 from collections.abc import Iterable, Iterator, Mapping

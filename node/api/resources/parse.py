@@ -1,4 +1,4 @@
-"""Parses requests before authentication: method, path, parameters and body (API.md 1.1, 1.8)."""
+"""Parses requests before authentication: method, path, parameters and body."""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Generates `/v1/schemas` from the definitions, for the caller's role (API.md 1.6)."""
+"""Generates `/v1/schemas` from the definitions, for the caller's role."""
 
 from typing import Any
 

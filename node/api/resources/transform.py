@@ -1,4 +1,4 @@
-"""`POST scripts/transform`: converts a container from the format of `docker inspect` to that of the API (API.md 4.4).
+"""`POST scripts/transform`: converts a container from the format of `docker inspect` to that of the API.
 
 Pure.  Equal bodies give identical answers: clients hash them to find changes of a service.
 """

@@ -1,4 +1,4 @@
-"""Sends changes to subscribers: the changed rows of each new state, as `resource.change` events (API.md section 7).
+"""Sends changes to subscribers: the changed rows of each new state, as `resource.change` events.
 
 A changed resource is rendered once for all subscribers with the same rights, and only if there are any.  A subscriber's
 backlog has only the latest event of each resource, so the number of resources limits it, and not that of changes.

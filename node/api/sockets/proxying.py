@@ -1,5 +1,4 @@
-"""Proxies requests to a container's web pages: `/v1/container-proxy/PATH`, with a ticket of the action `proxy` (API.md
-7).
+"""Proxies requests to a container's web pages: `/v1/container-proxy/PATH`, with a ticket of the action `proxy`.
 
 One request for each connection; the answer is streamed.  If the container agrees, the connection becomes a websocket.
 node.api.definitions.streams issues the tickets, node.api.sockets.http_heads rewrites the heads.

@@ -1,7 +1,7 @@
 """The websockets of the API: a table from the name in the path to the handler, and to what a client needs to connect.
 
 Clients authenticate as for other calls or, if the route names a claim, with a ticket in the query that has this claim
-(API.md section 7).
+(docs/api.md, "Logs, exec, stats and Docker").
 """
 
 import re

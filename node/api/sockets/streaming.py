@@ -1,7 +1,7 @@
 """The websockets for logs, execute, dockersocket and stats: they connect the client to a stream of the right host.
 
 The API checked the rights when it issued the ticket; here only those that may have changed are checked again.  The
-format is that of API.md section 7.  With `?control=true`, a command's socket also separates the outputs (`01 BASE64`),
+format is in docs/api.md.  With `?control=true`, a command's socket also separates the outputs (`01 BASE64`),
 accepts `:resize COLUMNS ROWS` and `:eof`, and sends `:exit CODE` at the end; no base64 begins with a colon.
 """
 

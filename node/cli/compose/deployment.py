@@ -1,4 +1,4 @@
-"""Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose (API.md 4.5)."""
+"""Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose."""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

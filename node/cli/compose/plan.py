@@ -131,7 +131,7 @@ def _plan_changes(
     effects = {each.effect for each in planned.differences}
     old, new = current.config, wanted.config
     if options.upgrade or options.force_upgrade:
-        # API.md 4.6: a service that was not made from files counts as changed.
+        # As in Rancher, a service that was not made from files counts as changed.
         is_foreign = HASH not in old.launch.labels and "upgrade" in row["actions"]
         upgrades = new.kind == "service" and ("upgrade" in effects or options.force_upgrade or is_foreign)
         _check_upgrade(planned, row, upgrades=upgrades)

@@ -1,4 +1,4 @@
-"""What containers and hosts use, in the shape of cAdvisor that Rancher's clients draw (API.md 7).
+"""What containers and hosts use, in the shape of cAdvisor that Rancher's clients draw (docs/api.md).
 
 Pure: reads Docker's `stats` and the texts of /proc as they were read; counts are cumulative, times in nanoseconds.
 """

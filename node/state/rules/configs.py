@@ -1,7 +1,6 @@
 """Rules for names and configuration: names must work as DNS labels, and an engine must be able to run launch configs.
 
-Each check raises RefusedError with the API's code and field.  Nothing here reads the state.  Rules: sections 5 and 6 of
-the v1 API.
+Each check raises RefusedError with the API's code and field.  Nothing here reads the state.
 """
 
 import re

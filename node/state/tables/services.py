@@ -1,4 +1,4 @@
-"""What commands mean for services: which state follows which (section 3 of the v1 API), and when."""
+"""What commands mean for services: which state follows which (docs/processes.md), and when."""
 
 from collections.abc import Iterable
 

@@ -1,6 +1,6 @@
 """What commands mean for upgrades of services; the leader's planner replaces the containers.
 
-The launch config changes at once, as in section 5 of the v1 API.  The old one stays in `Service.upgrade` until the
+The launch config changes at once, as in Rancher.  The old one stays in `Service.upgrade` until the
 upgrade is finished or rolled back.
 """
 

@@ -1,6 +1,6 @@
 """Whether an answer is what the schemas say of it: the names of its fields, their types and options, what may be null.
 
-A value may be null where clients send it so, and where the schema has no default: typed clients take that (API.md 4.2).
+A value may be null where clients send it so, and where the schema has no default: typed clients take that.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""API.md 1.1, paragraph by paragraph: headers, URLs, spellings, browsers, overrides, bodies, CSRF."""
+"""The conventions of the v1 API: headers, URLs, spellings, browsers, overrides, bodies, CSRF."""
 
 from dataclasses import replace
 from typing import Any
@@ -33,7 +33,7 @@ def cookie_in(response: Response) -> str:
     return (header(response, "Set-Cookie") or "").partition(";")[0].partition("=")[2]
 
 
-# 1.1, first paragraph: what every response carries.
+# What every response carries.
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ async def test_error_before_anybody_is_known_names_schemas_and_client_too() -> N
     assert header(response, "X-API-Client-IP") == "192.0.2.9"
 
 
-# 1.1, second paragraph: the base of URLs.
+# The base of URLs.
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ async def test_url_base_is_as_forwarded_unless_that_makes_no_sense(sent: dict[st
     assert header(response, "X-API-Schemas") == f"{base}/v1/schemas"
 
 
-# 1.1, third and fourth paragraph: spellings of paths, and the URLs of actions.
+# Spellings of paths, and the URLs of actions.
 
 
 async def test_both_spellings_of_a_path_lead_to_the_same() -> None:
@@ -102,7 +102,7 @@ async def test_both_spellings_of_a_path_lead_to_the_same() -> None:
     assert service["actions"]["activate"] == f"{service['links']['self']}/?action=activate"
 
 
-# 1.1, sixth paragraph: formats, overrides, and what a body may be.
+# Formats, overrides, and what a body may be.
 
 
 async def test_method_can_be_overridden_in_the_query_and_in_a_form() -> None:
@@ -152,7 +152,7 @@ async def test_broken_json_is_invalid_body_content(body: bytes) -> None:
     assert b'"code":"InvalidBodyContent"' in response.body
 
 
-# 1.1, last paragraph: CSRF.
+# CSRF.
 
 
 async def changed(client: Client, headers: dict[str, str], method: str = "POST") -> Any:

@@ -1,6 +1,6 @@
 """Every field of every type and every action's input: what breaks a rule is refused by its name and changes nothing.
 
-Beside each bad value a good one is taken, so that refusing everything does not pass (API.md 1.4, 1.5).
+Beside each bad value a good one is taken, so that refusing everything does not pass.
 """
 
 from typing import Any

@@ -1,6 +1,6 @@
 """Values that break one rule of a field's schema each, values that keep them all, and a place to try them.
 
-Fields, limits and options are read from the schemas; which code belongs to which breach (API.md 1.4) is written here.
+Fields, limits and options are read from the schemas; which code belongs to which breach is written here.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,7 @@
 """Rules in a container's labels that say beside which labels and containers it runs: Rancher's scheduler labels.
 
 `io.rancher.scheduler.affinity:KIND` with `_ne` (not there) and `_soft` (only if possible).  KIND is `host_label`,
-`container_label` or `container`; each entry of a list must hold, and case does not count (FEATURES J of Rancher 1.0).
+`container_label` or `container`; each entry of a list must hold, and case does not count (docs/services.md).
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,4 +1,4 @@
-"""A container's state, from its desired state and what its host has reported: the table of API.md 3."""
+"""A container's state, from its desired state and what its host has reported."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""`GET scripts/TOKEN` (API.md 8): who gets the script, what it does on a host, and that its token is not logged."""
+"""`GET scripts/TOKEN`: who gets the script, what it does on a host, and that its token is not logged."""
 
 import logging
 import os

@@ -1,4 +1,4 @@
-"""HTML pages for browsers (API.md 1.1): who gets them, what they contain, and that all input is escaped."""
+"""HTML pages for browsers: who gets them, what they contain, and that all input is escaped."""
 
 import re
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """Lists of every type agree with themselves: filters, order, pages and included links, as the schemas offer them.
 
 No second implementation of filters stands here: a condition and its opposite must part the list in two, pages must add
-up to it, and so on (API.md 1.3).
+up to it, and so on.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,4 @@
-"""Resources of all types: created, read, updated, acted on and deleted as in API.md sections 1 to 6."""
+"""Resources of all types: created, read, updated, acted on and deleted as in the v1 API of Rancher 1.0."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""`POST scripts/transform`, field by field as API.md 4.4 lists them."""
+"""`POST scripts/transform`, field by field."""
 
 import json
 from typing import Any
