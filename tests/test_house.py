@@ -53,6 +53,7 @@ def test_every_test_folder_is_a_package() -> None:
 
 
 def test_top_level_has_only_what_must_be_there() -> None:
-    allowed = {"pyproject.toml", "README.md", "LICENSE", "node", "protocol", "dns", "tests", "scripts", "docs"}
+    files = {"pyproject.toml", "README.md", "CHANGELOG.md", "LICENSE"}
+    allowed = files | {"node", "protocol", "dns", "tests", "scripts", "docs"}
     built = {"build", "dist"}
     assert {path.name for path in ROOT.iterdir() if not path.name.startswith(".")} - built == allowed
