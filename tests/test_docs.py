@@ -142,15 +142,21 @@ def test_checks_of_commands_notice_what_is_wrong() -> None:
 def test_readme_keeps_its_order() -> None:
     text = (ROOT / "README.md").read_text()
     assert re.findall(r"^## (.+)$", text, re.MULTILINE) == README_ORDER
-    opening = text.partition("## ")[0].split("\n\n", 1)[1].strip()
-    assert opening.count(". ") == 0
-    assert opening.endswith(".")
+    _title, summary, picture, *_ = text.split("\n\n")
+    assert summary.startswith("Corral ")
+    assert picture.startswith("![")
 
 
 def test_readme_comes_to_a_service_in_five_commands() -> None:
     section = (ROOT / "README.md").read_text().split("## ")[1]
     typed = [line for line in section.splitlines() if PROMPT.match(line)]
     assert 1 < len(typed) <= 5
+
+
+def test_readme_creates_a_service_within_its_first_lines() -> None:
+    before, found, _ = (ROOT / "README.md").read_text().partition("# node service create ")
+    assert found
+    assert before.count("\n") < 40
 
 
 def words_in_table(page: Path, heading: str) -> set[str]:
