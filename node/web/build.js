@@ -27,7 +27,7 @@ function bundleStyles() {
 const shared = {
   name: "shared",
   setup({ onLoad }) {
-    onLoad({ filter: /\/src\/(main|pages\/[^/]+)\.tsx$/ }, ({ path }) => ({
+    onLoad({ filter: /\/src\/(main|pages\/.+)\.tsx$/ }, ({ path }) => ({
       contents: `${readFileSync(path, "utf8")}\nimport ${JSON.stringify(join(here, "src/shared.ts"))};`,
       loader: "tsx",
     }));

@@ -1,0 +1,142 @@
+/** Who changed what, from where, and with what result: the newest first. */
+import { useState } from "preact/hooks";
+import type { AuditLog } from "../../api/types.ts";
+import { clock } from "../../context.ts";
+import { Problem } from "../../parts/action.tsx";
+import { Dialog } from "../../parts/dialog.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
+import { type Column, Table } from "../../parts/table.tsx";
+import { When } from "../../parts/timeline.tsx";
+import { useTitle } from "../../parts/title.ts";
+import { queryOf } from "../../router.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    title: "Audit log",
+    when: "When",
+    who: "Who",
+    what: "What",
+    which: "Which",
+    from: "From",
+    result: "Result",
+    details: "Details",
+    newest: (rows: number) => `The newest ${rows}. A filter looks at all that are kept.`,
+    none: "Nothing was changed yet.",
+    sent: "Sent",
+    before: "Before",
+    answered: "Answered",
+    nothing: "Nothing was sent or answered.",
+  },
+  {
+    title: "审计日志",
+    when: "时间",
+    who: "操作者",
+    what: "操作",
+    which: "对象",
+    from: "来源",
+    result: "结果",
+    details: "详情",
+    newest: (rows: number) => `最新的 ${rows} 条。筛选会查找所有保留的记录。`,
+    none: "还没有任何更改。",
+    sent: "请求",
+    before: "更改前",
+    answered: "响应",
+    nothing: "没有请求或响应内容。",
+  },
+);
+
+const FEW = 200;
+/** More than the cluster keeps. */
+const ALL = 5000;
+const FIELDS = "created,createdTS,description,eventType,resourceType,resourceId,clientIp,responseCode";
+
+export default function Audit() {
+  const [shown, setShown] = useState<AuditLog | null>(null);
+  useTitle(words.title);
+  const isFiltered = queryOf("filter") !== "";
+  const path = `/v1/auditlogs?sort=id&order=desc&limit=${isFiltered ? ALL : FEW}&fields=${FIELDS}`;
+  const { value, error } = useLoaded<{ data: AuditLog[] }>(path, [clock.value]);
+  const rows = value?.data ?? [];
+  return (
+    <>
+      <div class="page-head">
+        <h1>{words.title}</h1>
+      </div>
+      <Problem error={error} />
+      <Table
+        label={words.title}
+        rows={rows}
+        // While more is being asked for, the filter must keep the focus.
+        isLoaded={value !== null || error !== null || isFiltered}
+        columns={columns(setShown)}
+        keyOf={(row) => row.id}
+        textOf={(row) =>
+          `${row.description}\n${row.eventType}\n${whatOf(row)}\n${row.resourceType} ${row.resourceId}\n${row.clientIp}\n${row.responseCode}`
+        }
+        tools={rows.length === FEW && !isFiltered && <span class="soft">{words.newest(FEW)}</span>}
+        empty={<p class="empty">{words.none}</p>}
+      />
+      {shown && <Details id={shown.id} onClose={() => setShown(null)} />}
+    </>
+  );
+}
+
+/** `api.stack.create` → `stack create`. */
+const whatOf = (row: AuditLog): string => (row.eventType ?? "").replace(/^api\./, "").replaceAll(".", " ");
+
+const columns = (onShow: (row: AuditLog) => void): readonly Column<AuditLog>[] => [
+  { id: "what", head: words.what, class: "main", cell: whatOf },
+  { id: "which", head: words.which, class: "nowrap", cell: (row) => row.resourceId },
+  { id: "who", head: words.who, cell: (row) => row.description },
+  { id: "from", head: words.from, cell: (row) => <code>{row.clientIp}</code> },
+  {
+    id: "result",
+    head: words.result,
+    cell: (row) => <span class={Number(row.responseCode) >= 400 ? "bad" : ""}>{row.responseCode}</span>,
+  },
+  { id: "when", head: words.when, class: "nowrap", cell: (row) => <When at={row.createdTS ?? 0} /> },
+  {
+    id: "tools",
+    head: "",
+    class: "tools",
+    cell: (row) => (
+      <button type="button" class="link" onClick={() => onShow(row)}>
+        {words.details}
+      </button>
+    ),
+  },
+];
+
+function Details({ id, onClose }: { id: string; onClose: () => void }) {
+  const { value, error } = useLoaded<AuditLog>(`/v1/auditlogs/${id}`);
+  const bodies = [
+    [words.sent, value?.requestObject],
+    [words.before, value?.previousObject],
+    [words.answered, value?.responseObject],
+  ].filter((each): each is [string, string] => !!each[1] && each[1] !== "{}");
+  return (
+    <Dialog title={value ? whatOf(value) : common.loading} onClose={onClose} isWide>
+      <div class="stack">
+        <Problem error={error} />
+        {bodies.map(([title, body]) => (
+          <section key={title} class="field">
+            <h3>{title}</h3>
+            <pre class="body">{format(body)}</pre>
+          </section>
+        ))}
+        {value && bodies.length === 0 && <p class="soft">{words.nothing}</p>}
+      </div>
+    </Dialog>
+  );
+}
+
+/** Long texts end in the middle: those are shown as they are. */
+function format(text: string): string {
+  try {
+    return JSON.stringify(JSON.parse(text), null, 2);
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,146 @@
+/** Settings of the whole cluster.  Those that only clients of Rancher read are folded. */
+import { useState } from "preact/hooks";
+import { post, remove } from "../../api/client.ts";
+import type { Setting } from "../../api/types.ts";
+import { mayCreate } from "../../context.ts";
+import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
+import { TextField } from "../../parts/form.tsx";
+import { Choice, Fold } from "../../parts/inputs.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
+import { useTitle } from "../../parts/title.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    title: "Settings",
+    "api.host": "Registration URL",
+    "api.hostSays":
+      "New hosts join at this address, such as http://corral.example.org:8080. If it is empty, they join at the one in your browser.",
+    "host.dockersocket": "Access to the hosts' Docker",
+    "host.dockersocketSays": "Owners of environments may use Docker on their hosts, which makes them root there.",
+    true: "allowed",
+    false: "not allowed",
+    "quota.environment.mib": "Size of an environment, in MiB",
+    "quota.environment.mibSays": "How much of the cluster's state one environment may use.",
+    more: "More",
+    others: "Settings for clients of Rancher",
+    othersSay: "Corral keeps them for its clients, and does nothing with most of them.",
+    useDefault: "Use the default",
+    saved: "Saved",
+  },
+  {
+    title: "设置",
+    "api.host": "注册地址",
+    "api.hostSays": "新主机通过此地址加入，例如 http://corral.example.org:8080。留空则使用你的浏览器所用的地址。",
+    "host.dockersocket": "访问主机的 Docker",
+    "host.dockersocketSays": "环境的所有者可以使用其主机上的 Docker，因此拥有那里的 root 权限。",
+    true: "允许",
+    false: "任何人都不可以",
+    "quota.environment.mib": "环境大小上限（MiB）",
+    "quota.environment.mibSays": "一个环境最多可以占用的集群状态空间。",
+    more: "更多",
+    others: "供 Rancher 客户端使用的设置",
+    othersSay: "Corral 为客户端保留这些设置，大多数对 Corral 本身没有作用。",
+    useDefault: "恢复默认值",
+    saved: "已保存",
+  },
+);
+
+const OWN = ["api.host", "host.dockersocket", "quota.environment.mib"] as const;
+/** Access control has a page of its own. */
+const ELSEWHERE = /^api\.(auth|security)\./;
+
+export default function Settings() {
+  const [turn, setTurn] = useState(0);
+  const { value, error } = useLoaded<{ data: Setting[] }>("/v1/settings?limit=-1", [turn]);
+  useTitle(words.title);
+  const rows = new Map(value?.data.map((row) => [row.name ?? "", row]));
+  const others = [...rows.values()].filter(
+    ({ name }) => !OWN.some((own) => own === name) && !ELSEWHERE.test(name ?? ""),
+  );
+  const after = () => setTurn((known) => known + 1);
+  return (
+    <div class="panels">
+      <h1>{words.title}</h1>
+      <Problem error={error} />
+      {!value && !error && <p class="soft">{common.loading}</p>}
+      {OWN.map((name) => {
+        const row = rows.get(name);
+        return row && <One key={name} row={row} label={words[name]} hint={words[`${name}Says`]} after={after} />;
+      })}
+      {value && (
+        <section class="stack">
+          <h2>{words.more}</h2>
+          <Fold title={words.others}>
+            <p class="soft">{words.othersSay}</p>
+            {others.map((row) => (
+              <One key={row.name} row={row} label={row.name ?? ""} after={after} />
+            ))}
+          </Fold>
+        </section>
+      )}
+    </div>
+  );
+}
+
+interface OneProps {
+  readonly row: Setting;
+  readonly label: string;
+  readonly hint?: string;
+  readonly after: () => void;
+}
+
+function One({ row, label, hint, after }: OneProps) {
+  const known = row.activeValue ?? "";
+  const [typed, setTyped] = useState<string | null>(null);
+  const [isSaved, setSaved] = useState(false);
+  const [isAsked, error, run] = useAction(async () => {
+    await post("/v1/settings", { name: row.name, value: typed?.trim() });
+    setTyped(null);
+    setSaved(true);
+    after();
+  });
+  const isChanged = typed !== null && typed !== known;
+  const submit = (event: Event) => {
+    event.preventDefault();
+    if (isChanged) void run();
+  };
+  const reset = async () => {
+    await remove(row.links["self"] ?? "");
+    setTyped(null);
+    after();
+  };
+  const field = {
+    label,
+    value: typed ?? known,
+    onChange: (text: string) => {
+      setTyped(text);
+      setSaved(false);
+    },
+    ...(hint && { hint }),
+  };
+  return (
+    <form class={hint ? "card stack" : "stack"} onSubmit={submit} aria-label={label}>
+      <fieldset disabled={!mayCreate("setting")}>
+        {row.name === "host.dockersocket" ? (
+          <Choice {...field} options={["true", "false"].map((value) => ({ value, label: words[value as "true"] }))} />
+        ) : (
+          <TextField {...field} isMono />
+        )}
+      </fieldset>
+      <Problem error={error} />
+      {(isChanged || row.inDb || isSaved) && (
+        <div class="line">
+          {isChanged && <button class="button is-main">{isAsked ? common.asked : common.save}</button>}
+          {row.inDb && (
+            <ActionButton act={reset} kind="link">
+              {words.useDefault}
+            </ActionButton>
+          )}
+          {isSaved && <span class="soft">{words.saved}</span>}
+        </div>
+      )}
+    </form>
+  );
+}

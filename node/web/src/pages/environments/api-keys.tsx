@@ -1,0 +1,327 @@
+/** Keys for programs, and the command line that uses them.  A key's secret is shown once. */
+import { useRef, useState } from "preact/hooks";
+import { post, remove } from "../../api/client.ts";
+import type { ApiKey, Resource } from "../../api/types.ts";
+import { clock, listUrl, mayCreate, me, projectId, projects, store } from "../../context.ts";
+import { Problem } from "../../parts/action.tsx";
+import { Ask, Dialog } from "../../parts/dialog.tsx";
+import { Copyable, TextField } from "../../parts/form.tsx";
+import { Flag, Fold } from "../../parts/inputs.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
+import { activation, RowMenu } from "../../parts/row-menu.tsx";
+import { State } from "../../parts/state.tsx";
+import { type Column, Table } from "../../parts/table.tsx";
+import { When } from "../../parts/timeline.tsx";
+import { useTitle } from "../../parts/title.ts";
+import { queryOf } from "../../router.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    title: "API",
+    endpoint: "Endpoint",
+    keys: (environment: string) => `Keys of ${environment}`,
+    keysSay: "For programs that work in this environment only.",
+    own: "Keys of your account",
+    ownSay: "They may do what you may, in all your environments.",
+    add: "Add key",
+    addOwn: "Add account key",
+    none: "No keys yet.",
+    access: "Access key",
+    secret: "Secret key",
+    copyAccess: "Copy the access key",
+    copySecret: "Copy the secret key",
+    made: "Save this key now",
+    madeSays: "The secret is shown only here, and never again. It is all that is needed to use the key.",
+    tryIt: "Try it",
+    copyCurl: "Copy the curl command",
+    compose: "Deploy a compose file",
+    copyCompose: "Copy the rancher-compose command",
+    saved: "I have saved the secret",
+    done: "Done",
+    deleteTitle: (name: string) => `Delete the key ${name}?`,
+    deleteSays: "Programs that use it get no further answers.",
+    program: "Command line",
+    programSays: "Install it on any machine with Python 3.11 or later. The line is valid for a few minutes.",
+    copyInstall: "Copy the command",
+    download: "Download the package",
+  },
+  {
+    title: "API",
+    endpoint: "接口地址",
+    keys: (environment: string) => `${environment} 的 key`,
+    keysSay: "供只在此环境中工作的程序使用。",
+    own: "你的账号的 key",
+    ownSay: "拥有你在所有环境中的权限。",
+    add: "添加 key",
+    addOwn: "添加账号 key",
+    none: "还没有 key。",
+    access: "Access key",
+    secret: "Secret key",
+    copyAccess: "复制 access key",
+    copySecret: "复制 secret key",
+    made: "请立即保存此 key",
+    madeSays: "Secret 只在这里显示一次。任何拥有它的人都可以使用此 key。",
+    tryIt: "试一试",
+    copyCurl: "复制 curl 命令",
+    compose: "部署 compose 文件",
+    copyCompose: "复制 rancher-compose 命令",
+    saved: "我已保存 secret",
+    done: "完成",
+    deleteTitle: (name: string) => `删除 key ${name}？`,
+    deleteSays: "使用它的程序将无法再访问 API。",
+    program: "命令行工具",
+    programSays: "可安装在任何有 Python 3.11 或更高版本的机器上。此命令几分钟内有效。",
+    copyInstall: "复制命令",
+    download: "下载安装包",
+  },
+);
+
+/** The owner of keys without an environment while access control is off. */
+const FIRST = "1a1";
+
+type Question =
+  | { readonly verb: "add"; readonly list: string; readonly after: () => unknown }
+  | { readonly verb: "delete"; readonly row: ApiKey; readonly after: () => unknown };
+
+export default function ApiKeys() {
+  const [asked, setAsked] = useState<Question | null>(null);
+  const [made, setMade] = useState<ApiKey | null>(null);
+  useTitle(words.title);
+  const known = store.value;
+  if (!known) return null;
+  const environment = projects.value?.find((project) => project.id === projectId.value);
+  const refresh = () => known.refresh("apikeys");
+  const list = listUrl("apikeys");
+  return (
+    <>
+      <div class="page-head">
+        <h1>{words.title}</h1>
+        {mayCreate("apiKey") && (
+          <button
+            type="button"
+            class="button is-main push"
+            onClick={() => setAsked({ verb: "add", list, after: refresh })}
+          >
+            {words.add}
+          </button>
+        )}
+      </div>
+      <div class="stack api-page">
+        <div class="field">
+          <span>{words.endpoint}</span>
+          <Copyable text={endpoint()} />
+        </div>
+        <section class="stack" aria-label={words.keys(environment?.name ?? "")}>
+          <header>
+            <h2>{words.keys(environment?.name || projectId.value)}</h2>
+            <p class="soft">{words.keysSay}</p>
+          </header>
+          <Problem error={known.problem("apikeys")} />
+          <Keys
+            rows={known.rows("apikeys")}
+            isLoaded={known.isLoaded("apikeys")}
+            name=""
+            onDelete={(row) => setAsked({ verb: "delete", row, after: refresh })}
+            after={refresh}
+          />
+        </section>
+        <div class="folds">
+          <Fold title={words.own}>
+            <OwnKeys onAsk={setAsked} />
+          </Fold>
+          <Fold title={words.program} isOpen={queryOf("open") === "command-line"}>
+            <CommandLine />
+          </Fold>
+        </div>
+      </div>
+      {asked?.verb === "add" && <AddKey question={asked} onClose={() => setAsked(null)} onMade={setMade} />}
+      {asked?.verb === "delete" && (
+        <Ask
+          title={words.deleteTitle(nameOf(asked.row))}
+          verb={common.delete}
+          isBad
+          onClose={() => setAsked(null)}
+          act={() => remove(asked.row.links["self"] ?? "").then(asked.after)}
+        >
+          <p>{words.deleteSays}</p>
+        </Ask>
+      )}
+      {made && <Secret row={made} onClose={() => setMade(null)} />}
+    </>
+  );
+}
+
+const endpoint = (): string => `${location.origin}/v1/projects/${projectId.value}`;
+const nameOf = (row: ApiKey): string => row.name || row.publicValue || row.id;
+
+interface KeysProps {
+  readonly rows: readonly ApiKey[];
+  readonly isLoaded: boolean;
+  /** Begins the names in the address. */
+  readonly name: string;
+  readonly onDelete: (row: ApiKey) => void;
+  readonly after: () => unknown;
+}
+
+function Keys({ rows, isLoaded, name, onDelete, after }: KeysProps) {
+  const columns: readonly Column<ApiKey>[] = [
+    { id: "name", head: common.name, class: "main", by: nameOf, cell: nameOf },
+    { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} /> },
+    { id: "access", head: words.access, cell: (row) => <code>{row.publicValue}</code> },
+    { id: "description", head: common.description, cell: (row) => row.description },
+    {
+      id: "created",
+      head: common.created,
+      by: (row) => row.createdTS ?? 0,
+      cell: (row) => row.createdTS && <When at={row.createdTS} />,
+    },
+    {
+      id: "tools",
+      head: "",
+      class: "tools",
+      cell: (row) => (
+        <RowMenu
+          name={nameOf(row)}
+          items={[
+            ...activation(row, after),
+            "update" in row.actions && { label: `${common.delete}…`, isBad: true, act: () => onDelete(row) },
+          ]}
+        />
+      ),
+    },
+  ];
+  return (
+    <Table
+      label={words.title}
+      name={name}
+      rows={rows}
+      isLoaded={isLoaded}
+      columns={columns}
+      keyOf={(row) => row.id}
+      {...(rows.length > 8 && { textOf: (row: ApiKey) => `${row.name}\n${row.publicValue}\n${row.description}` })}
+      empty={<p class="empty">{words.none}</p>}
+    />
+  );
+}
+
+function OwnKeys({ onAsk }: { onAsk: (question: Question) => void }) {
+  const [turn, setTurn] = useState(0);
+  const { value, error } = useLoaded<{ data: ApiKey[] }>("/v1/apikeys?limit=-1", [turn]);
+  const owner = me.value?.accountId ?? FIRST;
+  const rows = value?.data.filter((row) => row.accountId === owner && row.state !== "removed") ?? [];
+  const after = () => setTurn((known) => known + 1);
+  return (
+    <>
+      <p class="soft">{words.ownSay}</p>
+      <Problem error={error} />
+      <Keys
+        rows={rows}
+        isLoaded={value !== null || error !== null}
+        name="own-"
+        onDelete={(row) => onAsk({ verb: "delete", row, after })}
+        after={after}
+      />
+      <div>
+        <button type="button" class="button" onClick={() => onAsk({ verb: "add", list: "/v1/apikeys", after })}>
+          {words.addOwn}
+        </button>
+      </div>
+    </>
+  );
+}
+
+interface AddProps {
+  readonly question: Question & { readonly verb: "add" };
+  readonly onClose: () => void;
+  readonly onMade: (row: ApiKey) => void;
+}
+
+function AddKey({ question, onClose, onMade }: AddProps) {
+  const [name, setName] = useState("");
+  const [description, setDescription] = useState("");
+  const made = useRef<ApiKey | null>(null);
+  const add = async () => {
+    made.current = await post<ApiKey>(question.list, { name, description: description || null });
+    await question.after();
+  };
+  // One window at a time, or the focus would leave the second one when the first closes.
+  const close = () => {
+    onClose();
+    if (made.current) onMade(made.current);
+  };
+  return (
+    <Ask title={words.add} verb={common.create} onClose={close} act={add}>
+      <TextField label={common.name} value={name} onChange={setName} isRequired />
+      <TextField label={common.description} value={description} onChange={setDescription} />
+    </Ask>
+  );
+}
+
+/** The only place where a secret is: it goes with the window, which therefore waits until the secret is saved. */
+function Secret({ row, onClose }: { row: ApiKey; onClose: () => void }) {
+  const [isSaved, setSaved] = useState(false);
+  const { publicValue: access, secretValue: secret } = row;
+  const isOfEnvironment = row.accountId === projectId.value;
+  const curl = `curl -u ${access}:${secret} ${isOfEnvironment ? endpoint() : `${location.origin}/v1/projects`}`;
+  const compose = `rancher-compose --url ${endpoint()} --access-key ${access} --secret-key ${secret} up -d`;
+  return (
+    <Dialog title={words.made} onClose={onClose} isWide isHeld={!isSaved}>
+      <div class="stack">
+        <p>{words.madeSays}</p>
+        <div class="field">
+          <span>{words.access}</span>
+          <Copyable text={access ?? ""} label={words.copyAccess} />
+        </div>
+        <div class="field">
+          <span>{words.secret}</span>
+          <Copyable text={secret ?? ""} label={words.copySecret} />
+        </div>
+        <div class="field">
+          <span>{words.tryIt}</span>
+          <Copyable text={curl} label={words.copyCurl} />
+        </div>
+        <div class="field">
+          <span>{words.compose}</span>
+          <Copyable text={compose} label={words.copyCompose} />
+        </div>
+        <footer class="line">
+          <Flag label={words.saved} value={isSaved} onChange={setSaved} />
+          <button type="button" class="button is-main push" disabled={!isSaved} onClick={onClose}>
+            {words.done}
+          </button>
+        </footer>
+      </div>
+    </Dialog>
+  );
+}
+
+interface CommandLineAnswer extends Resource {
+  readonly command: string;
+  readonly fileName: string;
+}
+
+/** The line has a ticket that is valid for five minutes. */
+const NEW_EVERY = 240_000;
+
+function CommandLine() {
+  const { value, error } = useLoaded<CommandLineAnswer>("/v1/commandline", [Math.floor(clock.value / NEW_EVERY)]);
+  return (
+    <>
+      <p class="soft">{words.programSays}</p>
+      <Problem error={error} />
+      {value && (
+        <>
+          <Copyable text={value.command} label={words.copyInstall} />
+          <p>
+            <a href={new URL(value.links["package"] ?? "").pathname} download={value.fileName}>
+              {words.download}
+            </a>{" "}
+            <code class="soft">{value.fileName}</code>
+          </p>
+        </>
+      )}
+    </>
+  );
+}

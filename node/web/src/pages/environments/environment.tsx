@@ -1,0 +1,311 @@
+/** One environment: its name, and who may do what in it.  The same page adds new ones. */
+import type { ComponentChildren } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { get, post, put } from "../../api/client.ts";
+import { changedFields, withChanges } from "../../api/edits.ts";
+import type { Identity, Project, ProjectMember } from "../../api/types.ts";
+import { me, readProjects } from "../../context.ts";
+import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
+import { Field, TextField } from "../../parts/form.tsx";
+import { Remove } from "../../parts/inputs.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
+import { useTitle } from "../../parts/title.ts";
+import { go, type PageProps } from "../../router.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    add: "Add environment",
+    kind: "Containers are run by",
+    ours: "Corral's own scheduler, in the manner of Rancher's Cattle",
+    others: "Kubernetes and Swarm: Corral runs its own scheduler only.",
+    members: "Members",
+    open: "Access control is off: everybody may do everything here. Members matter once it is on.",
+    find: "Add a member: login or name",
+    noMatch: (text: string) => `No account has “${text}” in its login or name.`,
+    role: (name: string) => `Role of ${name}`,
+    owner: "owner: also manages the members",
+    member: "member: changes everything else",
+    restricted: "restricted: gets no power over hosts",
+    readonly: "read-only: looks, and changes nothing",
+    noMembers: "No members yet. Administrators have access.",
+    saveMembers: "Save members",
+    saved: "Saved",
+    back: "All environments",
+  },
+  {
+    add: "添加环境",
+    kind: "容器调度",
+    ours: "Corral 自带的调度器，与 Rancher 的 Cattle 类似",
+    others: "Kubernetes 和 Swarm：Corral 只使用自带的调度器。",
+    members: "成员",
+    open: "访问控制已关闭：任何人都可以在此执行任何操作。开启后成员设置才会生效。",
+    find: "添加成员：用户名或姓名",
+    noMatch: (text: string) => `没有用户名或姓名包含“${text}”的账号。`,
+    role: (name: string) => `${name} 的角色`,
+    owner: "所有者：还可以管理成员",
+    member: "成员：可以更改其他所有内容",
+    restricted: "受限：不能获得主机权限",
+    readonly: "只读：只能查看，不能更改",
+    noMembers: "除管理员外还没有成员。",
+    saveMembers: "保存成员",
+    saved: "已保存",
+    back: "所有环境",
+  },
+);
+
+const ROLES = ["owner", "member", "restricted", "readonly"] as const;
+type Role = (typeof ROLES)[number];
+
+interface Wanted {
+  readonly externalId: string;
+  readonly externalIdType: string;
+  readonly role: Role;
+  readonly name: string;
+}
+
+const wanted = (who: Identity, role: Role): Wanted => ({
+  externalId: who.externalId,
+  externalIdType: who.externalIdType,
+  role,
+  name: who.login && who.name && who.login !== who.name ? `${who.login} (${who.name})` : (who.login ?? who.id),
+});
+
+export default function Environment({ params }: PageProps) {
+  const id = params["id"];
+  return id ? <Known key={id} id={id} /> : <New />;
+}
+
+function Head({ title }: { title: string }) {
+  useTitle(title);
+  return (
+    <header class="page-head">
+      <nav class="crumb">
+        <a href="/settings/env">{words.back}</a>
+      </nav>
+      <h1>{title}</h1>
+    </header>
+  );
+}
+
+function New() {
+  const [name, setName] = useState("");
+  const [description, setDescription] = useState("");
+  const [members, setMembers] = useState<readonly Wanted[] | null>(null);
+  // Who makes an environment owns it, unless other members are chosen.
+  const own = useLoaded<{ data: Identity[] }>("/v1/identities").value?.data[0];
+  const shown = members ?? (own && me.value?.accountId ? [wanted(own, "owner")] : []);
+  const [isAsked, error, run] = useAction(async () => {
+    await post<Project>("/v1/projects", { name: name.trim(), description, members: shown });
+    await readProjects();
+    go("/settings/env");
+  });
+  const submit = (event: Event) => {
+    event.preventDefault();
+    void run();
+  };
+  return (
+    <form class="panels" onSubmit={submit}>
+      <Head title={words.add} />
+      <section class="card stack">
+        <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
+        <TextField label={common.description} value={description} onChange={setDescription} />
+        <div class="field">
+          <span>{words.kind}</span>
+          <p>{words.ours}</p>
+          <p class="soft">{words.others}</p>
+        </div>
+      </section>
+      <Members value={shown} onChange={setMembers} />
+      <Problem error={error} />
+      <div class="line">
+        <button class="button is-main" disabled={isAsked}>
+          {isAsked ? common.asked : common.create}
+        </button>
+      </div>
+    </form>
+  );
+}
+
+interface Whole {
+  readonly project: Project;
+  readonly members: readonly Wanted[];
+}
+
+/** Read an environment with its members and their names. */
+async function read(id: string): Promise<Whole> {
+  const [project, { data }] = await Promise.all([
+    get<Project>(`/v1/projects/${id}`),
+    get<{ data: ProjectMember[] }>(`/v1/projects/${id}/projectmembers?limit=-1`),
+  ]);
+  const members = data
+    .filter((member) => member.state === "active")
+    .map(async ({ externalId, externalIdType, role }) => {
+      const known = { externalId: externalId ?? "", externalIdType: externalIdType ?? "", role: role ?? "member" };
+      const who = await get<Identity>(`/v1/identities/${externalIdType}:${externalId}`).catch(() => null);
+      return who ? wanted(who, known.role) : { ...known, name: known.externalId };
+    });
+  return { project, members: await Promise.all(members) };
+}
+
+function Known({ id }: { id: string }) {
+  const [whole, setWhole] = useState<Whole | null>(null);
+  const [, error, load] = useAction(async () => setWhole(await read(id)));
+  useEffect(() => void load(), []);
+  if (!whole) return error ? <Problem error={error} /> : <p class="soft">{common.loading}</p>;
+  return (
+    <div class="panels">
+      <Head title={whole.project.name || id} />
+      <Naming project={whole.project} onSaved={load} />
+      <Membership whole={whole} />
+    </div>
+  );
+}
+
+function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise<unknown> }) {
+  const [name, setName] = useState(project.name ?? "");
+  const [description, setDescription] = useState(project.description ?? "");
+  const [saved, setSaved] = useState({ name, description });
+  const changed = changedFields(saved, { name: name.trim(), description });
+  const [isAsked, error, run] = useAction(async () => {
+    await put(project.links["self"] ?? "", changed);
+    setSaved({ name: name.trim(), description });
+    await Promise.all([readProjects(), onSaved()]);
+  });
+  const isChanged = Object.keys(changed).length > 0;
+  const submit = (event: Event) => {
+    event.preventDefault();
+    void run();
+  };
+  const mayChange = "update" in project.actions;
+  return (
+    <form class="card stack" onSubmit={submit}>
+      <fieldset class="stack" disabled={!mayChange}>
+        <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
+        <TextField label={common.description} value={description} onChange={setDescription} />
+      </fieldset>
+      <Problem error={error} />
+      {mayChange && (
+        <div class="line">
+          <button class="button is-main" disabled={isAsked || !isChanged}>
+            {isAsked ? common.asked : common.save}
+          </button>
+        </div>
+      )}
+    </form>
+  );
+}
+
+function Membership({ whole: { project, members } }: { whole: Whole }) {
+  const [chosen, setChosen] = useState(members);
+  const [saved, setSaved] = useState(members);
+  const { setmembers } = project.actions;
+  const save = async () => {
+    const current = (await read(project.id)).members;
+    const merged = withChanges(saved, chosen, current, (each) => `${each.externalIdType}:${each.externalId}`);
+    await post(setmembers ?? "", { members: merged });
+    setChosen(merged);
+    setSaved(merged);
+  };
+  return (
+    <Members value={chosen} {...(setmembers && { onChange: setChosen })}>
+      {setmembers && (
+        <div class="line">
+          <ActionButton act={save} why={chosen === saved ? "" : null}>
+            {words.saveMembers}
+          </ActionButton>
+          {chosen === saved && saved !== members && <span class="soft">{words.saved}</span>}
+        </div>
+      )}
+    </Members>
+  );
+}
+
+interface MembersProps {
+  readonly value: readonly Wanted[];
+  /** Without it, they can only be looked at. */
+  readonly onChange?: (value: readonly Wanted[]) => void;
+  readonly children?: ComponentChildren;
+}
+
+function Members({ value, onChange, children }: MembersProps) {
+  const replace = (at: number, by: readonly Wanted[]) =>
+    onChange?.([...value.slice(0, at), ...by, ...value.slice(at + 1)]);
+  return (
+    <section class="card stack" aria-label={words.members}>
+      <h2>{words.members}</h2>
+      {me.value?.security === false && <p class="soft">{words.open}</p>}
+      {value.length === 0 && <p class="soft">{words.noMembers}</p>}
+      <ul class="members">
+        {value.map((member, at) => (
+          <li key={member.externalId}>
+            <b>{member.name}</b>
+            <select
+              aria-label={words.role(member.name)}
+              disabled={!onChange}
+              value={member.role}
+              onChange={(event) => replace(at, [{ ...member, role: event.currentTarget.value as Role }])}
+            >
+              {ROLES.map((role) => (
+                <option key={role} value={role}>
+                  {words[role]}
+                </option>
+              ))}
+            </select>
+            {onChange && <Remove name={member.name} onRemove={() => replace(at, [])} />}
+          </li>
+        ))}
+      </ul>
+      {onChange && <Finder known={value} onFound={(who) => onChange([...value, wanted(who, "member")])} />}
+      {children}
+    </section>
+  );
+}
+
+const FEW = 8;
+
+/** Find accounts by a part of their login or name. */
+function Finder({ known, onFound }: { known: readonly Wanted[]; onFound: (who: Identity) => void }) {
+  const [text, setText] = useState("");
+  const path = text.trim() ? `/v1/identities?name=${encodeURIComponent(text.trim())}` : undefined;
+  const { value, error } = useLoaded<{ data: Identity[] }>(path);
+  const found = value?.data.filter((who) => !known.some((member) => member.externalId === who.externalId));
+  const take = (who: Identity) => {
+    onFound(who);
+    setText("");
+  };
+  // Enter would send the form around it, without this member.
+  const takeOnly = (event: KeyboardEvent) => {
+    if (event.key !== "Enter") return;
+    event.preventDefault();
+    if (found?.length === 1 && found[0]) take(found[0]);
+  };
+  return (
+    <div class="stack">
+      <Field label={words.find}>
+        {(attributes) => (
+          <input
+            {...attributes}
+            type="search"
+            autocomplete="off"
+            value={text}
+            onKeyDown={takeOnly}
+            onInput={(event) => setText(event.currentTarget.value)}
+          />
+        )}
+      </Field>
+      <Problem error={error} />
+      {found && (
+        <div class="line found" role="status">
+          {found.slice(0, FEW).map((who) => (
+            <button key={who.id} type="button" class="button is-small" onClick={() => take(who)}>
+              + {wanted(who, "member").name}
+            </button>
+          ))}
+          {found.length === 0 && <span class="soft">{words.noMatch(text)}</span>}
+        </div>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,134 @@
+/** All environments: each has its own hosts, stacks and members. */
+import { useState } from "preact/hooks";
+import { remove } from "../../api/client.ts";
+import type { Project, Schema } from "../../api/types.ts";
+import { openAny, projects, readProjects, store } from "../../context.ts";
+import { Problem } from "../../parts/action.tsx";
+import { Ask } from "../../parts/dialog.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
+import { activation, RowMenu } from "../../parts/row-menu.tsx";
+import { State } from "../../parts/state.tsx";
+import { type Column, Table } from "../../parts/table.tsx";
+import { useTitle } from "../../parts/title.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    title: "Environments",
+    add: "Add environment",
+    open: "Open",
+    isOpen: "open",
+    isDefault: "default",
+    defaultSays: "Hosts and stacks come here if no environment is named",
+    none: "No environments yet",
+    deleteTitle: (name: string) => `Delete the environment ${name}?`,
+    deleteSays: "Its stacks, services and containers go with it. Hosts have to be removed first.",
+  },
+  {
+    title: "环境",
+    add: "添加环境",
+    open: "打开",
+    isOpen: "已打开",
+    isDefault: "默认",
+    defaultSays: "未指定环境时，主机和应用栈会放在这里",
+    none: "还没有环境",
+    deleteTitle: (name: string) => `删除环境 ${name}？`,
+    deleteSays: "其中的应用栈、服务和容器将一并删除。请先移除主机。",
+  },
+);
+
+/** Where things go that name no environment. */
+const DEFAULT = "1a5";
+
+/** The switcher above the page knows each change at once, and never shows an environment that is gone. */
+async function readAgain(): Promise<void> {
+  await readProjects();
+  await openAny();
+}
+
+/** These pages need one that is active. */
+const isLast = (row: Project): boolean =>
+  row.state === "active" && !projects.value?.some((other) => other.state === "active" && other.id !== row.id);
+
+export default function Environments() {
+  const [doomed, setDoomed] = useState<Project | null>(null);
+  // Administrators see those of others, too.
+  const { value, error } = useLoaded<{ data: Project[] }>("/v1/projects?all=true&limit=-1", [projects.value]);
+  const schema = useLoaded<Schema>("/v1/schemas/project").value;
+  useTitle(words.title);
+  const rows = value?.data.filter((row) => row.state !== "removed" && row.state !== "purged") ?? [];
+  return (
+    <>
+      <div class="page-head">
+        <h1>{words.title}</h1>
+        {schema?.collectionMethods.includes("POST") && (
+          <a class="button is-main push" href="/settings/env/add">
+            {words.add}
+          </a>
+        )}
+      </div>
+      <Problem error={error} />
+      <Table
+        label={words.title}
+        rows={rows}
+        isLoaded={value !== null || error !== null}
+        columns={columns(setDoomed)}
+        keyOf={(row) => row.id}
+        textOf={(row) => `${row.name}\n${row.description}\n${row.id}`}
+        empty={<p class="empty">{words.none}</p>}
+      />
+      {doomed && (
+        <Ask
+          title={words.deleteTitle(doomed.name ?? doomed.id)}
+          verb={common.delete}
+          isBad
+          name={doomed.name ?? doomed.id}
+          onClose={() => setDoomed(null)}
+          act={() => remove(doomed.links["self"] ?? "").then(readAgain)}
+        >
+          <p>{words.deleteSays}</p>
+        </Ask>
+      )}
+    </>
+  );
+}
+
+const columns = (onDelete: (row: Project) => void): readonly Column<Project>[] => [
+  {
+    id: "name",
+    head: common.name,
+    class: "main",
+    by: (row) => row.name ?? "",
+    cell: (row) => (
+      <div class="line">
+        <a href={`/settings/env/${row.id}`}>{row.name || row.id}</a>
+        {row.id === store.value?.projectId && <span class="tag">✓ {words.isOpen}</span>}
+        {row.id === DEFAULT && (
+          <span class="tag" title={words.defaultSays}>
+            {words.isDefault}
+          </span>
+        )}
+      </div>
+    ),
+  },
+  { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} /> },
+  { id: "description", head: common.description, cell: (row) => row.description },
+  {
+    id: "tools",
+    head: "",
+    class: "tools",
+    cell: (row) => (
+      <RowMenu
+        name={row.name ?? row.id}
+        items={[
+          row.state === "active" && { label: words.open, href: `/env/${row.id}/apps/stacks` },
+          "update" in row.actions && { label: `${common.edit}…`, href: `/settings/env/${row.id}` },
+          ...(isLast(row) ? [] : activation(row, readAgain)),
+          "remove" in row.actions &&
+            !isLast(row) && { label: `${common.delete}…`, isBad: true, act: () => onDelete(row) },
+        ]}
+      />
+    ),
+  },
+];

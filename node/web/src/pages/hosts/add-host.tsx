@@ -1,0 +1,256 @@
+/** One line to paste on a new host; the page says when it has joined. */
+import { useEffect, useRef, useState } from "preact/hooks";
+import { get, post } from "../../api/client.ts";
+import { clusterNow } from "../../api/clock.ts";
+import { nameOf } from "../../api/hosts.ts";
+import type { Cluster, Host, RegistrationToken } from "../../api/types.ts";
+import { inEnvironment, listUrl, store } from "../../context.ts";
+import { ActionButton, Problem } from "../../parts/action.tsx";
+import { Copyable, TextField } from "../../parts/form.tsx";
+import { type Pairs, PairsField } from "../../parts/inputs.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
+import { State } from "../../parts/state.tsx";
+import { useTitle } from "../../parts/title.ts";
+import { common } from "../../words/common.ts";
+import { count, formatTime, speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    title: "Add host",
+    custom: "Your own machine",
+    customSays: "Any Linux machine with Docker",
+    cloudSays: "Start it there, then paste the line",
+    choices: "Where the host is",
+    needs: (url: string) => `The new host needs Docker, Python 3.11 and nftables, and must reach ${url}.`,
+    ports: (overlay: number) =>
+      `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. “node join” has options for other ones.`,
+    address: "Address for the other hosts",
+    addressHint: "Only if the machine has several",
+    paste: "Paste this line on the new host",
+    orJoin: "Where Corral is installed, this does the same:",
+    copyLine: "Copy the line",
+    copyJoin: "Copy the line for node join",
+    valid: (until: string) => `The line is valid until ${until}, for as many hosts as you like.`,
+    validAlways: "The line is valid for ever, for as many hosts as you like.",
+    another: "Make one for:",
+    hour: "an hour",
+    day: "a day",
+    week: "a week",
+    always: "no limit",
+    waiting: "Waiting for hosts…",
+    joined: "has joined",
+    joinedSince: (n: number) => `${count(n, "host")} joined since you opened this page`,
+    loopback: (host: string) => `Other machines cannot reach ${host}. Say under which address they find this cluster:`,
+    shortName: (host: string) => `The new host must know the name ${host}. If it does not, say another address:`,
+    apiHost: "Address of the cluster (setting api.host)",
+  },
+  {
+    title: "添加主机",
+    custom: "自有机器",
+    customSays: "任何装有 Docker 的 Linux 机器",
+    cloudSays: "先在那里创建，再粘贴命令",
+    choices: "主机在哪里",
+    needs: (url: string) => `新主机需要 Docker、Python 3.11 和 nftables，并且必须能访问 ${url}。`,
+    ports: (overlay: number) =>
+      `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。“node join” 的选项可以指定其他端口。`,
+    address: "供其他主机使用的地址",
+    addressHint: "仅当机器有多个地址时需要",
+    paste: "在新主机上粘贴这行命令",
+    orJoin: "如果已安装 Corral，下面这行效果相同：",
+    copyLine: "复制命令",
+    copyJoin: "复制 node join 命令",
+    valid: (until: string) => `此命令在 ${until} 之前有效，可用于任意多台主机。`,
+    validAlways: "此命令永久有效，可用于任意多台主机。",
+    another: "生成新命令，有效期",
+    hour: "一小时",
+    day: "一天",
+    week: "一周",
+    always: "永久",
+    waiting: "正在等待主机加入…",
+    joined: "已加入",
+    joinedSince: (n: number) => `打开此页面后已有 ${n} 台主机加入`,
+    loopback: (host: string) => `其他机器无法访问 ${host}。请填写它们可以访问此集群的地址：`,
+    shortName: (host: string) => `新主机必须能解析名称 ${host}。如果不能，请填写其他地址：`,
+    apiHost: "集群地址（设置 api.host）",
+  },
+);
+
+const HOUR = 3_600_000;
+const SPANS = [
+  ["hour", HOUR],
+  ["day", 24 * HOUR],
+  ["week", 7 * 24 * HOUR],
+  ["always", null],
+] as const;
+const CLOUDS = ["Amazon EC2", "Microsoft Azure", "DigitalOcean"];
+/** By the overlay of the cluster.  A new host takes the default ports, whichever ones the others have. */
+const OVERLAY_PORTS: Readonly<Record<string, number>> = { wireguard: 51820, vxlan: 4789 };
+
+export default function AddHost() {
+  useTitle(words.title);
+  const [token, setToken] = useState<RegistrationToken | null>(null);
+  const [error, setError] = useState<Error | null>(null);
+  const projectId = store.value?.projectId;
+  const load = () => findToken().then(setToken, setError);
+  useEffect(() => {
+    setToken(null);
+    void load();
+  }, [projectId]);
+  return (
+    <>
+      <div class="page-head">
+        <h1>{words.title}</h1>
+      </div>
+      <ul class="places" aria-label={words.choices}>
+        <li class="card" aria-current="true">
+          <b>{words.custom}</b>
+          <small>{words.customSays}</small>
+        </li>
+        {CLOUDS.map((name) => (
+          <li key={name} class="card is-greyed" aria-disabled="true">
+            <b>{name}</b>
+            <small>{words.cloudSays}</small>
+          </li>
+        ))}
+      </ul>
+      <Problem error={error} />
+      {token ? <Line token={token} onToken={setToken} reload={load} /> : !error && <p>{common.loading}</p>}
+    </>
+  );
+}
+
+const make = (span: number | null) =>
+  post<RegistrationToken>(listUrl("registrationTokens"), span === null ? {} : { expires: clusterNow() + span });
+
+/** Return the newest line that is still good for a while, or a new one. */
+async function findToken(): Promise<RegistrationToken> {
+  const { data } = await get<{ data: RegistrationToken[] }>(`${listUrl("registrationTokens")}?state=active`);
+  const good = data.filter((each) => each.command && !(each.expiresTS && each.expiresTS < clusterNow() + HOUR / 2));
+  return good.at(-1) ?? make(24 * HOUR);
+}
+
+interface LineProps {
+  readonly token: RegistrationToken;
+  readonly onToken: (token: RegistrationToken) => void;
+  readonly reload: () => Promise<void>;
+}
+
+function Line({ token, onToken, reload }: LineProps) {
+  const [labels, setLabels] = useState<Pairs>([]);
+  const [address, setAddress] = useState("");
+  const chosen = labels.filter(([name]) => name).map(([name, value]) => `${name}=${value}`);
+  const url = (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
+  const cluster = useLoaded<Cluster>(`${listUrl("clusters")}/cluster?fields=overlay`).value;
+  const overlayPort = OVERLAY_PORTS[cluster?.overlay["mode"] ?? ""];
+  return (
+    <div class="add-host">
+      <section class="stack">
+        <h2>{words.paste}</h2>
+        <Reach url={url} onChange={reload} />
+        <Copyable label={words.copyLine} text={scriptLine(token.command ?? "", chosen, address.trim())} />
+        <p class="soft">{words.orJoin}</p>
+        <Copyable label={words.copyJoin} text={joinLine(url, token.token ?? "", chosen, address.trim())} />
+        <p class="line soft">
+          {token.expiresTS ? words.valid(formatTime(token.expiresTS)) : words.validAlways}
+          <span class="line">
+            {words.another}
+            {SPANS.map(([name, span]) => (
+              <ActionButton key={name} kind="link" act={async () => onToken(await make(span))}>
+                {words[name]}
+              </ActionButton>
+            ))}
+          </span>
+        </p>
+        <Joined />
+      </section>
+      <section class="stack">
+        <p class="soft">
+          {words.needs(url)} {overlayPort && words.ports(overlayPort)}
+        </p>
+        <PairsField label={common.labels} value={labels} onChange={setLabels} />
+        <TextField label={words.address} hint={words.addressHint} value={address} onChange={setAddress} isMono />
+      </section>
+    </div>
+  );
+}
+
+/** Quote a word for a shell, if it needs that. */
+const quote = (word: string): string => (/^[\w.:/=@%+,-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+/** Rancher's names, which the script knows. */
+function scriptLine(command: string, labels: readonly string[], address: string): string {
+  const given = [
+    labels.length > 0 &&
+      `CATTLE_HOST_LABELS=${quote(labels.map((label) => label.replace(/[%&]/g, encodeURIComponent)).join("&"))}`,
+    address && `CATTLE_AGENT_IP=${quote(address)}`,
+  ].filter(Boolean);
+  return given.length ? command.replace(/sudo sh$/, `sudo env ${given.join(" ")} sh`) : command;
+}
+
+function joinLine(url: string, token: string, labels: readonly string[], address: string): string {
+  const given = [...labels.map((label) => `--label ${quote(label)}`), address && `--advertise ${quote(address)}`];
+  return [`node join ${url} --token ${token}`, ...given.filter(Boolean)].join(" ");
+}
+
+/** Warns if other machines cannot reach the address in the line, and changes it. */
+function Reach({ url, onChange }: { url: string; onChange: () => Promise<void> }) {
+  const host = URL.canParse(url) ? new URL(url).hostname : "";
+  const isLoopback = /^(localhost|127\..*|\[::1\])$/.test(host);
+  const [address, setAddress] = useState("");
+  if (!isLoopback && (host.includes(".") || host.includes(":"))) return null;
+  const save = async () => {
+    await post("/v1/settings", { name: "api.host", value: address });
+    await onChange();
+  };
+  return (
+    <div class={isLoopback ? "reach is-wrong" : "reach"}>
+      <p>{isLoopback ? words.loopback(host) : words.shortName(host)}</p>
+      <div class="line">
+        <input
+          class="mono"
+          aria-label={words.apiHost}
+          placeholder="http://192.0.2.10:8080"
+          value={address}
+          onInput={(event) => setAddress(event.currentTarget.value)}
+        />
+        <ActionButton act={save} why={address ? null : words.apiHost}>
+          {common.save}
+        </ActionButton>
+      </div>
+    </div>
+  );
+}
+
+/** The hosts that have joined since the page was opened. */
+function Joined() {
+  const known = store.value;
+  const hosts = known?.rows("hosts") ?? [];
+  const before = useRef<{ store: unknown; ids: ReadonlySet<string> } | null>(null);
+  if (known?.isLoaded("hosts") && before.current?.store !== known) {
+    before.current = { store: known, ids: new Set(hosts.map((host) => host.id)) };
+  }
+  const joined = hosts.filter((host) => before.current && !before.current.ids.has(host.id));
+  return (
+    <div class="joined" role="status">
+      {joined.length > 1 && <p class="soft">{words.joinedSince(joined.length)}</p>}
+      {joined.map((host) => (
+        <JoinedHost key={host.id} host={host} />
+      ))}
+      <p class="state is-busy">
+        <i class="post" aria-hidden="true" />
+        {words.waiting}
+      </p>
+    </div>
+  );
+}
+
+function JoinedHost({ host }: { host: Host }) {
+  return (
+    <p class="line">
+      <span>
+        <a href={inEnvironment(`infra/hosts/${host.id}`)}>{nameOf(host)}</a> {words.joined}
+      </span>
+      <State row={host} />
+    </p>
+  );
+}

@@ -1,0 +1,91 @@
+/** All that can be done with a service, in one menu: on its own page and in lists. */
+import { useState } from "preact/hooks";
+import { post } from "../../api/client.ts";
+import { isAlias } from "../../api/services.ts";
+import type { Service } from "../../api/types.ts";
+import { inEnvironment, mayCreate, store } from "../../context.ts";
+import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
+import { Menu } from "../../parts/menu.tsx";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+import { DeleteService, EditService, StopService } from "./service-dialogs.tsx";
+
+export const serviceWords = speak(
+  {
+    clone: "Clone",
+    finish: "Finish the upgrade",
+    restart: "Restart",
+    rollback: "Roll back the upgrade",
+    upgrade: "Upgrade",
+  },
+  {
+    clone: "克隆",
+    finish: "完成升级",
+    restart: "重启",
+    rollback: "回滚升级",
+    upgrade: "升级",
+  },
+);
+
+type Window = "copy" | "edit" | "stop" | "delete" | null;
+
+export const servicePath = (service: Service): string =>
+  inEnvironment(`apps/stacks/${service.environmentId}/services/${service.id}`);
+
+/** Restart the containers one after the other. */
+export const restart = (service: Service): Promise<unknown> =>
+  post(service.actions["restart"] ?? "", { rollingRestartStrategy: {} });
+
+function commandsFor(service: Service): readonly string[] {
+  const stack = store.value?.row("environments", service.environmentId);
+  const name = quote(`${stack?.name}/${service.name}`);
+  if (isAlias(service)) return [`corral service inspect ${name}`];
+  return [
+    `corral service inspect ${name}`,
+    `corral service scale ${name}=${service.scale}`,
+    `corral logs --follow ${name}`,
+  ];
+}
+
+/** `isShort` leaves out what has a button of its own on the service's page. */
+export function ServiceMenu({ service, isShort = false }: { service: Service; isShort?: boolean }) {
+  const [window, setWindow] = useState<Window>(null);
+  const close = () => setWindow(null);
+  const { actions } = service;
+  const runs = service.launchConfig !== null;
+  const simply = (action: string, label: string) => {
+    const url = actions[action];
+    return !isShort && url ? { label, act: () => post(url) } : null;
+  };
+  const copy = `apps/add-service?from=${service.id}`;
+  return (
+    <>
+      <Menu
+        label={`${common.more}: ${service.name}`}
+        class={isShort ? "button" : "button is-small"}
+        items={[
+          !isShort && actions["upgrade"] && runs
+            ? { label: `${serviceWords.upgrade}…`, href: `${servicePath(service)}/upgrade` }
+            : null,
+          simply("finishupgrade", serviceWords.finish),
+          simply("rollback", serviceWords.rollback),
+          simply("activate", common.start),
+          !isShort && actions["restart"] ? { label: serviceWords.restart, act: () => restart(service) } : null,
+          actions["update"] ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
+          mayCreate("service") && runs ? { label: `${serviceWords.clone}…`, href: inEnvironment(copy) } : null,
+          { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
+          actions["deactivate"] ? { label: `${common.stop}…`, act: () => setWindow("stop") } : null,
+          actions["remove"] ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,
+        ]}
+      >
+        ⋯
+      </Menu>
+      {window === "copy" && (
+        <CopyAs self={service.links["self"] ?? ""} commands={commandsFor(service)} onClose={close} />
+      )}
+      {window === "edit" && <EditService service={service} onClose={close} />}
+      {window === "stop" && <StopService service={service} onClose={close} />}
+      {window === "delete" && <DeleteService service={service} onClose={close} />}
+    </>
+  );
+}

@@ -1,0 +1,102 @@
+/** Why a service is in trouble: what the cluster says, and the last lines of a container that is ill. */
+import { useEffect, useState } from "preact/hooks";
+import { countUnits, isGlobal } from "../../api/services.ts";
+import type { Lists } from "../../api/store.ts";
+import type { Service } from "../../api/types.ts";
+import { inEnvironment, listUrl, store } from "../../context.ts";
+import { useLoaded } from "../../parts/loaded.ts";
+import { toneOf } from "../../parts/state.tsx";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    why: "Why not, host by host",
+    lastLines: (name: string) => `The last lines of ${name}:`,
+    timeline: "What happened",
+    trouble: "What is wrong",
+  },
+  {
+    why: "各主机的原因",
+    lastLines: (name: string) => `${name} 的最后几行日志：`,
+    timeline: "发生了什么",
+    trouble: "出了什么问题",
+  },
+);
+
+const LINES = 10;
+/** Now containers that were stopped start again: they have not crashed. */
+const BY_REQUEST: ReadonlySet<string> = new Set(["rolling-back", "restarting"]);
+const PATIENCE = 2000;
+
+/** Why a service waits for a host, if it does: that may never come. */
+export function Waiting({ service }: { service: Service }) {
+  const isWaiting = toneOf(service) === "busy" && !service.upgrade && service.transitioningMessage;
+  const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
+  const isPlaced =
+    !isGlobal(service) &&
+    countUnits(
+      service,
+      containers.filter((each) => each.hostId),
+    ) >= service.scale;
+  if (!isWaiting || isPlaced || !service.links["placement"]) return null;
+  return <a href="?tab=placement">{words.why}</a>;
+}
+
+/** Whether something has been so for a while: what ends by itself at once is not shown. */
+function useLasting(isSo: boolean): boolean {
+  const [isLong, setLong] = useState(false);
+  useEffect(() => {
+    setLong(false);
+    if (!isSo) return;
+    const timer = setTimeout(() => setLong(true), PATIENCE);
+    return () => clearTimeout(timer);
+  }, [isSo]);
+  return isSo && isLong;
+}
+
+export function Trouble({ service }: { service: Service }) {
+  const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
+  const crashed = BY_REQUEST.has(service.state)
+    ? []
+    : containers.filter((each) => each.state === "starting" && each.exitReason);
+  const isCrashing = useLasting(crashed.length > 0);
+  const isBad = toneOf(service) === "bad";
+  if (!isBad && !isCrashing) return null;
+  const ill = [...crashed, ...containers.filter((each) => toneOf(each) === "bad")];
+  // What a service waits for is beside its state.
+  const own = isBad ? service.transitioningMessage : null;
+  const messages = own ? [own] : ill.map((each) => each.transitioningMessage);
+  const first = ill.find((each) => each.hostId);
+  return (
+    <section class="problem trouble" aria-label={words.trouble}>
+      {[...new Set(messages)].slice(0, 4).map((message) => message && <p key={message}>{message}</p>)}
+      {first && <LastLines container={first} />}
+      <p class="line">
+        <a href="?tab=timeline">{words.timeline}</a>
+      </p>
+    </section>
+  );
+}
+
+interface LogLine {
+  readonly line?: string;
+}
+
+function LastLines({ container }: { container: Lists["containers"] }) {
+  const path = `${listUrl("containers")}/${container.id}/logfile?lines=${LINES}&format=json`;
+  const { value } = useLoaded<readonly LogLine[]>(path, [container]);
+  const lines = (value ?? []).map((each) => each.line).filter((line) => line !== undefined);
+  if (lines.length === 0) return null;
+  return (
+    <>
+      <p class="soft">
+        {words.lastLines(container.name ?? container.id)}{" "}
+        <a href={inEnvironment(`infra/container-log?instanceId=${container.id}`)}>{common.logs}</a>
+      </p>
+      <pre class="last-lines" tabIndex={0}>
+        {lines.join("\n")}
+      </pre>
+    </>
+  );
+}

@@ -1,0 +1,178 @@
+/** One service: how it is, how many containers it has, and all that can be done with it. */
+import { post } from "../../api/client.ts";
+import { endpointUrls, imageOf, isGlobal } from "../../api/services.ts";
+import type { Service } from "../../api/types.ts";
+import { inEnvironment, mayUse, store } from "../../context.ts";
+import { ActionButton } from "../../parts/action.tsx";
+import { Logs } from "../../parts/logs.tsx";
+import { Scale } from "../../parts/scale.tsx";
+import { ServiceFence } from "../../parts/service-fence.tsx";
+import { State, toneOf } from "../../parts/state.tsx";
+import { type Tab, Tabs } from "../../parts/tabs.tsx";
+import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
+import { useTitle } from "../../parts/title.ts";
+import type { PageProps } from "../../router.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+import { Containers } from "./service-containers.tsx";
+import { Links } from "./service-links.tsx";
+import { restart, ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
+import { Placement, placementTitle } from "./service-placement.tsx";
+import { Labels, Ports } from "./service-settings.tsx";
+import { Trouble, Waiting } from "./service-trouble.tsx";
+import { UpgradeInProgress } from "./service-upgrade.tsx";
+import { Versions, versionsTitle } from "./service-versions.tsx";
+
+const words = speak(
+  {
+    gone: "There is no such service",
+    goneWhy: "It may have been deleted.",
+    toStacks: "Go to the stacks",
+    alias: "An alias: its name leads to other services",
+    onEachHost: "one on each host",
+    running: (running: number, scale: number) => `${running} of ${scale} run`,
+    open: "Open",
+    none: "no open ports",
+    links: "Links",
+    parts: "Parts of the service",
+  },
+  {
+    gone: "没有这个服务",
+    goneWhy: "它可能已被删除。",
+    toStacks: "前往应用栈",
+    alias: "别名：其名称指向其他服务",
+    onEachHost: "每台主机一个",
+    running: (running: number, scale: number) => `${running}/${scale} 运行中`,
+    open: "访问",
+    none: "没有开放的端口",
+    links: "链接",
+    parts: "服务的各部分",
+  },
+);
+
+export default function ServicePage({ params }: PageProps) {
+  const known = store.value;
+  const service = known?.row("services", params["serviceId"]);
+  useTitle(service?.name ?? common.service);
+  if (!known?.isLoaded("services")) return <p class="loading">{common.loading}</p>;
+  if (!service) return <Gone />;
+  return (
+    <>
+      <Head service={service} />
+      <Trouble service={service} />
+      <UpgradeInProgress service={service} />
+      <Facts service={service} />
+      <Tabs label={words.parts} tabs={tabsOf(service)} />
+    </>
+  );
+}
+
+function Gone() {
+  return (
+    <div class="empty">
+      <h2>{words.gone}</h2>
+      <p>
+        {words.goneWhy} <a href={inEnvironment("apps/stacks")}>{words.toStacks}</a>
+      </p>
+    </div>
+  );
+}
+
+function tabsOf(service: Service): (Tab | false)[] {
+  const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
+  const runs = service.launchConfig !== null;
+  return [
+    runs && { id: "containers", label: common.containers, show: () => <Containers service={service} /> },
+    runs && { id: "ports", label: common.ports, show: () => <Ports service={service} /> },
+    { id: "links", label: words.links, show: () => <Links service={service} /> },
+    runs && { id: "labels", label: common.labels, show: () => <Labels service={service} /> },
+    runs &&
+      mayUse("service", "logs") && {
+        id: "logs",
+        label: common.logs,
+        show: () => <Logs list="services" id={service.id} />,
+      },
+    {
+      id: "timeline",
+      label: timelineTitle(),
+      show: () => <Timeline of={service.id} versions={[service, containers]} />,
+    },
+    !!service.links["placement"] && {
+      id: "placement",
+      label: placementTitle(),
+      show: () => <Placement service={service} />,
+    },
+    !!service.links["launchVersions"] && {
+      id: "versions",
+      label: versionsTitle(),
+      show: () => <Versions service={service} />,
+    },
+  ];
+}
+
+function Head({ service }: { service: Service }) {
+  const { activate, restart: mayRestart, upgrade } = service.actions;
+  const stack = store.value?.row("environments", service.environmentId);
+  return (
+    <div class="page-head">
+      <nav class="crumb">
+        <a href={inEnvironment(`apps/stacks/${service.environmentId}`)}>{stack?.name ?? service.environmentId}</a>{" "}
+        <span class="soft">/</span>
+      </nav>
+      <h1>{service.name}</h1>
+      <State row={service} says={toneOf(service) !== "bad" && !service.upgrade} />
+      <Waiting service={service} />
+      <div class="push">
+        {activate && <ActionButton act={() => post(activate)}>{common.start}</ActionButton>}
+        {mayRestart && <ActionButton act={() => restart(service)}>{serviceWords.restart}</ActionButton>}
+        {upgrade && service.launchConfig && (
+          <a class="button is-main" href={`${servicePath(service)}/upgrade`}>
+            {serviceWords.upgrade}
+          </a>
+        )}
+        <ServiceMenu service={service} isShort />
+      </div>
+      {service.description && <p class="soft crumb">{service.description}</p>}
+    </div>
+  );
+}
+
+function Facts({ service }: { service: Service }) {
+  if (service.launchConfig === null) return <p class="soft section">{words.alias}</p>;
+  const urls = endpointUrls(service);
+  const mayScale = !!service.actions["update"];
+  return (
+    <dl class="facts card">
+      <div>
+        <dt>{common.scale}</dt>
+        <dd>
+          {isGlobal(service) ? words.onEachHost : mayScale ? <Scale service={service} /> : service.scale}
+          {!isGlobal(service) && <span class="soft">{words.running(service.currentScale ?? 0, service.scale)}</span>}
+        </dd>
+      </div>
+      <div>
+        <dt>{common.containers}</dt>
+        <dd>
+          <ServiceFence service={service} />
+        </dd>
+      </div>
+      <div>
+        <dt>{common.image}</dt>
+        <dd>
+          <code>{imageOf(service.launchConfig)}</code>
+        </dd>
+      </div>
+      <div>
+        <dt>{words.open}</dt>
+        <dd>
+          {urls.length === 0 && <span class="soft">{words.none}</span>}
+          {urls.map((url) => (
+            <a key={url} href={url} target="_blank" rel="noopener noreferrer">
+              {url.replace("http://", "")} ↗
+            </a>
+          ))}
+        </dd>
+      </div>
+    </dl>
+  );
+}

@@ -1,0 +1,223 @@
+/** Gives a service another image or other settings.  Says what changes, and what becomes of the old containers. */
+import { post } from "../../api/client.ts";
+import { amountOf } from "../../api/numbers.ts";
+import { imageOf } from "../../api/services.ts";
+import type { Service } from "../../api/types.ts";
+import { store } from "../../context.ts";
+import { type Changes, type Config, configOf, isSame } from "../../launch/form.ts";
+import { whatIsMissing } from "../../launch/missing.ts";
+import { splitImage } from "../../launch/names.ts";
+import { Unit } from "../../launch/unit.tsx";
+import { useAction } from "../../parts/action.tsx";
+import { Diff } from "../../parts/diff.tsx";
+import { useDraft } from "../../parts/draft.ts";
+import { TextField } from "../../parts/form.tsx";
+import { Flag } from "../../parts/inputs.tsx";
+import { Known, LongForm } from "../../parts/long-form.tsx";
+import { State } from "../../parts/state.tsx";
+import { go, type PageProps } from "../../router.ts";
+import { speak } from "../../words/index.ts";
+import { servicePath } from "./service-menu.tsx";
+
+const words = speak(
+  {
+    title: "Upgrade",
+    gone: "This service is not there any more.",
+    notNow: "It can be upgraded when its last upgrade is finished or rolled back, and nothing else goes on.",
+    back: "Back to the service",
+    nothing: "Nothing changes yet",
+    tagOnly: (old: string, now: string) => `Of the image, only the tag changes: ${old} → ${now}`,
+    now: "Now",
+    after: "After",
+    kept: "The old containers are stopped and kept until you choose Finish. Until then, Roll back starts them again.",
+    stopped: "The service is stopped: it takes the new settings at once, and nothing is kept for a rollback.",
+    how: "How",
+    batchSize: "Containers at a time",
+    interval: "Seconds between batches",
+    startFirst: "Start each new container before the old one stops",
+    portsKept: "The old containers keep their ports until Finish: each new one then needs a host without an old one.",
+    rollBack: "Roll back by itself after … seconds",
+    rollBackHint: "If new containers do not run, or are not healthy; empty: never",
+  },
+  {
+    title: "升级",
+    gone: "该服务已不存在。",
+    notNow: "上一次升级完成或回滚之后，且没有其他操作进行时，才能升级。",
+    back: "返回服务",
+    nothing: "尚无变更",
+    tagOnly: (old: string, now: string) => `镜像只有标签变化：${old} → ${now}`,
+    now: "当前",
+    after: "之后",
+    kept: "旧容器会停止并保留，直到选择“完成”。在此之前可以回滚，重新启动旧容器。",
+    stopped: "服务已停止：新设置立即生效，不保留用于回滚的容器。",
+    how: "方式",
+    batchSize: "每批容器数",
+    interval: "批次间隔（秒）",
+    startFirst: "先启动新容器，再停止旧容器",
+    portsKept: "旧容器在“完成”之前会占用端口：每个新容器都需要一台没有旧容器的主机。",
+    rollBack: "多少秒后自动回滚",
+    rollBackHint: "当新容器未运行或不健康时；不填则不自动回滚",
+  },
+);
+
+interface Draft {
+  /** Of each container of a unit; the first is that of the service. */
+  readonly changes: readonly Changes[];
+  readonly batchSize: string;
+  readonly interval: string;
+  readonly startFirst: boolean;
+  readonly rollBackAfter: string;
+}
+
+const EMPTY: Draft = { changes: [], batchSize: "1", interval: "2", startFirst: false, rollBackAfter: "" };
+
+export default function UpgradeService({ params }: PageProps) {
+  return (
+    <Known type="service" lists={["services"]}>
+      {() => <Upgrade id={params["serviceId"] ?? ""} />}
+    </Known>
+  );
+}
+
+function Upgrade({ id }: { id: string }) {
+  const service = store.value?.row("services", id);
+  if (!service?.launchConfig) return <p class="empty">{words.gone}</p>;
+  if (service.actions["upgrade"]) return <Form key={service.id} service={service} />;
+  return (
+    <div class="empty">
+      <h2>{service.name}</h2>
+      <p>
+        <State row={service} says />
+      </p>
+      <p>{words.notNow}</p>
+      <a href={servicePath(service)}>{words.back}</a>
+    </div>
+  );
+}
+
+/** Return the launchConfigs of a unit: the service's own, and those of its sidekicks. */
+function configsOf(service: Service): readonly (Config & { name?: string })[] {
+  return [service.launchConfig, ...service.secondaryLaunchConfigs] as unknown as readonly Config[];
+}
+
+/** For the comparison: the service's own fields, and below them those of its sidekicks by name. */
+function compared(configs: readonly (Config & { name?: string })[]): object {
+  const [own, ...sidekicks] = configs.map(({ imageUuid: image, type: _, ...rest }) => ({ image, ...rest }));
+  return { ...own, ...Object.fromEntries(sidekicks.map(({ name, ...rest }) => [name, rest])) };
+}
+
+const millis = (seconds: string): number | string => amountOf(seconds, 1000);
+
+function Form({ service }: { service: Service }) {
+  const draft = useDraft(`${service.accountId}/upgrade/${service.id}`, EMPTY);
+  const { value, change } = draft;
+  const configs = configsOf(service);
+  const wanted = configs.map((config, at) => configOf(config, value.changes[at] ?? {}));
+  const [launchConfig, ...secondaryLaunchConfigs] = wanted;
+  const action = useAction(async () => {
+    const inServiceStrategy = {
+      launchConfig,
+      secondaryLaunchConfigs,
+      batchSize: amountOf(value.batchSize),
+      intervalMillis: millis(value.interval),
+      startFirst: value.startFirst,
+      ...(value.rollBackAfter.trim() && { rollbackAfterMillis: millis(value.rollBackAfter) }),
+    };
+    await post(service.actions["upgrade"] ?? "", { inServiceStrategy });
+    draft.drop();
+    go(servicePath(service));
+  });
+  const error = action[1];
+  const isSameAsNow = wanted.every((config, at) => isSame(config, configs[at]));
+  const parts = configs.map((config, at) => ({
+    name: config.name ?? service.name ?? "",
+    config,
+    changes: value.changes[at] ?? {},
+  }));
+  return (
+    <LongForm
+      title={words.title}
+      parent={{ href: servicePath(service), label: service.name ?? service.id }}
+      verb={words.title}
+      action={action}
+      why={isSameAsNow ? words.nothing : whatIsMissing(parts)}
+      draft={draft}
+      aside={
+        <>
+          {!isSameAsNow && (
+            <Diff before={compared(configs)} after={compared(wanted)} heads={[words.now, words.after]} />
+          )}
+          <TagNote old={imageOf(service.launchConfig)} now={String(launchConfig?.["imageUuid"] ?? "")} />
+          <p class="soft">{service.state === "inactive" ? words.stopped : words.kept}</p>
+          {service.state !== "inactive" && <How service={service} value={value} change={change} error={error} />}
+        </>
+      }
+    >
+      <Unit
+        isFixed
+        parts={parts}
+        onChange={(next) => change({ changes: next.map((each) => each.changes) })}
+        error={error}
+      />
+    </LongForm>
+  );
+}
+
+function TagNote({ old, now }: { old: string; now: string }) {
+  const [name, tag] = splitImage(old);
+  const [newName, newTag] = splitImage(now.replace(/^docker:/, ""));
+  return name === newName && tag !== newTag ? <p>{words.tagOnly(tag, newTag)}</p> : null;
+}
+
+interface HowProps {
+  readonly service: Service;
+  readonly value: Draft;
+  readonly change: (patch: Partial<Draft>) => void;
+  readonly error: Error | null;
+}
+
+function How({ service, value, change, error }: HowProps) {
+  const hasPorts = (service.publicEndpoints ?? []).length > 0;
+  return (
+    <fieldset class="stack">
+      <legend class="heard">{words.how}</legend>
+      <div class="fields">
+        <TextField
+          label={words.batchSize}
+          name="batchSize"
+          type="number"
+          error={error}
+          value={value.batchSize}
+          onChange={(batchSize) => change({ batchSize })}
+        />
+        <TextField
+          label={words.interval}
+          name="intervalMillis"
+          type="number"
+          error={error}
+          value={value.interval}
+          onChange={(interval) => change({ interval })}
+        />
+      </div>
+      {!service.retainIp && (
+        <Flag
+          label={words.startFirst}
+          name="startFirst"
+          error={error}
+          {...(value.startFirst && hasPorts && { hint: words.portsKept })}
+          value={value.startFirst}
+          onChange={(startFirst) => change({ startFirst })}
+        />
+      )}
+      <TextField
+        label={words.rollBack}
+        name="rollbackAfterMillis"
+        type="number"
+        error={error}
+        hint={words.rollBackHint}
+        value={value.rollBackAfter}
+        onChange={(rollBackAfter) => change({ rollBackAfter })}
+      />
+    </fieldset>
+  );
+}

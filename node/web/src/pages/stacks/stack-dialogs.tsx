@@ -1,0 +1,79 @@
+/** What is asked before stacks are stopped or deleted: one, or several that were chosen in the list. */
+import { post, remove } from "../../api/client.ts";
+import type { Environment } from "../../api/types.ts";
+import { store } from "../../context.ts";
+import { Ask } from "../../parts/dialog.tsx";
+import { common } from "../../words/common.ts";
+import { count, speak } from "../../words/index.ts";
+
+interface Props {
+  readonly stacks: readonly Environment[];
+  readonly onClose: () => void;
+  readonly onDone?: () => void;
+}
+
+export const stackWords = speak(
+  {
+    countStacks: (n: number) => count(n, "stack"),
+    stopTitle: (what: string) => `Stop ${what}?`,
+    stopSays: (services: number, containers: number) =>
+      `${common.countServices(services)} with ${common.countContainers(containers)} will stop. You can start them again.`,
+    deleteTitle: (what: string) => `Delete ${what}?`,
+    deleteSays: (services: number, containers: number) =>
+      `${common.countServices(services)} and ${common.countContainers(containers)} go with it, and what the containers have written. Named volumes stay on the hosts.`,
+    deleteEmpty: "There are no services in it.",
+  },
+  {
+    countStacks: (n: number) => `${n} 个应用栈`,
+    stopTitle: (what: string) => `停止 ${what}？`,
+    stopSays: (services: number, containers: number) =>
+      `${common.countServices(services)}（${common.countContainers(containers)}）将停止，之后可以重新启动。`,
+    deleteTitle: (what: string) => `删除 ${what}？`,
+    deleteSays: (services: number, containers: number) =>
+      `${common.countServices(services)}和 ${common.countContainers(containers)}将一并删除，包括容器写入的数据。命名卷会保留在主机上。`,
+    deleteEmpty: "其中没有服务。",
+  },
+);
+
+const nameOf = (stacks: readonly Environment[]): string =>
+  stacks.length === 1 ? (stacks[0]?.name ?? "") : stackWords.countStacks(stacks.length);
+
+function countAll(stacks: readonly Environment[]): readonly [number, number] {
+  const services = stacks.flatMap((stack) => store.value?.where("services", "environmentId", stack.id) ?? []);
+  const containers = services.flatMap((each) => store.value?.where("containers", "serviceId", each.id) ?? []);
+  return [services.length, containers.length];
+}
+
+/** One after the other: the first that fails stops it, and its reason is shown. */
+async function forEach(stacks: readonly Environment[], act: (stack: Environment) => Promise<unknown>): Promise<void> {
+  for (const stack of stacks) await act(stack);
+}
+
+export function StopStack({ stacks, onClose }: Props) {
+  const act = () => forEach(stacks, (stack) => post(stack.actions["deactivateservices"] ?? ""));
+  return (
+    <Ask title={stackWords.stopTitle(nameOf(stacks))} verb={common.stop} onClose={onClose} act={act}>
+      <p>{stackWords.stopSays(...countAll(stacks))}</p>
+    </Ask>
+  );
+}
+
+export function DeleteStack({ stacks, onClose, onDone }: Props) {
+  const [services, containers] = countAll(stacks);
+  const act = async () => {
+    await forEach(stacks, (stack) => remove(stack.links["self"] ?? ""));
+    onDone?.();
+  };
+  return (
+    <Ask
+      title={stackWords.deleteTitle(nameOf(stacks))}
+      verb={common.delete}
+      isBad
+      {...(services > 0 && { name: nameOf(stacks) })}
+      onClose={onClose}
+      act={act}
+    >
+      <p>{services > 0 ? stackWords.deleteSays(services, containers) : stackWords.deleteEmpty}</p>
+    </Ask>
+  );
+}

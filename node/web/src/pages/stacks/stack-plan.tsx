@@ -1,0 +1,175 @@
+/** What compose files would do to a stack.  The cluster works it out, and then makes exactly these changes or none. */
+import { useEffect, useRef, useState } from "preact/hooks";
+import { ApiError, post } from "../../api/client.ts";
+import { planText } from "../../api/differences.ts";
+import type { StackPlan } from "../../api/types.ts";
+import { isReadOnly } from "../../context.ts";
+import { useAction } from "../../parts/action.tsx";
+import { DiffTable } from "../../parts/diff.tsx";
+import { count, speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    plan: "Plan",
+    waits: "Reading the files…",
+    add: "new",
+    upgrade: "new containers",
+    update: "same containers",
+    containers: (n: number) => count(n, "container"),
+    none: (names: string) => `No change: ${names}`,
+    unnamed: (names: string) => `Not in the files, and left as they are: ${names}`,
+    unplaced: (why: string) => `It will wait: ${why}`,
+    warnings: (n: number) => `In the files, but without effect (${n})`,
+  },
+  {
+    plan: "计划",
+    waits: "正在读取文件…",
+    add: "新增",
+    upgrade: "更换容器",
+    update: "容器不变",
+    containers: (n: number) => `${n} 个容器`,
+    none: (names: string) => `没有变化：${names}`,
+    unnamed: (names: string) => `不在文件中，保持不变：${names}`,
+    unplaced: (why: string) => `它将等待：${why}`,
+    warnings: (n: number) => `文件中有 ${n} 处不起作用`,
+  },
+);
+
+interface PlannedService {
+  readonly name: string;
+  readonly scale: number | null;
+  readonly change: "add" | "upgrade" | "update" | "none" | "unnamed";
+  readonly differences: readonly { readonly field: string; readonly old: unknown; readonly new: unknown }[];
+}
+
+interface Answer {
+  /** The request that it is for. */
+  readonly asked: string;
+  readonly plan: StackPlan | null;
+  readonly error: Error | null;
+}
+
+export interface Planned extends Omit<Answer, "asked"> {
+  /** Why the button waits: the plan is that of an earlier text. */
+  readonly why: string | null;
+  /** Make the changes of the plan.  Without a plan, ask for one and return null; throws what is wrong with the files. */
+  readonly apply: <T>() => Promise<T | null>;
+}
+
+/** After the last key. */
+const PAUSE = 400;
+
+const withQuery = (url: string, query: string): string => `${url}${url.includes("?") ? "&" : "?"}${query}`;
+
+/** Ask for the plan of a POST while it is typed, and again when `version` is another one.  No `url`: no plan. */
+export function usePlan(url: string | undefined, body: object, version = ""): Planned {
+  const [answer, setAnswer] = useState<Answer>({ asked: "", plan: null, error: null });
+  const [failures, setFailures] = useState(0);
+  const asked = url ? JSON.stringify([url, body, failures]) : "";
+  const ask = () => post<StackPlan>(withQuery(url ?? "", "dryRun=true"), body);
+  useEffect(() => {
+    if (!asked) return;
+    let isWanted = true;
+    const show = (plan: StackPlan | null, error: Error | null) => isWanted && setAnswer({ asked, plan, error });
+    const timer = setTimeout(() => {
+      ask().then(
+        (plan) => show(plan, null),
+        (error: Error) => show(null, error),
+      );
+    }, PAUSE);
+    return () => {
+      isWanted = false;
+      clearTimeout(timer);
+    };
+  }, [asked, version, isReadOnly.value]);
+  const apply = async <T,>() => {
+    if (!answer.plan) {
+      setAnswer({ asked, plan: await ask(), error: null });
+      return null;
+    }
+    try {
+      return await post<T>(withQuery(url ?? "", `ifPlan=${answer.plan.digest}`), body);
+    } catch (error) {
+      if (error instanceof ApiError && error.status === 412) setFailures(failures + 1);
+      throw error;
+    }
+  };
+  if (!asked) return { plan: null, error: null, why: null, apply };
+  return { ...answer, why: answer.asked === asked ? null : words.waits, apply };
+}
+
+/** An action whose error goes when `body` changes: from then on the plan says what is wrong. */
+export function useSending(body: object, act: () => Promise<void>): ReturnType<typeof useAction> {
+  const [isAsked, error, run, forget] = useAction(act);
+  const sent = useRef("");
+  const text = JSON.stringify(body);
+  if (sent.current !== text) sent.current = "";
+  const send = () => {
+    sent.current = text;
+    return run();
+  };
+  return [isAsked, sent.current ? error : null, send, forget];
+}
+
+/** `said`: an error that the form shows already. */
+export function Plan({ planned, said }: { planned: Planned; said: Error | null }) {
+  const { plan, error, why } = planned;
+  if (!plan) return error && error.message !== said?.message ? <p class="plan bad">{error.message}</p> : null;
+  const services = plan.services as readonly PlannedService[];
+  const unplaced = plan.unplaced as readonly { readonly name: string; readonly why: string }[];
+  const rest = (change: "none" | "unnamed") => {
+    const names = services.filter((each) => each.change === change).map((each) => each.name);
+    return names.length > 0 && <p class="soft">{words[change](names.join(", "))}</p>;
+  };
+  return (
+    <section class="plan stack" aria-label={words.plan} aria-busy={why !== null}>
+      {services.map((each) => (
+        <Service key={each.name} service={each} why={unplaced.find((one) => one.name === each.name)?.why} />
+      ))}
+      {rest("none")}
+      {rest("unnamed")}
+      {plan.warnings.length > 0 && (
+        <details>
+          <summary>{words.warnings(plan.warnings.length)}</summary>
+          {plan.warnings.map((text) => (
+            <p key={text} class="soft">
+              {text}
+            </p>
+          ))}
+        </details>
+      )}
+    </section>
+  );
+}
+
+function Service({ service, why }: { service: PlannedService; why: string | undefined }) {
+  const { name, scale, change, differences } = service;
+  if (change === "none" || change === "unnamed") return null;
+  const found = differences.map((each) => ({
+    field: each.field,
+    before: planText(each.old),
+    after: planText(each.new),
+  }));
+  return (
+    <div class={`plan-service is-${change}`}>
+      <h3>
+        <span aria-hidden="true">{change === "add" ? "+" : "~"}</span>
+        {name}
+        <small class="soft">
+          {words[change]}
+          {change === "add" && scale !== null && `, ${words.containers(scale)}`}
+        </small>
+      </h3>
+      {change === "add" ? (
+        found.map((each) => (
+          <p key={each.field} class="soft">
+            {each.field} <code>{each.after?.replaceAll("\n", ", ")}</code>
+          </p>
+        ))
+      ) : (
+        <DiffTable found={found} />
+      )}
+      {why && <p class="bad">{words.unplaced(why)}</p>}
+    </div>
+  );
+}

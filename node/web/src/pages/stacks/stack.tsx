@@ -1,0 +1,262 @@
+/** One stack: its services as a list, as a graph and as compose files, and what happened to it. */
+import { useState } from "preact/hooks";
+import { post } from "../../api/client.ts";
+import { endpointUrls, imageOf, keptOf } from "../../api/services.ts";
+import type { Environment, Service } from "../../api/types.ts";
+import { inEnvironment, mayCreate, mayUse, store } from "../../context.ts";
+import { ActionButton } from "../../parts/action.tsx";
+import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
+import { ServiceGraph } from "../../parts/graph.tsx";
+import { Logs } from "../../parts/logs.tsx";
+import { Menu } from "../../parts/menu.tsx";
+import { ServiceFence } from "../../parts/service-fence.tsx";
+import { State } from "../../parts/state.tsx";
+import { type Column, Table } from "../../parts/table.tsx";
+import { Tabs } from "../../parts/tabs.tsx";
+import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
+import { useTitle } from "../../parts/title.ts";
+import { go, type PageProps } from "../../router.ts";
+import { common } from "../../words/common.ts";
+import { speak } from "../../words/index.ts";
+import { EditNames } from "../services/service-dialogs.tsx";
+import { ServiceMenu, servicePath } from "../services/service-menu.tsx";
+import { Ways } from "../services/service-upgrade.tsx";
+import { Compose } from "./stack-compose.tsx";
+import { DeleteStack, StopStack } from "./stack-dialogs.tsx";
+
+const words = speak(
+  {
+    stacks: "Stacks",
+    gone: "There is no such stack",
+    goneWhy: "It may have been deleted.",
+    toStacks: "Go to the stacks",
+    none: "No services yet",
+    addAlias: "Add alias",
+    addService: "Add service",
+    startAll: "Start all",
+    parts: "Parts of the stack",
+    graph: "Graph",
+    fromFiles: "Upgrade from files",
+    warnings: (n: number) => `In its files, but without effect (${n})`,
+    upgrades: "Upgrades of its services",
+  },
+  {
+    stacks: "应用栈",
+    gone: "没有这个应用栈",
+    goneWhy: "它可能已被删除。",
+    toStacks: "前往应用栈",
+    none: "还没有服务",
+    addAlias: "添加别名",
+    addService: "添加服务",
+    startAll: "全部启动",
+    parts: "应用栈的各部分",
+    graph: "关系图",
+    fromFiles: "从文件升级",
+    warnings: (n: number) => `文件中未生效的内容（${n}）`,
+    upgrades: "其服务的升级",
+  },
+);
+
+export default function StackPage({ params }: PageProps) {
+  const known = store.value;
+  const stack = known?.row("environments", params["stackId"]);
+  useTitle(stack?.name ?? common.stack);
+  if (!known?.isLoaded("environments")) return <p class="loading">{common.loading}</p>;
+  if (!stack) {
+    return (
+      <div class="empty">
+        <h2>{words.gone}</h2>
+        <p>
+          {words.goneWhy} <a href={inEnvironment("apps/stacks")}>{words.toStacks}</a>
+        </p>
+      </div>
+    );
+  }
+  const services = known.where("services", "environmentId", stack.id);
+  return (
+    <>
+      <Head stack={stack} services={services} />
+      <Upgrades stack={stack} services={services} />
+      <Warnings texts={stack.warnings ?? []} />
+      <Tabs
+        label={words.parts}
+        tabs={[
+          { id: "list", label: common.services, show: () => <Services services={services} /> },
+          { id: "graph", label: words.graph, show: () => <ServiceGraph services={services} /> },
+          !!stack.actions["exportconfig"] && { id: "compose", label: "Compose", show: () => <Compose stack={stack} /> },
+          mayUse("environment", "logs") && {
+            id: "logs",
+            label: common.logs,
+            show: () => <Logs list="environments" id={stack.id} />,
+          },
+          {
+            id: "timeline",
+            label: timelineTitle(),
+            show: () => <Timeline of={stack.id} versions={[stack, services]} />,
+          },
+        ]}
+      />
+    </>
+  );
+}
+
+type Window = "copy" | "edit" | "stop" | "delete" | null;
+
+function Head({ stack, services }: { stack: Environment; services: readonly Service[] }) {
+  const [window, setWindow] = useState<Window>(null);
+  const close = () => setWindow(null);
+  const name = stack.name ?? stack.id;
+  const { activateservices, deactivateservices, remove, update, upgrade } = stack.actions;
+  return (
+    <div class="page-head">
+      <nav class="crumb">
+        <a href={inEnvironment("apps/stacks")}>{words.stacks}</a> <span class="soft">/</span>
+      </nav>
+      <h1>{stack.name}</h1>
+      <State row={stack} says />
+      <div class="push">
+        {activateservices && services.some((each) => each.actions["activate"]) && (
+          <ActionButton act={() => post(activateservices)}>{words.startAll}</ActionButton>
+        )}
+        {mayCreate("service") && (
+          <a class="button is-main" href={inEnvironment(`apps/add-service?stackId=${stack.id}`)}>
+            {words.addService}
+          </a>
+        )}
+        <Menu
+          label={`${common.more}: ${stack.name}`}
+          class="button"
+          items={[
+            update ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
+            upgrade ? { label: words.fromFiles, href: inEnvironment(`apps/stacks/${stack.id}/upgrade`) } : null,
+            mayCreate("dnsService")
+              ? { label: words.addAlias, href: inEnvironment(`apps/add-alias?stackId=${stack.id}`) }
+              : null,
+            { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
+            deactivateservices && services.some((each) => each.actions["deactivate"])
+              ? { label: `${common.stop}…`, act: () => setWindow("stop") }
+              : null,
+            remove ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,
+          ]}
+        >
+          ⋯
+        </Menu>
+      </div>
+      {stack.description && <p class="soft crumb">{stack.description}</p>}
+      {window === "copy" && (
+        <CopyAs
+          self={stack.links["self"] ?? ""}
+          commands={[`corral stack inspect ${quote(name)}`, `corral stack export ${quote(name)}`]}
+          onClose={close}
+        />
+      )}
+      {window === "edit" && <EditNames row={stack} onClose={close} />}
+      {window === "stop" && <StopStack stacks={[stack]} onClose={close} />}
+      {window === "delete" && (
+        <DeleteStack stacks={[stack]} onClose={close} onDone={() => go(inEnvironment("apps/stacks"))} />
+      )}
+    </div>
+  );
+}
+
+/** What the stack's files ask for in vain; a long list is folded. */
+function Warnings({ texts }: { texts: readonly string[] }) {
+  if (texts.length === 0) return null;
+  return (
+    <details class="note stack-warnings" open={texts.length <= 5}>
+      <summary>{words.warnings(texts.length)}</summary>
+      <ul>
+        {texts.map((text, at) => (
+          <li key={at}>{text}</li>
+        ))}
+      </ul>
+    </details>
+  );
+}
+
+/** The ways on for all upgrades of the stack at once. */
+function Upgrades({ stack, services }: { stack: Environment; services: readonly Service[] }) {
+  const upgrading = services.filter((each) => each.upgrade);
+  // An upgrade from files also waits for its end if it has changed no service.
+  if (upgrading.length === 0 && !stack.actions["finishupgrade"]) return null;
+  const kept = upgrading.map((each) => keptOf(each, store.value?.where("containers", "serviceId", each.id) ?? []).size);
+  return (
+    <section class="turn card" aria-label={words.upgrades}>
+      <header>
+        <h2>{words.upgrades}</h2>
+        <span class="soft">{upgrading.map((each) => each.name).join(", ")}</span>
+      </header>
+      <Ways actions={stack.actions} kept={kept.reduce((sum, each) => sum + each, 0)} />
+    </section>
+  );
+}
+
+const containersOf = (service: Service) => store.value?.where("containers", "serviceId", service.id) ?? [];
+
+function Services({ services }: { services: readonly Service[] }) {
+  return (
+    <Table
+      label={common.services}
+      name="services-"
+      rows={services}
+      isLoaded={store.value?.isLoaded("services") ?? false}
+      columns={columns()}
+      keyOf={(row) => row.id}
+      {...(services.length > 10 && {
+        textOf: (row: Service) => `${row.name} ${row.state} ${imageOf(row.launchConfig)}`,
+      })}
+      empty={<p class="empty">{words.none}</p>}
+    />
+  );
+}
+
+/** The first address, and how many others there are: each host has the same ports. */
+function Endpoints({ urls }: { urls: readonly string[] }) {
+  const [first, ...others] = urls;
+  if (!first) return null;
+  return (
+    <>
+      <a href={first} target="_blank" rel="noopener noreferrer">
+        {first.replace("http://", "")}
+      </a>
+      {others.length > 0 && (
+        <span class="soft" title={others.join("\n")}>
+          {" "}
+          +{others.length}
+        </span>
+      )}
+    </>
+  );
+}
+
+const columns = (): readonly Column<Service>[] => [
+  {
+    id: "name",
+    head: common.name,
+    class: "main",
+    by: (row) => row.name ?? "",
+    cell: (row) => <a href={servicePath(row)}>{row.name}</a>,
+  },
+  { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} says /> },
+  {
+    id: "containers",
+    head: common.containers,
+    class: "nowrap",
+    by: (row) => containersOf(row).length,
+    cell: (row) => <ServiceFence service={row} />,
+  },
+  {
+    id: "image",
+    head: common.image,
+    by: (row) => imageOf(row.launchConfig),
+    class: "image",
+    cell: (row) => <code>{imageOf(row.launchConfig)}</code>,
+  },
+  {
+    id: "ports",
+    head: common.ports,
+    class: "nowrap",
+    cell: (row) => <Endpoints urls={endpointUrls(row)} />,
+  },
+  { id: "tools", head: "", class: "tools", cell: (row) => <ServiceMenu service={row} /> },
+];

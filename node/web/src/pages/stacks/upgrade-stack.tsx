@@ -1,0 +1,77 @@
+/** Upgrades a stack from compose files; the form begins with those that the stack was last given. */
+import type { Environment } from "../../api/types.ts";
+import { inEnvironment, store } from "../../context.ts";
+import { useDraft } from "../../parts/draft.ts";
+import { Known, LongForm } from "../../parts/long-form.tsx";
+import { go, type PageProps } from "../../router.ts";
+import { speak } from "../../words/index.ts";
+import { bodyOf, FileFields, fileWords, type StackFiles } from "./stack-files.tsx";
+import { Plan, usePlan, useSending } from "./stack-plan.tsx";
+
+const words = speak(
+  {
+    title: "Upgrade from files",
+    verb: "Upgrade",
+    gone: "There is no such stack",
+    busy: "Finish or roll back the last upgrade first",
+    says: "Services that differ from the files are upgraded, and new ones are added.",
+    kept: "The old containers are kept until you finish the upgrade. If a file has an error, nothing changes.",
+  },
+  {
+    title: "从文件升级",
+    verb: "升级",
+    gone: "没有这个应用栈",
+    busy: "请先完成或回滚上一次升级",
+    says: "与文件不一致的服务将被升级，新的服务将被添加。",
+    kept: "旧容器会保留到你完成升级为止。如果文件有错误，则不会有任何更改。",
+  },
+);
+
+export default function UpgradeStack({ params }: PageProps) {
+  const stack = store.value?.row("environments", params["stackId"]);
+  return (
+    <Known type="environment" lists={["environments"]}>
+      {() => (stack ? <Form key={stack.id} stack={stack} /> : <p class="empty">{words.gone}</p>)}
+    </Known>
+  );
+}
+
+function Form({ stack }: { stack: Environment }) {
+  const draft = useDraft<StackFiles>(`${store.value?.projectId}/stack/${stack.id}`, {
+    dockerCompose: stack.dockerCompose ?? "",
+    rancherCompose: stack.rancherCompose ?? "",
+    variables: Object.entries(stack.environment ?? {}),
+  });
+  const href = inEnvironment(`apps/stacks/${stack.id}`);
+  const { upgrade } = stack.actions;
+  const hasFile = draft.value.dockerCompose.trim() !== "";
+  // Not the whole rows: those of a service that fails change all the time.
+  const services = store.value?.where("services", "environmentId", stack.id) ?? [];
+  const version = JSON.stringify(services.map((each) => [each.name, each.scale, each.launchConfig]));
+  const body = bodyOf(draft.value);
+  const planned = usePlan(hasFile ? upgrade : undefined, body, version);
+  const action = useSending(body, async () => {
+    if (!(await planned.apply())) return;
+    draft.drop();
+    go(href);
+  });
+  return (
+    <LongForm
+      title={words.title}
+      parent={{ href, label: stack.name ?? stack.id }}
+      verb={words.verb}
+      action={action}
+      why={!upgrade ? words.busy : hasFile ? planned.why : fileWords.needsFile}
+      draft={draft}
+      aside={
+        <>
+          {!planned.plan && <p>{words.says}</p>}
+          <Plan planned={planned} said={action[1]} />
+          <p class="soft">{words.kept}</p>
+        </>
+      }
+    >
+      <FileFields value={draft.value} onChange={draft.change} error={action[1]} />
+    </LongForm>
+  );
+}
