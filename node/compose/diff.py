@@ -3,7 +3,7 @@
 Two ways to say the same are no difference: the order of ports, `/tcp`, or a public port that the cluster has chosen.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Literal
 
 import msgspec
@@ -44,14 +44,8 @@ def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]
     return [*found, *_differences(_links(current), _links(wanted), "links")]
 
 
-def why_not_upgradable(differences: Iterable[Difference]) -> str:
-    """Return what only a new service can have; empty if there is nothing."""
-    fixed = (each for each in differences if each.effect == "recreate")
-    return "; ".join(f"an upgrade cannot change {each.field} from {each.old} to {each.new}" for each in fixed)
-
-
 def upgraded(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
-    """Return the service of the files with the settings of the current one for which files have no key."""
+    """Return the service of the files with the settings of the current one that the files do not give."""
     before = _launches(current)
 
     def completed(name: str, launch: LaunchConfig) -> LaunchConfig:
@@ -60,7 +54,8 @@ def upgraded(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
     sidekicks = (
         msgspec.structs.replace(each, launch=completed(each.name.lower(), each.launch)) for each in wanted.sidekicks
     )
-    return msgspec.structs.replace(wanted, launch=completed("", wanted.launch), sidekicks=tuple(sidekicks))
+    launch, description = completed("", wanted.launch), wanted.description or current.description
+    return msgspec.structs.replace(wanted, launch=launch, sidekicks=tuple(sidekicks), description=description)
 
 
 def _launches(config: ServiceConfig) -> dict[str, LaunchConfig]:

@@ -4,8 +4,9 @@ The files are read before anything is proposed, and one command has all services
 the stack's variables, and neither the files nor the variables of this host.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 import trio
@@ -14,12 +15,17 @@ from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
 from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import with_checkpoints
-from node.commands import CreateStack, StackService, UpdateService, UpgradeService, UpgradeStack
+from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described
-from node.model import Service, Stack, StackFiles
+from node.model import Service, Stack, StackFiles, State
 from node.state.rules.published import wanted_ports
+from node.state.service_states import STAGES, rolls_back_well
 from node.state.units import launches_of
+
+if TYPE_CHECKING:
+    from node.compose.plan import Planned
+
+    _Plan = tuple[list[Planned], tuple[str, ...]]
 
 MAX_SERVICES = 200
 MAX_VALUES = 20_000
@@ -30,20 +36,17 @@ that leaves a public port open, and for each address that it binds.  Each servic
 find a cycle."""
 
 _READERS = trio.CapacityLimiter(1)
+_UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",)}
 
 
-async def _read(name: str, files: StackFiles) -> Project:
-    if not (files.docker_compose or "").strip():
-        detail = f"expected the text of {DOCKER_FILE} with the services: `node stack export` writes one for a stack"
-        raise ApiError("MissingRequired", detail, field="dockerCompose")
-    return await trio.to_thread.run_sync(_read_in_thread, name, files, limiter=_READERS)
-
-
-def _read_in_thread(name: str, files: StackFiles) -> Project:
+def _read(name: str, files: StackFiles) -> Project:
     # Imported late: most daemons never read a file, and need not keep the reader in memory.
     from node.compose.document import ComposeError
     from node.compose.read import ComposeFile, ComposeInput, read_project
 
+    if not (files.docker_compose or "").strip():
+        detail = f"expected the text of {DOCKER_FILE} with the services: `node stack export` writes one for a stack"
+        raise ApiError("MissingRequired", detail, field="dockerCompose")
     given = ComposeInput(
         files=[ComposeFile(DOCKER_FILE, (files.docker_compose or "").encode())],
         rancher_file=ComposeFile(RANCHER_FILE, (files.rancher_compose or "").encode()),
@@ -62,6 +65,26 @@ def _read_in_thread(name: str, files: StackFiles) -> Project:
     return project
 
 
+def _plan(name: str, files: StackFiles, state: State, rows: Sequence[Service], start: bool) -> "_Plan":
+    """Return the plan and the warnings of the files; it runs in a thread."""
+    from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
+
+    project, running = _read(name, files), {}
+    for row in rows:
+        actions = () if rolls_back_well(row) else STAGES[row.state].moves
+        running[row.name.lower()] = RunningService(described(state, row), row.state, actions)
+    command: Literal["up", "create"] = "up" if start else "create"
+    options = PlanOptions(command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True)
+    try:
+        return plan_project(project, RunningStack(running), options), project.warnings
+    except PlanError as error:
+        if error.reason == "no service":
+            detail = f"{DOCKER_FILE}: service {error.name[:63]} needs an image"
+            raise ApiError("MissingRequired", detail, field="dockerCompose") from None
+        detail = f"service {error.name}: {error.why}: give it another name in the files, or remove it first"
+        raise ApiError("InvalidOption", detail, field="dockerCompose") from None
+
+
 def _find_excess(services: Collection[ComposeService]) -> str | None:
     if sum(map(_port_searches, services)) > MAX_PORT_SEARCHES:
         return f"more than {MAX_PORT_SEARCHES} services have ports with an address or without a public side"
@@ -78,27 +101,11 @@ def _port_searches(service: ComposeService) -> int:
 
 async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
     """Return the command for a new stack with the services of its files."""
-    project = await _read(command.name, command)
-    _check_placeholders(project, {})
-    services = tuple(_new(call, each, start=start) for each in project.services.values())
-    links = {name: _links(each) for name, each in project.services.items() if each.links}
-    return msgspec.structs.replace(command, services=services, links=links, warnings=project.warnings)
-
-
-def _new(call: Call, service: ComposeService, *, start: bool) -> StackService:
-    return StackService(uuid=call.draw_uuid(), **msgspec.structs.asdict(service.config) | {"start_on_create": start})
-
-
-def _links(service: ComposeService) -> tuple[tuple[str, str], ...]:
-    return tuple((each.alias, each.target) for each in service.links)
-
-
-def _check_placeholders(project: Project, existing: Mapping[str, Service]) -> None:
-    for name in project.placeholders:
-        if name.lower() not in existing:
-            raise ApiError(
-                "MissingRequired", f"{DOCKER_FILE}: service {name[:63]} needs an image", field="dockerCompose"
-            )
+    plan, warnings = await trio.to_thread.run_sync(
+        _plan, command.name, command, call.state, (), start, limiter=_READERS
+    )
+    links = {name: own for name, own in _links(plan).items() if own}
+    return msgspec.structs.replace(command, services=tuple(_created(call, plan)), links=links, warnings=warnings)
 
 
 async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
@@ -109,37 +116,35 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         variables=data.get("environment", row.variables),
         external_id=data.get("externalId", row.external_id),
     )
-    project = await _read(row.name, files)
-    services = call.index.services_of_stack.get(row.id, ())
-    existing = {each.name.lower(): each for each in services if each.state not in LEAVING}
-    _check_placeholders(project, existing)
-    added, changes = [], []
-    async for each in with_checkpoints(list(project.services.values()), 1):
-        if (current := existing.get(each.config.name.lower())) is None:
-            added.append(_new(call, each, start=True))
-        else:
-            changes += _changes(call, current, each)
+    rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
+    plan, warnings = await trio.to_thread.run_sync(_plan, row.name, files, call.state, rows, True, limiter=_READERS)
     return UpgradeStack(
         id=row.id,
-        files=msgspec.structs.replace(files, warnings=project.warnings),
-        services=tuple(added),
-        changes=tuple(changes),
-        links={name: _links(each) for name, each in project.services.items()},
+        files=msgspec.structs.replace(files, warnings=warnings),
+        services=tuple(_created(call, plan)),
+        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows})),
+        links=_links(plan),
     )
 
 
-def _changes(call: Call, row: Service, wanted: ComposeService) -> list[UpdateService | UpgradeService]:
-    from node.compose.diff import compare, upgraded, why_not_upgradable
+def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:
+    for each in plan:
+        if each.wanted and "create" in each.steps:
+            said = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
+            yield StackService(uuid=call.draw_uuid(), **said)
 
-    differences = compare(described(call.state, row), wanted)
-    if why := why_not_upgradable(differences):
-        detail = f"service {row.name}: {why}: give it another name in the files, or remove it first"
-        raise ApiError("InvalidOption", detail, field="dockerCompose")
-    effects, config, strategy = {each.effect for each in differences}, upgraded(row, wanted.config), wanted.strategy
-    found: list[UpdateService | UpgradeService] = []
-    if "upgrade" in effects:
-        found.append(UpgradeService(id=row.id, launch=config.launch, sidekicks=config.sidekicks, **asdict(strategy)))
-    if effects - {"links"}:
-        said = {name: getattr(config, name) for name in ("description", "metadata", "depends_on")}
-        found.append(UpdateService(id=row.id, scale=config.scale if "scale" in effects else None, **said))
-    return found
+
+def _changes(plan: Sequence["Planned"], ids: dict[str, int]) -> Iterator[UpdateService | UpgradeService]:
+    for each in plan:
+        if each.wanted and "create" not in each.steps:
+            id_, config, pace = ids[each.name.lower()], each.wanted.config, asdict(each.wanted.strategy)
+            if "upgrade" in each.steps:
+                yield UpgradeService(id=id_, launch=config.launch, sidekicks=config.sidekicks, **pace)
+            said = {name: getattr(config, name) for step in each.steps for name in _UPDATED.get(step, ())}
+            if said:
+                yield UpdateService(id=id_, **said)
+
+
+def _links(plan: Sequence["Planned"]) -> StackLinks:
+    """Also those that stay, which changes nothing: the keys tell a dry run which services the files have."""
+    return {each.name: tuple((one.alias, one.target) for one in each.wanted.links) for each in plan if each.wanted}

@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 import click
+import msgspec
 
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.compose.deployment import Deployment, choose_services, interval
 from node.cli.compose.files import FileOptions, load_project
 from node.cli.compose.jobs import STEADY
-from node.cli.compose.plan import Planned, UpOptions, find_differences, find_orphans, plan_json, plan_lines
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import FAILED, USAGE, CliError
@@ -21,8 +21,10 @@ from node.cli.inputs import check_name
 from node.cli.lazy import CliCommand, CliGroup
 from node.cli.names import GONE, candidates_of
 from node.cli.options import list_options, progress_options, reach_options
+from node.cli.output import clean
 from node.cli.session import ApiSession, is_coloured, pass_session
 from node.compose.keys import NO_BUILD
+from node.compose.plan import Planned, PlanOptions
 from node.compose.syntax import render_yaml
 from node.compose.write import resolved
 from node.config import VERSION
@@ -145,15 +147,28 @@ def _print_logs(work: Deployment, names: Sequence[str], lines: int, *, follow: b
     print_logs(work.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
 
 
-def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> None:
+def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> bool:
+    """Print the entries that change or differ, and return whether there are any."""
+    shown = [each for each in plan if each.steps or each.differences]
+    colour = is_coloured(sys.stdout, session.settings, session.variables)
     if session.settings.json:
-        click.echo(plan_json(plan))
-        return
-    lines, colour = list(plan_lines(plan)), is_coloured(sys.stdout, session.settings, session.variables)
-    for line in lines:
-        click.secho(line, fg=_MARKS.get(line[0]), color=colour)
-    if not lines:
+        keys = ("kind", "name", "steps", "differences", "warning")
+        entries = [{key: getattr(each, key) for key in keys} | {"steps": list(each.steps)} for each in shown]
+        click.echo(json.dumps(msgspec.to_builtins(entries), indent=2))
+        return bool(shown)
+    if not shown:
         session.note(nothing)
+    for each in shown:
+        mark = "+" if "create" in each.steps else "-" if "remove" in each.steps else "~"
+        steps = ", ".join([*each.steps, *(["out of sync without --upgrade"] if each.warning else [])])
+        click.secho(f"{mark} {each.kind} {each.name}{steps and ': '}{steps}", fg=_MARKS[mark], color=colour)
+        for one in each.differences:
+            click.secho(clean(f"    {one.field}: {_shown(one.old)} → {_shown(one.new)}"), color=colour)
+    return bool(shown)
+
+
+def _shown(value: Any) -> str:
+    return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)
 
 
 @command.command(
@@ -184,7 +199,8 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     Services that exist get new containers only with --upgrade.  The old ones are kept until --confirm-upgrade, so that
     --rollback can start them again.
     """
-    options = UpOptions(**given)
+    pull = given.pop("pull")
+    options = PlanOptions(interval_ms=given.pop("interval"), **given)
     if options.rollback and (options.confirm_upgrade or options.prune):
         raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune")
     work = _open(session, services, warns=True)
@@ -192,7 +208,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     if only_plan:
         _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
         return
-    work.up(plan, options)
+    work.up(plan, pull=pull)
     _finish(work, choose_services(work.project, services), follows=not detach)
 
 
@@ -202,8 +218,8 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 @pass_session
 def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
-    work, options = _open(session, services, warns=True), UpOptions(start=False)
-    work.up([each for each in work.plan(services, options) if "update" not in each.steps], options)
+    work = _open(session, services, warns=True)
+    work.up(work.plan(services, PlanOptions("create")), starts=False)
     _finish(work, choose_services(work.project, services))
 
 
@@ -215,7 +231,7 @@ def create(session: ApiSession, services: tuple[str, ...]) -> None:
 def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
     """Start services that exist, and follow their logs."""
     work = _open(session, services)
-    work.start(choose_services(work.project, services, with_needed=True))
+    work.up(work.plan(services, PlanOptions("start")))
     _finish(work, choose_services(work.project, services), follows=not detach)
 
 
@@ -406,11 +422,9 @@ def diff(session: ApiSession, services: tuple[str, ...]) -> None:
     """
     try:
         work = _open(session, services, warns=True)
-        found = find_differences(work.project, work.stack, choose_services(work.project, services))
+        found = work.plan(services, PlanOptions("diff", no_deps=True, prune=not services))
     except CliError as error:
         error.show()
         raise click.exceptions.Exit(USAGE) from None
-    found += [] if services else find_orphans(work.project, work.stack)
-    _print_plan(session, found, f"stack {work.stack.name} is as the files say")
-    if any(each.steps or each.differences for each in found):
+    if _print_plan(session, found, f"stack {work.stack.name} is as the files say"):
         raise click.exceptions.Exit(FAILED)

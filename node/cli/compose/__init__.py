@@ -1,1 +1,1 @@
-"""What `node compose` does with a project: it compares it with its stack, and changes that through the API."""
+"""What `node compose` does with a project: it reads its stack, and carries plans out through the API."""

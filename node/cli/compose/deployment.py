@@ -1,78 +1,36 @@
 """Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
 import msgspec
 
 from node.cli.commands.pulls import check_pulled, watch
 from node.cli.compose.jobs import Job, about, run_jobs
-from node.cli.compose.plan import STOPPED, Planned, UpOptions, plan_up, way_out
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack, launch_bodies, service_body
+from node.cli.compose.stack import RemoteStack, launch_bodies, service_body, way_out
 from node.cli.errors import CliError, Interrupted
 from node.cli.output import clean, message_of
 from node.cli.waiting import is_global
-from node.compose.diff import upgraded
 from node.compose.document import suggest
-from node.compose.project import Project
+from node.compose.plan import STOPPED, PlanError, Planned, PlanOptions, needed_by, plan_project
+from node.compose.project import ComposeService, Project
 from node.state.rules.affinity import HOST_LABEL
 from node.state.units import launches_of
 
 Json = dict[str, Any]
 
 
-def choose_services(project: Project, texts: Sequence[str], *, with_needed: bool = False) -> list[str]:
-    """Return the services that the user has named, or all; `with_needed` adds those that they link to or depend on."""
+def choose_services(project: Project, texts: Sequence[str]) -> list[str]:
+    """Return the services that the user has named, or all."""
     known = project.names
     for text in texts:
         if text not in known:
             raise CliError(
                 clean(f"No such service: {text}{suggest(text, known)}"), try_="`config --services` lists them"
             )
-    names = list(dict.fromkeys(known[text] for text in texts)) or [*project.services, *project.placeholders]
-    for name in names if with_needed and texts else ():
-        names += sorted(_needed(project, name) - set(names))
-    return names
-
-
-def _needed(project: Project, name: str, *, links: bool = True, dependencies: bool = True) -> set[str]:
-    service = project.services.get(name)
-    if service is None:
-        return set()
-    found = {link.target for link in service.links if links}
-    found |= {project.names[each] for each in service.config.depends_on if dependencies}
-    return {each for each in found if each in project.services and each != name}
-
-
-def _start_order(project: Project, *, upgrades: bool) -> dict[str, set[str]]:
-    """Return for each service those that come first.
-
-    The cluster itself keeps the order of depends_on at a start, but not in upgrades.  Where links close a cycle with
-    dependencies they give way: the service that came first would wait for one that is not begun.
-    """
-    graph = {name: _needed(project, name) for name in project.services}
-    try:
-        TopologicalSorter(graph).prepare()
-    except CycleError:
-        graph = {
-            name: {each for each in needed if name not in _reached(graph, each)} | _needed(project, name, links=False)
-            for name, needed in graph.items()
-        }
-    return {
-        name: each if upgrades else each & _needed(project, name, dependencies=False) for name, each in graph.items()
-    }
-
-
-def _reached(graph: Mapping[str, set[str]], start: str) -> set[str]:
-    found, waiting = {start}, [start]
-    while waiting:
-        more = graph[waiting.pop()] - found
-        found |= more
-        waiting += more
-    return found
+    return list(dict.fromkeys(known[text] for text in texts)) or [*project.services, *project.placeholders]
 
 
 @dataclass(slots=True)
@@ -84,34 +42,35 @@ class Deployment:
     report: Report
     _done: int = 0
 
-    def plan(self, texts: Sequence[str], options: UpOptions) -> list[Planned]:
-        """Return the steps of `up`.  What the named services need is made and started, but not upgraded."""
-        named = choose_services(self.project, texts)
-        needed = choose_services(self.project, texts, with_needed=True)[len(named) :]
-        for name in named:
+    def plan(self, texts: Sequence[str], options: PlanOptions) -> list[Planned]:
+        """Return the plan for the services that the user has named, or for all.  Raises CliError if it cannot work."""
+        options = replace(options, services=choose_services(self.project, texts))
+        for name in () if options.no_deps or options.command == "start" else options.services:
             self.report.debug(f"Finding service {name}")
             if self.stack.find(name) is not None:
                 self.report.debug(f"Found service {name}")
-        return plan_up(self.project, self.stack, named, needed, options)
+        try:
+            return plan_project(self.project, self.stack.running(self.project, options), options)
+        except PlanError as error:
+            raise self.stack.explain(error) from None
 
-    def up(self, plan: Sequence[Planned], options: UpOptions) -> None:
-        """Carry out a plan."""
+    def up(self, plan: Sequence[Planned], *, starts: bool = True, pull: bool = False) -> None:
+        """Carry out a plan; `starts` is false for that of `create`."""
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
         for each in plan:
             if each.warning:
                 self.report.warn(each.warning)
         if any(each.warning for each in plan):
             self.report.warn("`diff` shows the changes, and `up --upgrade` applies them")
-        if options.pull:
+        if pull:
             self.pull([each.name for each in services], cached=False)
-        self._create(plan, self.report.debug if options.start else self.report.info)
-        if not options.start:
+        self._create(plan, self.report.debug if starts else self.report.info)
+        if not starts:
             return
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
         self._run([self._removal(each.name) for each in plan if "remove" in each.steps])
-        order = _start_order(self.project, upgrades=any("upgrade" in each.steps for each in services))
-        self._run([self._starting(each, options, order.get(each.name, ())) for each in services])
+        self._run([self._starting(each) for each in services])
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
     def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
@@ -124,38 +83,37 @@ class Deployment:
                         self.stack.put_secret(each.name, self.project.secrets[each.name] or b"")
                     elif each.kind == "service" and "remove" not in each.steps:
                         say(self._event(each.name, "Creating"))
-                        if "create" in each.steps:
-                            self.stack.create(self.project.services[each.name].config)
+                        if each.wanted and "create" in each.steps:
+                            self.stack.create(each.wanted.config)
                         say(self._event(each.name, "Created"))
             for each in plan:
-                wanted = self.project.services.get(each.name) if each.kind == "service" else None
-                if wanted is not None and "create" in each.steps and wanted.links:
+                if each.wanted and "create" in each.steps and each.wanted.links:
                     with about(each.kind, each.name):
-                        self.stack.set_links(each.name, wanted.links)
+                        self.stack.set_links(each.name, each.wanted.links)
         except KeyboardInterrupt:
             raise Interrupted("some services may be created, and are not started", try_="run this again") from None
         say(f"Project [{self.stack.name}]: Project created")
 
-    def _starting(self, planned: Planned, options: UpOptions, after: Collection[str]) -> Job:
-        name, wanted = planned.name, self.project.services.get(planned.name)
+    def _starting(self, planned: Planned) -> Job:
+        name, wanted = planned.name, planned.wanted
         undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
-        steps = self._announced(name, "Starting", "Started", self._up_steps(planned, options))
-        return Job(name, steps, () if options.rollback else after, may_end=undoes_itself)
+        steps = self._announced(name, "Starting", "Started", self._up_steps(planned))
+        return Job(name, steps, planned.after, may_end=undoes_itself)
 
-    def _up_steps(self, planned: Planned, options: UpOptions) -> Iterator[None]:
-        name, steps, stack = planned.name, planned.steps, self.stack
-        if "link" in steps:
-            stack.set_links(name, self.project.services[name].links)
-        if "update" in steps:
+    def _up_steps(self, planned: Planned) -> Iterator[None]:
+        name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
+        if wanted and "link" in steps:
+            stack.set_links(name, wanted.links)
+        if wanted and "update" in steps:
             self.report.info(f"Updating {name}")
-            stack.update(name, service_body(self.project.services[name].config))
-        if "upgrade" in steps:
+            stack.update(name, service_body(wanted.config))
+        if wanted and "upgrade" in steps:
             self.report.info(f"Upgrading {name}")
-            stack.act(name, "upgrade", {"inServiceStrategy": self._strategy(name, options)})
+            stack.act(name, "upgrade", {"inServiceStrategy": _strategy(wanted)})
         if "rollback" in steps:
             stack.act(name, "rollback")
-        if "scale" in steps:
-            self._set_scale(name, self.project.services[name].config.scale)
+        if wanted and "scale" in steps:
+            self._set_scale(name, wanted.config.scale)
         if stack.require(name)["transitioning"] == "yes" or "scale" in steps:
             yield
         if "upgrade" in steps and stack.require(name)["state"] == "active":
@@ -165,27 +123,12 @@ class Deployment:
         if "start" in steps:
             yield from self._acting(name, "activate")
 
-    def _strategy(self, name: str, options: UpOptions) -> Json:
-        wanted = self.project.services[name]
-        return {
-            "batchSize": options.batch_size or wanted.strategy.batch_size,
-            "intervalMillis": interval(wanted.strategy.interval_ms if options.interval is None else options.interval),
-            "startFirst": wanted.strategy.start_first,
-            "rollbackAfterMillis": wanted.strategy.roll_back_after_ms,
-            **launch_bodies(upgraded(self.stack.current(self.stack.require(name)).config, wanted.config)),
-        }
-
-    def start(self, names: Sequence[str]) -> None:
-        """Start services that exist."""
-        plan = [Planned("service", name, ["start"] if self._is_stopped(name) else []) for name in names]
-        self.up(plan, UpOptions())
-
     def _is_stopped(self, name: str) -> bool:
         return self.stack.require(name)["state"] in STOPPED
 
     def stop(self, names: Sequence[str]) -> None:
         """Stop services, each after those that need it."""
-        jobs, needed = [], {name: _needed(self.project, name) for name in names}
+        jobs, needed = [], {name: needed_by(self.project, name) for name in names}
         for name in self.existing(names):
             steps = (
                 self._settling()
@@ -203,13 +146,14 @@ class Deployment:
         for name in (name for name in names if self.stack.require(name)["kind"] == "service"):
             action = "activate" if self._is_stopped(name) else "restart"
             steps = self._acting(self._able(name, action), action, body)
-            jobs.append(Job(name, self._announced(name, "Restarting", "Restarted", steps), _needed(self.project, name)))
+            first = needed_by(self.project, name)
+            jobs.append(Job(name, self._announced(name, "Restarting", "Restarted", steps), first))
         self._run_project("Restarting", "restarted", jobs)
 
     def _able(self, name: str, action: str) -> str:
         """Return the name if the state of the service allows the action."""
-        if self.stack.offers(name, "update") and not self.stack.offers(name, action):
-            row = self.stack.require(name)
+        row = self.stack.require(name)
+        if "update" in row["actions"] and action not in row["actions"]:
             raise CliError(f"Action [{action}] not available", f"service {name} is {row['state']}", way_out(row))
         return name
 
@@ -280,7 +224,7 @@ class Deployment:
             wanted = self.project.services[new]
             empty = replace(wanted, config=msgspec.structs.replace(wanted.config, scale=0))
             self.project = replace(self.project, services={**self.project.services, new: empty})
-            self._create(plan_up(self.project, self.stack, [new], (), UpOptions()), self.report.debug)
+            self._create(self.plan([new], PlanOptions(no_deps=True)), self.report.debug)
         self._check_scalable(new)
         if self._is_stopped(new):
             self._run([Job(new, self._acting(new, "activate"))])
@@ -320,6 +264,16 @@ class Deployment:
     def _run(self, jobs: Sequence[Job]) -> None:
         if jobs:
             run_jobs(self.stack, self.report, jobs)
+
+
+def _strategy(wanted: ComposeService) -> Json:
+    return {
+        "batchSize": wanted.strategy.batch_size,
+        "intervalMillis": interval(wanted.strategy.interval_ms),
+        "startFirst": wanted.strategy.start_first,
+        "rollbackAfterMillis": wanted.strategy.roll_back_after_ms,
+        **launch_bodies(wanted.config),
+    }
 
 
 def interval(milliseconds: int) -> int:

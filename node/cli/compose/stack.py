@@ -13,7 +13,8 @@ from node.cli.errors import CliError
 from node.cli.inputs import read_restart
 from node.cli.names import LEAVING
 from node.cli.session import ApiSession
-from node.compose.project import ComposeService, NamedLink
+from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, secrets_of
+from node.compose.project import ComposeService, NamedLink, Project
 from node.model import LaunchConfig, ServiceConfig, Sidekick
 from node.state.service_kinds import NO_LAUNCH
 
@@ -21,6 +22,7 @@ Json = dict[str, Any]
 
 _LAUNCH_FIELDS = frozenset(each.encode_name for each in msgspec.structs.fields(LaunchConfig))
 _REFERENCES = {"requestedHostId": "1h", "registryCredentialId": "1c"}
+_ENDINGS = {"finishupgrade": "--confirm-upgrade", "rollback": "--rollback"}
 
 
 class RemoteStack:
@@ -48,16 +50,49 @@ class RemoteStack:
 
     def require(self, name: str) -> Json:
         """Return a service that must exist."""
-        row = self.find(name)
-        if row is None:
-            why = f"stack {self.name} has no such service" if self.row else f"there is no stack {self.name}"
-            raise CliError(
-                f"Failed to find {name}", why + self.session.where, "name the stack with -p, or run `up` first"
-            )
+        if (row := self.find(name)) is None:
+            raise self.explain(PlanError("no service", name))
         return row
 
-    def current(self, row: Json) -> ComposeService:
-        """Return a service as files would describe it."""
+    def running(self, project: Project, options: PlanOptions) -> RunningStack:
+        """Return the stack for the planner; secrets and other stacks are read only if the files have them."""
+        rows = self.services.items()
+        services = {key: RunningService(self._described(row), row["state"], row["actions"]) for key, row in rows}
+        found = (name for name in secrets_of(project, options) if name in self.secrets)
+        secrets = {name: self._has_value(name, project.secrets[name]) for name in found}
+        leads_out = any("/" in link.target for each in project.services.values() for link in each.links)
+        targets = {name.lower() for name in self._everywhere.values()} if leads_out else ()
+        return RunningStack(services, secrets, targets)
+
+    def explain(self, error: PlanError) -> CliError:
+        """Return a refusal with what to try."""
+        name = error.name
+        match error.reason:
+            case "no service":
+                why = f"stack {self.name} has no such service" if self.row else f"there is no stack {self.name}"
+                try_ = "name the stack with -p, or run `up` first"
+                return CliError(f"Failed to find {name}", why + self.session.where, try_)
+            case "no secret":
+                return CliError(f"the external secret {name} is missing", try_=f"`node secret create {name} FILE`")
+            case "no link target":
+                try_ = "create it first; a service of another stack is written STACK/SERVICE, as in `node service ls`"
+                return CliError(f"Failed to find service to link to: {name}", try_=try_)
+            case "no upgrade":
+                why = f"none of these services of stack {self.name} has an upgrade that is not confirmed"
+                try_ = "`node service history` lists what a service ran before"
+                return CliError("Action [rollback] not available", why, try_)
+            case "removing":
+                try_ = "run this again when `node service ls` lacks it"
+                return CliError(f"service {name} is being removed", try_=try_)
+            case "busy":
+                row = self.require(name)
+                what = f"Service {name} must be state=active or inactive to upgrade, currently: state={row['state']}"
+                return CliError(what, try_=way_out(row))
+            case "immutable":
+                try_ = f"give it a new name in the file and run `upgrade {name} NEW`; or `rm {name}`, then `up`"
+                return CliError(f"service {name} cannot be upgraded in place", error.why, try_)
+
+    def _described(self, row: Json) -> ComposeService:
         sidekicks = (
             Sidekick(name=each["name"], launch=_launch(each)) for each in row.get("secondaryLaunchConfigs") or ()
         )
@@ -98,8 +133,7 @@ class RemoteStack:
         for identity, name in self._everywhere.items():
             if name.lower() == target.lower():
                 return identity
-        try_ = "create it first; a service of another stack is written STACK/SERVICE, as in `node service ls`"
-        raise CliError(f"Failed to find service to link to: {target}", try_=try_)
+        raise self.explain(PlanError("no link target", target))
 
     def create(self, config: ServiceConfig) -> None:
         """Create a service, which stays inactive, and the stack if that is missing."""
@@ -117,10 +151,6 @@ class RemoteStack:
     def update(self, name: str, body: Json) -> None:
         """Change fields of a service."""
         self._note(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
-
-    def offers(self, name: str, action: str) -> bool:
-        """Whether a service has an action now."""
-        return action in self.require(name)["actions"]
 
     def act(self, name: str, action: str, body: Json | None = None) -> None:
         """Call an action of a service."""
@@ -143,9 +173,9 @@ class RemoteStack:
         """Those of the environment, by name."""
         return {row["name"]: row for row in self.session.list("secret")}
 
-    def has_value(self, secret: str, value: bytes) -> bool:
-        """Whether a secret that exists has this value."""
-        return bool(self.session.act("secret", self.secrets[secret]["id"], "compare", _value(value))["equal"])
+    def _has_value(self, secret: str, value: bytes | None) -> bool:
+        identity = self.secrets[secret]["id"]
+        return value is None or bool(self.session.act("secret", identity, "compare", _value(value))["equal"])
 
     def put_secret(self, name: str, value: bytes) -> None:
         """Create a secret, or give it another value."""
@@ -159,6 +189,14 @@ class RemoteStack:
     def rows(self, names: Sequence[str]) -> list[Json]:
         """Return those of the services that exist."""
         return [row for name in names if (row := self.find(name)) is not None]
+
+
+def way_out(row: Json) -> str:
+    """Return what to do about a service whose state allows no change."""
+    ways = [f"`up -d {option}`" for action, option in _ENDINGS.items() if action in row["actions"]]
+    if not ways:
+        return f"run this again when `node service ls` shows that it is no longer {row['state']}"
+    return f"end its last upgrade with {' or '.join(ways)}"
 
 
 def _value(value: bytes) -> Json:

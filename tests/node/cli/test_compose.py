@@ -4,6 +4,7 @@ import io
 import json
 import re
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from node.cli.session import ApiSession
 from node.model import Service
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire
+from tests.fakes.sealed import give_key
 from tests.node.cli.conftest import Result, Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import VARIABLES, files_of
@@ -80,6 +82,53 @@ def test_up_starts_services_in_the_order_of_their_links_and_a_second_changes_not
     assert states(served) == {"web": "active", "my-db": "active"}
     assert lines(compose("up -d --upgrade")) == starting
     assert services(served) == before
+
+
+@pytest.mark.parametrize(
+    ("text", "changes"),
+    [
+        (SHOP, {}),
+        (SHOP.replace("web:1", "web:2"), {"web": "upgrade"}),
+        (SHOP.replace("'db:1'", "'db:2', scale: 2, metadata: {a: 1}"), {"my-db": "upgrade"}),
+        (SHOP.replace("'db:1'", "'db:1', scale: 2"), {"my-db": "update"}),
+        (SHOP.replace("links: [my_db]", "depends_on: [my_db], description: shop"), {"web": "update"}),
+        (SHOP.replace("[my_db]", "['new:db']") + "new: {image: a, links: [my_db]}", {"web": "update", "new": "add"}),
+    ],
+)
+def test_command_line_and_api_plan_the_same_and_leave_the_same(
+    compose: Compose, served: Served, text: str, changes: dict[str, str]
+) -> None:
+    def upgrade_by_api(query: str) -> Any:
+        stack = next(row for row in served.replica.state.stacks.values() if row.name == "api")
+        with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session:
+            path = f"{session.path('stack', f'1e{stack.id}')}?action=upgrade{query}"
+            return session.client.post(path, {"dockerCompose": text})
+
+    def fields(entry: Any) -> list[tuple[str, Any, Any]]:
+        return [(each["field"], each["old"], each["new"]) for each in entry["differences"]]
+
+    for stack in ("cli", "api"):
+        lines(compose(f"-p {stack} up -d"))
+    write(text)
+    ours = {each["name"]: each for each in compose("-p api up -u --plan --json").json}
+    theirs = {each["name"]: each for each in upgrade_by_api("&dryRun=true")["services"] if each["change"] != "none"}
+    kinds = {"create": "add", "upgrade": "upgrade"}
+    assert {name: each["change"] for name, each in theirs.items()} == changes
+    assert {
+        name: next((kinds[step] for step in each["steps"] if step in kinds), "update") for name, each in ours.items()
+    } == changes
+    assert all(fields(ours[name]) == fields(theirs[name]) for name in changes if changes[name] != "add")
+    upgrade_by_api("")
+    lines(compose("-p cli up -d -u"))
+    assert [compose(f"-p {stack} up -u --plan --json").json for stack in ("cli", "api")] == [[], []]
+    left = [
+        {
+            row["name"]: (row["state"], row["scale"], row["metadata"])
+            for row in compose(f"-p {stack} create --json").json
+        }
+        for stack in ("cli", "api")
+    ]
+    assert left[0] == left[1]
 
 
 NEEDS_MORE = ("v1-only-a-name", "v1-links", "v3-secrets", "v3-configs")
@@ -159,6 +208,20 @@ def test_up_sets_replicas_but_keeps_a_scale_that_is_only_in_the_file_for_rancher
     for line in ("up -d", "scale a=3 b=3", "up -d"):
         lines(compose(line))
     assert [row.scale for row in services(served).values()] == [2, 3]
+
+
+def test_secret_gets_a_new_value_from_up_but_not_from_create(compose: Compose, served: Served) -> None:
+    served.do(give_key, served.replica)
+    text = "services: {web: {image: a, scale: 0, secrets: [key]}}\nsecrets: {key: {content: one}}"
+    write(text.replace("content: one", "external: true"))
+    assert "the external secret key is missing" in compose("up -d").err
+    write(text)
+    assert "INFO Creating secret shop_key" in lines(compose("create"))
+    write(text.replace("one", "two"))
+    lines(compose("create"))
+    assert compose("diff").out == "~ secret shop_key: update\n"
+    assert "INFO Updating secret shop_key" in lines(compose("up -d"))
+    assert compose("diff").code == 0
 
 
 def test_prune_spares_services_of_other_profiles(compose: Compose, served: Served) -> None:

@@ -92,6 +92,17 @@ async def test_upgrade_changes_the_services_that_differ_until_it_ends(action: st
     assert services(replica)["web"].launch.image == f"web:{tag}"
 
 
+async def test_upgrade_starts_only_new_services_and_leaves_an_equal_one_that_was_made_by_hand() -> None:
+    replica, client, stack = await shop()
+    body = {"name": "own", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:a"}}
+    await client.make("/v1/projects/1a5/services", body)
+    before = services(replica)
+    files = {"dockerCompose": SHOP + "own: {image: a}\nnew: {image: a}"}
+    assert (await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)).body["state"] == "upgraded"
+    after = services(replica)
+    assert (after.pop("new").state, after) == ("active", before)
+
+
 async def test_upgrade_that_changes_no_service_is_finished_like_any_other() -> None:
     _, client, stack = await shop()
     for action, state in (("upgrade", "upgraded"), ("finishupgrade", "active")):

@@ -1,0 +1,239 @@
+"""Decides what compose files mean for a running stack, for `node compose` and for the API.
+
+Callers describe the stack, and carry the steps out or print them.  Carrying a plan out and planning again gives no
+steps, unless the options force some.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from graphlib import CycleError, TopologicalSorter
+from typing import Literal, NamedTuple
+
+from node.compose.diff import Difference, compare, upgraded
+from node.compose.project import HASH, ComposeService, Project
+from node.state.units import launches_of
+
+Step = Literal["create", "update", "upgrade", "scale", "link", "confirm", "rollback", "start", "remove"]
+STOPPED = ("inactive", "deactivating")
+
+
+class RunningService(NamedTuple):
+    """A service of the cluster, with its state and its actions as the API names them."""
+
+    service: ComposeService
+    state: str
+    actions: Collection[str]
+
+
+@dataclass(frozen=True, slots=True)
+class RunningStack:
+    """What the cluster has; names of services are in lower case."""
+
+    services: Mapping[str, RunningService] = field(default_factory=dict)
+    secrets: Mapping[str, bool] = field(default_factory=dict)
+    """Those of `secrets_of` that exist; False if the files give it another value."""
+    link_targets: Collection[str] = ()
+    """The environment's services, as `stack/service`."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlanOptions:
+    """The command and its options, named as in `node compose`."""
+
+    command: Literal["up", "create", "start", "diff"] = "up"
+    services: Sequence[str] = ()
+    """Empty: all.  Those that they need are created and started too, unless `no_deps` is set, but not upgraded."""
+    no_deps: bool = False
+    upgrade: bool = False
+    force_upgrade: bool = False
+    confirm_upgrade: bool = False
+    rollback: bool = False
+    prune: bool = False
+    batch_size: int | None = None
+    interval_ms: int | None = None
+    start_stopped: bool = True
+    upgrade_unhashed: bool = True
+    """As in rancher-compose, a service that was not made from files counts as changed."""
+    is_atomic: bool = False
+    """One command has all steps: they need no order, and the state refuses missing targets and busy services itself."""
+
+
+@dataclass(slots=True)
+class Planned:
+    """What happens to one service or secret; `steps` has the reason for each step."""
+
+    kind: Literal["service", "secret"]
+    name: str
+    steps: dict[Step, str] = field(default_factory=dict)
+    differences: Sequence[Difference] = ()
+    warning: str = ""
+    wanted: ComposeService | None = None
+    """The values for the steps; None unless the files describe the service.  `create` includes its links."""
+    after: Collection[str] = ()
+    """The services whose steps end first.  Secrets, creations and removals come before all other steps."""
+
+
+@dataclass(eq=False)
+class PlanError(Exception):
+    """A plan that cannot work because of the service, secret or link target `name`."""
+
+    reason: Literal["no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable"]
+    name: str = ""
+    why: str = ""
+
+
+def plan_project(project: Project, stack: RunningStack, options: PlanOptions) -> list[Planned]:
+    """Return the secrets, the chosen services and the removals, also entries without steps.  Raises PlanError."""
+    names = _chosen(project, options)
+    if options.rollback:
+        return _plan_rollback(stack, names)
+    if options.command in ("up", "create") and not options.is_atomic:
+        for target in sorted({link.target for each in _described(project, names) for link in each.links} - {*names}):
+            if target.lower() not in stack.services and target.lower() not in stack.link_targets:
+                raise PlanError("no link target", target)
+    secrets = [_plan_secret(name, project, stack, options) for name in secrets_of(project, options)]
+    named = set(options.services or names)
+    for_needed = PlanOptions(options.command, start_stopped=options.start_stopped)
+    services = [_plan_service(name, project, stack, options if name in named else for_needed) for name in names]
+    order = {} if options.is_atomic else _order(project, upgrades=any("upgrade" in each.steps for each in services))
+    known = {name.lower() for name in project.names.values()}
+    orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
+    removals = [Planned("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
+    return [*secrets, *(replace(each, after=order.get(each.name, ())) for each in services), *removals]
+
+
+def secrets_of(project: Project, options: PlanOptions) -> list[str]:
+    """Return the names of the secrets that the plan looks at."""
+    if options.rollback or options.command == "start" or options.is_atomic:
+        return []
+    configs = (each.config for each in _described(project, _chosen(project, options)))
+    launches = (launch for config in configs for launch in launches_of(config.launch, config.sidekicks))
+    return sorted({mount.name for launch in launches for mount in launch.secrets})
+
+
+def _chosen(project: Project, options: PlanOptions) -> list[str]:
+    names = list(options.services) or [*project.services, *project.placeholders]
+    for name in names if options.services and not (options.no_deps or options.rollback) else ():
+        names += sorted(needed_by(project, name).difference(names))
+    return names
+
+
+def _described(project: Project, names: Sequence[str]) -> Iterator[ComposeService]:
+    return (project.services[name] for name in names if name in project.services)
+
+
+def _plan_rollback(stack: RunningStack, names: Sequence[str]) -> list[Planned]:
+    able = [name for name in names if (each := stack.services.get(name.lower())) and "rollback" in each.actions]
+    if not able:
+        raise PlanError("no upgrade")
+    return [Planned("service", name, {"rollback": "its upgrade is not confirmed"}) for name in able]
+
+
+def _plan_secret(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> Planned:
+    if name in stack.secrets:
+        stays = stack.secrets[name] or options.command == "create"
+        return Planned("secret", name, {} if stays else {"update": "its value differs"})
+    if project.secrets[name] is None:
+        raise PlanError("no secret", name)
+    return Planned("secret", name, {"create": "the environment lacks it"})
+
+
+def _plan_service(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> Planned:
+    running = stack.services.get(name.lower())
+    planned = Planned("service", name, wanted=None if options.command == "start" else project.services.get(name))
+    if running is None:
+        if planned.wanted is None:
+            raise PlanError("no service", name)
+        planned.steps["create"] = "the stack lacks it"
+    elif running.state == "removing" and options.command in ("up", "create"):
+        raise PlanError("removing", name)
+    elif planned.wanted is not None:
+        _plan_changes(planned, running, planned.wanted, options)
+    state = "new" if running is None else running.state
+    is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
+    if options.confirm_upgrade and is_upgraded:
+        planned.steps["confirm"] = "its upgrade keeps the old containers"
+    if options.command in ("up", "start") and (running is None or (options.start_stopped and state in STOPPED)):
+        planned.steps["start"] = f"it is {state}"
+    return planned
+
+
+def _plan_changes(planned: Planned, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
+    old, pace = running.service.config, wanted.strategy
+    planned.differences = found = compare(running.service, wanted)
+    interval_ms = pace.interval_ms if options.interval_ms is None else options.interval_ms
+    pace = replace(pace, batch_size=options.batch_size or pace.batch_size, interval_ms=interval_ms)
+    planned.wanted = replace(wanted, config=upgraded(old, wanted.config), strategy=pace)
+    # Rancher's pages gave every service a terminal, so its files say that of services which were made by hand.
+    ignored = () if HASH in old.metadata else ("tty", "stdin_open")
+    unapplied = [each for each in found if each.effect not in ("scale", "links") and each.field not in ignored]
+    if options.upgrade or options.force_upgrade:
+        _plan_upgrade(planned, running, wanted, options)
+    elif unapplied and options.command != "diff":
+        planned.warning = f"Service {planned.name} is out of sync with local configuration file"
+    if options.command == "up" and (why := _changed(found, "scale")):
+        planned.steps["scale"] = why
+    if options.command == "up" and (why := _changed(found, "links")):
+        planned.steps["link"] = why
+
+
+def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
+    old, new, found = running.service.config, wanted.config, planned.differences
+    if fixed := [each for each in found if each.effect == "recreate"]:
+        why = "; ".join(f"an upgrade cannot change {each.field} from {each.old} to {each.new}" for each in fixed)
+        raise PlanError("immutable", planned.name, why)
+    forced = "the upgrade is forced" if options.force_upgrade else ""
+    is_unhashed = options.upgrade_unhashed and HASH not in old.launch.labels and "upgrade" in running.actions
+    upgrade = _changed(found, "upgrade") or forced or ("it has no hash" if is_unhashed else "")
+    upgrade = upgrade if new.kind == "service" else ""
+    # A user who may not change the service has no such actions at all, and still gets a plan.
+    if upgrade and not options.is_atomic and "upgrade" not in running.actions and "update" in running.actions:
+        raise PlanError("busy", planned.name)
+    rehash = "its hash changes with the upgrade" if upgrade and old.metadata != new.metadata else ""
+    if why := _changed(found, "update") or forced or rehash:
+        planned.steps["update"] = why
+    if upgrade:
+        planned.steps["upgrade"] = upgrade
+
+
+def _changed(differences: Sequence[Difference], effect: str) -> str:
+    fields = ", ".join(each.field for each in differences if each.effect == effect)
+    return fields and f"the files change {fields}"
+
+
+def needed_by(project: Project, name: str, *, links: bool = True, dependencies: bool = True) -> set[str]:
+    """Return the other services of the files that a service links to or depends on."""
+    service = project.services.get(name)
+    if service is None:
+        return set()
+    found = {link.target for link in service.links if links}
+    found |= {project.names[each] for each in service.config.depends_on if dependencies}
+    return {each for each in found if each in project.services and each != name}
+
+
+def _order(project: Project, *, upgrades: bool) -> dict[str, set[str]]:
+    """Return for each service those that come first.
+
+    The cluster itself keeps the order of depends_on at a start, but not in upgrades.  Where links close a cycle with
+    dependencies they give way: the service that came first would wait for one that is not begun.
+    """
+    graph = {name: needed_by(project, name) for name in project.services}
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError:
+        graph = {
+            name: {each for each in needed if name not in _reached(graph, each)} | needed_by(project, name, links=False)
+            for name, needed in graph.items()
+        }
+    return {
+        name: each if upgrades else each & needed_by(project, name, dependencies=False) for name, each in graph.items()
+    }
+
+
+def _reached(graph: Mapping[str, set[str]], start: str) -> set[str]:
+    found, waiting = {start}, [start]
+    while waiting:
+        more = graph[waiting.pop()] - found
+        found |= more
+        waiting += more
+    return found
