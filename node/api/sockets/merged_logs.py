@@ -106,12 +106,14 @@ class _Past:
     come: trio.MemoryReceiveChannel[Sequence[LogFrame]]
     frames: list[LogFrame] = field(default_factory=list)
     """The latest first."""
+    is_late: bool = False
 
-    async def has_more(self, give_up_at: float) -> bool:
+    async def has_more(self, timeout: float) -> bool:
         """Wait for the next line."""
-        with trio.move_on_at(give_up_at), suppress(trio.EndOfChannel):
+        with trio.move_on_after(timeout) as waiting, suppress(trio.EndOfChannel):
             while not self.frames:
                 self.frames = [*reversed(await self.come.receive())]
+        self.is_late = waiting.cancelled_caught
         return bool(self.frames)
 
 
@@ -173,14 +175,13 @@ class _Reading:
                 put, come = trio.open_memory_channel[Sequence[LogFrame]](0)
                 nursery.start_soon(self._fill, source, put, failures)
                 pasts.append(_Past(source, come))
-            late = await self._merge(pasts)
+            await self._merge(pasts)
             nursery.cancel_scope.cancel()
         if self.wish.follow:
             return  # What failed is tried again, and told then.
-        for source in sources:
-            why = failures.get(source.row.id) or ("its host does not answer" if source in late else "")
-            if why:
-                await self._tell(source, "unavailable", why)
+        for past in pasts:
+            if why := failures.get(past.source.row.id) or ("its host does not answer" if past.is_late else ""):
+                await self._tell(past.source, "unavailable", why)
 
     async def _fill(
         self, source: _Source, put: trio.MemorySendChannel[Sequence[LogFrame]], failures: dict[int, str]
@@ -189,21 +190,13 @@ class _Reading:
             if why := await self._read(source, put.send, follow=False):
                 failures[source.row.id] = why
 
-    async def _merge(self, pasts: Sequence[_Past]) -> list[_Source]:
-        """Give the lines of all in order; return those that were not waited for any longer."""
-        late: list[_Source] = []
-
-        async def has_more(past: _Past, give_up_at: float) -> bool:
-            if await past.has_more(give_up_at):
-                return True
-            if trio.current_time() >= give_up_at:
-                late.append(past.source)
-            return False
-
-        give_up_at = trio.current_time() + REPLY_TIMEOUT
-        heads = [
-            (past.frames[-1].time, place, past) for place, past in enumerate(pasts) if await has_more(past, give_up_at)
-        ]
+    async def _merge(self, pasts: Sequence[_Past]) -> None:
+        """Give the lines of all in order.  The only container may take its time: no other one waits for it."""
+        timeout = REPLY_TIMEOUT if len(pasts) > 1 else inf
+        async with trio.open_nursery() as nursery:
+            for past in pasts:
+                nursery.start_soon(past.has_more, timeout)
+        heads = [(past.frames[-1].time, place, past) for place, past in enumerate(pasts) if past.frames]
         heapify(heads)
         ready: list[Frame] = []
         size = 0
@@ -216,13 +209,12 @@ class _Reading:
             if len(ready) >= GIVEN_AT_ONCE or size >= GIVEN_BYTES:
                 await self.give(ready)
                 ready, size = [], 0
-            if past.frames or await has_more(past, trio.current_time() + REPLY_TIMEOUT):
+            if past.frames or await past.has_more(timeout):
                 heapreplace(heads, (past.frames[-1].time, place, past))
             else:
                 heappop(heads)
         if ready:
             await self.give(ready)
-        return late
 
     async def _follow_all(self, first: Sequence[_Source]) -> None:
         async with trio.open_nursery() as nursery:

@@ -179,6 +179,17 @@ async def test_host_that_says_nothing_is_given_up(autojump_clock: MockClock, sce
         assert await reader.lines(2) == ["a", "b"]
 
 
+async def test_host_that_says_nothing_does_not_use_up_the_time_of_others(
+    autojump_clock: MockClock, scene: LogScene
+) -> None:
+    one, two, _ = await scene.add(1), await scene.add(2), await scene.add(2)
+    scene.say(one, "a")
+    scene.say(two, "b")
+    scene.silent.add(1)
+    assert texts(await read_all(scene)) == ["b", "unavailable: its host does not answer"]
+    assert texts(await read_all(scene, kind="container", id=one)) == ["a"], "alone, it is waited for"
+
+
 async def test_only_some_of_very_many_containers_are_read(
     autojump_clock: MockClock, scene: LogScene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
