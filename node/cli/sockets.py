@@ -92,11 +92,6 @@ class ClientSocket:
             self._ws.receive_data(chunk)
         return message
 
-    def hang_up(self) -> None:
-        """Close the connection while another thread receives; that thread gets SocketEnded."""
-        with contextlib.suppress(OSError):
-            self._connection.shutdown(socket.SHUT_RDWR)
-
     def close(self) -> None:
         """Close the connection properly."""
         from wsproto.events import CloseConnection

@@ -1,13 +1,15 @@
 """Logs of containers, services and stacks: the action `logs`, which opens a websocket, and the file `logFile`.
 
-Services and stacks are Corral's own here: their websocket has the lines of all their containers.
+Services and stacks are Corral's own here: their websocket has the lines of all their containers.  So is the action of a
+project, whose websocket has those of the containers and services that the client names.
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 from weakref import WeakSet
 
+import msgspec
 import trio
 
 from node.api.calls.call import Call
@@ -18,13 +20,15 @@ from node.api.definitions.streams import SocketAccess, claims_of, has_process
 from node.api.derived.logs import Frame, LogFrame, LogWish, Subject, encode_frames, parse_moment, to_claim
 from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import Response
-from node.model import Container, Service, Stack
+from node.model import Container, Environment, Service, Stack
 
 LOGS, WISH = "logs", "wish"
 """The claims of a ticket: the first as Rancher's clients know it, the second for our own frames."""
 MAX_LINES = 100_000
 MAX_CONTAINERS = 100
 """In `after`: more would not fit into a ticket."""
+MAX_NAMED = 200
+"""In `instanceIds`, and in `serviceIds`."""
 MAX_FILE_BYTES = 16 * 1024 * 1024
 MAX_KEPT_BYTES = 128 * 1024 * 1024
 """Of all files that are being read at one time; beyond that, large ones are refused."""
@@ -42,7 +46,9 @@ CONTAINER_LOGS = Definition(
             description="to go on where a connection broke: the `time` of the last line of each container, by its id",
         ),
         "follow": define("boolean", "c", default=True),
+        "instanceIds": define("array[string]", "cN", description="for a project: the containers to read"),
         "lines": define("int", "cN", default=100, min=0, max=MAX_LINES, description="of each container; null: all"),
+        "serviceIds": define("array[string]", "cN", description="for a project: the services to read"),
         "since": define("string", "cN", max_length=40, description=f"Only lines since then: {_MOMENT}."),
         "timestamps": define("boolean", "c", default=True, description="whether frames in JSON have the time"),
     },
@@ -56,13 +62,18 @@ def _moment(text: str, field: str) -> int:
     return moment
 
 
+def _ids(texts: Collection[str], field: str, most: int) -> list[int]:
+    if len(texts) > most:
+        raise ApiError("MaxLimitExceeded", f"{field} has more than {most} ids", field=field)
+    ids = [parse_id(text) for text in texts]
+    if None in ids:
+        raise ApiError("InvalidReference", f"{field}: {[*texts][ids.index(None)][:40]!r} is no id", field=field)
+    return [number for number in ids if number is not None]
+
+
 def _after(said: Mapping[str, str]) -> tuple[tuple[int, int], ...]:
-    if len(said) > MAX_CONTAINERS:
-        raise ApiError("MaxLimitExceeded", f"after has more than {MAX_CONTAINERS} containers", field="after")
-    ids = {text: parse_id(text) for text in said}
-    if strange := next((text for text, number in ids.items() if number is None), None):
-        raise ApiError("InvalidReference", f"after: {strange[:40]!r} is no container", field="after")
-    return tuple((number, _moment(said[text], "after")) for text, number in ids.items() if number is not None)
+    moments = (_moment(text, "after") for text in said.values())
+    return tuple(zip(_ids(said, "after", MAX_CONTAINERS), moments, strict=True))
 
 
 def _wish(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogWish:
@@ -92,6 +103,14 @@ def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], Sock
     return access
 
 
+def _project_logs(call: Call, row: Environment, data: Input) -> SocketAccess:
+    """Ids that are not of this project count as removed: the ticket is good for nothing else."""
+    containers, services = (_ids(data.get(field) or (), field, MAX_NAMED) for field in ("instanceIds", "serviceIds"))
+    wish = _wish("project", row, data)
+    wish = msgspec.structs.replace(wish, containers=frozenset(containers), services=frozenset(services))
+    return SocketAccess("logs/", {LOGS: None, WISH: to_claim(wish)}, longest="after", environment_id=row.id)
+
+
 def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAccess], **more: Any) -> Action:
     offered = frozenset(states) - {"requested", "removed", "purging", "purged"}
     return Action("logs", offered, input="containerLogs", output="hostAccess", access=access, **more)
@@ -100,6 +119,7 @@ def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAc
 CONTAINER_LOG_ACTION = _action(CONTAINER_STATES, _container_logs, when=has_process)
 SERVICE_LOG_ACTION = _action(SERVICE_STATES, _merged_logs("service"))
 STACK_LOG_ACTION = _action(STACK_STATES, _merged_logs("environment"))
+PROJECT_LOG_ACTION = _action(("active", "inactive"), _project_logs)
 
 
 class _Kept:

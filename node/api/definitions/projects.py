@@ -17,6 +17,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.links import maps_of
+from node.api.definitions.logs import PROJECT_LOG_ACTION
 from node.api.definitions.members import members_of
 from node.api.definitions.networking import all_labels, machine_of
 from node.api.definitions.storage import all_images, pool_of
@@ -233,6 +234,7 @@ PROJECT = Definition(
             command=_change_member,
             status=200,
         ),
+        PROJECT_LOG_ACTION,
     ),
     acl={"admin": "crud", "project": "r", "user": "crud"},
     rows=_rows,

@@ -18,7 +18,7 @@ VIEWABLE: tuple[Role, ...] = (
 )  # fmt: skip
 
 _HOSTS = ("host", "physicalHost", "machine")
-_READING = ("logs",)
+READING = ("logs",)
 """Actions that change nothing."""
 
 
@@ -61,5 +61,5 @@ def may_rule_hosts(role: Role) -> bool:
 def may_act(definition: Definition, action: Action, role: Role) -> bool:
     """Whether a role may run an action."""
     if role in ("readonly", "readAdmin"):
-        return action.name in _READING
+        return action.name in READING
     return not (role == "restricted" and definition.id in _HOSTS)

@@ -61,11 +61,13 @@ class SocketAccess(msgspec.Struct, frozen=True):
     is_socket: bool = True
     longest: str = "command"
     """The field of the input that can make the ticket too long."""
+    environment_id: int | None = None
+    """Where its holder must keep a role, if that is not the scope of the call."""
     id: None = None
 
 
 def _access_values(call: Call, row: SocketAccess) -> Values:
-    holder = {"caller": msgspec.to_builtins(call.caller), "environmentId": call.scope}
+    holder = {"caller": msgspec.to_builtins(call.caller), "environmentId": row.environment_id or call.scope}
     token = tickets.issue(call.keys, {**row.claims, HOLDER: holder}, call.now)
     if len(token) > tickets.MAX_TOKEN_CHARS:
         raise ApiError("MaxLengthExceeded", f"the {row.longest} is too long for a ticket", field=row.longest)

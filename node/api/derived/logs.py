@@ -16,8 +16,8 @@ from node.api.http_server.turns import filter_rows
 from node.model import Container, State, Table
 from node.ports import ERR, UNFINISHED, LogLine
 
-Subject = Literal["container", "service", "environment"]
-"""Whose logs: a stack is an `environment` in the API."""
+Subject = Literal["container", "service", "environment", "project"]
+"""Whose logs: a stack is an `environment` in the API, and an environment a `project`."""
 
 MILLION, BILLION = 1_000_000, 1_000_000_000
 _MILLISECONDS = re.compile(r"[0-9]{1,14}\Z")
@@ -37,6 +37,10 @@ class LogWish(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_defaults
     after: tuple[tuple[int, int], ...] = ()
     """Containers of which the client has lines already, each with the time of the last one."""
     times: bool = True
+    containers: frozenset[int] = frozenset()
+    """Of a project: the containers to read, each until it has stopped for good."""
+    services: frozenset[int] = frozenset()
+    """Of a project: the services to read."""
 
 
 class LogFrame(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
@@ -124,14 +128,14 @@ def has_log(row: Container) -> bool:
 
 
 def containers_of(state: State, wish: LogWish) -> Iterator[Container | None]:
-    """Yield the containers that have a log, and None as a pause: there may be many others."""
+    """Yield the containers that are meant, and None as a pause: there may be many others."""
     if wish.kind == "container":
-        row = state.containers.get(wish.id)
-        return iter(()) if row is None or not has_log(row) else iter((row,))
-    owner = _TABLES[wish.kind][1]
+        return iter((state.containers.get(wish.id),))
 
     def is_meant(row: Container) -> bool:
-        return getattr(row, owner) == wish.id and has_log(row)
+        if wish.kind == "project":
+            return row.environment_id == wish.id and (row.id in wish.containers or row.service_id in wish.services)
+        return bool(getattr(row, _TABLES[wish.kind][1]) == wish.id)
 
     return filter_rows(state.containers.values(), is_meant)
 

@@ -9,7 +9,7 @@ from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions import BY_ID, changed_as, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, File, Input
-from node.api.definitions.rights import may_act
+from node.api.definitions.rights import READING, may_act
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Response
 from node.api.http_server.turns import finish
@@ -202,7 +202,8 @@ def plan_action(
 def _check_may_act(call: Call, definition: Definition, action: Action, row: Any) -> None:
     if action.local_only and not call.caller.is_local:
         raise ApiError("Forbidden", f"{action.name} is possible on the host itself only, over the unix socket")
-    _check_may_change(call, definition, row)
+    if action.name not in READING:
+        _check_may_change(call, definition, row)
     if not may_act(definition, action, role_for(call, definition)):
         raise ApiError("Forbidden", f"your role here does not include {action.name} of {definition.plural}")
     if (why := action.why_forbidden(call, row)) is not None:

@@ -17,7 +17,7 @@ from node.api.calls.times import format_time
 from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_row, listed_types
 from node.api.definitions.definition import Action, Definition, Relationship, Role, Values
 from node.api.definitions.projects import PROJECT
-from node.api.definitions.rights import ADMIN_ROLES, letters_of, may_act
+from node.api.definitions.rights import ADMIN_ROLES, READING, letters_of, may_act
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import RENDERED_AT_A_TIME, filter_rows, finish, with_checkpoints
 
@@ -230,7 +230,8 @@ def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Ac
         action
         for action in possible
         if action.when(call, row)
-        and (call.caller.is_local if action.local_only else may_change and action.why_forbidden(call, row) is None)
+        and (call.caller.is_local if action.local_only else action.why_forbidden(call, row) is None)
+        and (may_change or action.local_only or action.name in READING)
     ]
 
 

@@ -1,4 +1,4 @@
-"""Reads the logs of a container, a service or a stack as one stream of frames, from whichever hosts they are on.
+"""Reads the logs of containers, services or a stack as one stream of frames, from whichever hosts they are on.
 
 What there is already comes in the order of its time, then new lines come as they are written.  A reader that is slow
 slows down the hosts: little is held here.  Containers that come later are read too, and a broken log is read on from
@@ -15,6 +15,7 @@ from typing import Protocol
 import trio
 
 from node.api.calls.ids import format_id
+from node.api.derived.container_states import container_state
 from node.api.derived.exits import exit_reason
 from node.api.derived.logs import (
     BILLION,
@@ -34,10 +35,11 @@ from node.api.derived.logs import (
 )
 from node.api.http_server.turns import with_checkpoints
 from node.error_groups import first_error
-from node.model import Container, State
+from node.model import Container, Service, State
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
 from node.peers.streams import StreamFailed
+from node.state.tables.drains import as_its_host_runs_it
 
 MAX_FOLLOWED = 64
 """Containers that one client reads at the same time: each needs a connection to its host."""
@@ -125,7 +127,7 @@ class MergedLogs:
         self._replica = replica
 
     async def read(self, wish: LogWish, give: Give) -> None:
-        """Call `give` with frames until all is read or, if the logs are followed, until what they are of is gone."""
+        """Call `give` with frames until all is read or, if the logs are followed, until no more can come."""
         await _Reading(self._streams, self._replica, wish, give).run()
 
 
@@ -139,6 +141,11 @@ class _Reading:
     give: Give
     sources: dict[int, _Source] = field(default_factory=dict)
     is_limited: bool = False
+    newest: int | None = None
+    """The highest id of a container at the first look.  Later ones are read from their first line."""
+    done: set[int] = field(default_factory=set)
+    """Named containers that were read to their end."""
+    looking: trio.CancelScope = field(default_factory=trio.CancelScope)
 
     async def run(self) -> None:
         found = await self._find_new()
@@ -149,8 +156,10 @@ class _Reading:
 
     async def _find_new(self) -> list[_Source]:
         """Return the containers that were not read before, as far as there is room for them."""
-        rows = containers_of(self.replica.state, self.wish)
-        new = [row async for row in with_checkpoints(rows) if row.id not in self.sources]
+        rows = [row async for row in with_checkpoints(containers_of(self.replica.state, self.wish))]
+        if self.newest is None:
+            self.newest = max((row.id for row in rows), default=0)
+        new = [row for row in rows if has_log(row) and row.id not in self.sources and row.id not in self.done]
         count, room = len(self.sources) + len(new), MAX_FOLLOWED - len(self.sources)
         if len(new) > room and not self.is_limited:
             await self.give([LogEvent("limited", f"these are the logs of {MAX_FOLLOWED} of {count} containers")])
@@ -159,9 +168,8 @@ class _Reading:
         found = []
         for row in chosen(new, room):
             after = known.get(row.id, self.wish.later_than)
-            source = _Source(
-                row, None if row.id in known else self.wish.lines, "" if after is None else moment_text(after)
-            )
+            lines = None if row.id in known or row.id > self.newest else self.wish.lines
+            source = _Source(row, lines, "" if after is None else moment_text(after))
             self.sources[row.id] = source
             found.append(source)
         return found
@@ -220,12 +228,13 @@ class _Reading:
         async with trio.open_nursery() as nursery:
             for source in first:
                 nursery.start_soon(self._follow, source)
-            while is_there(state := self.replica.state, self.wish):
-                for source in await self._find_new():
-                    nursery.start_soon(self._follow_new, source)
-                with trio.move_on_after(LOOK_ANYWAY):
-                    await self.replica.wait_changed(state)
-                await trio.sleep(LOOK_AGAIN)
+            with self.looking:
+                while self._may_have_more(state := self.replica.state):
+                    for source in await self._find_new():
+                        nursery.start_soon(self._follow_new, source)
+                    with trio.move_on_after(LOOK_ANYWAY):
+                        await self.replica.wait_changed(state)
+                    await trio.sleep(LOOK_AGAIN)
             nursery.cancel_scope.deadline = trio.current_time() + SETTLING
 
     async def _follow_new(self, source: _Source) -> None:
@@ -233,41 +242,62 @@ class _Reading:
         await self._follow(source)
 
     async def _follow(self, source: _Source) -> None:
-        """Give a container's lines until it is gone, over all its starts."""
+        """Give a container's lines over all its starts, until it is gone or, if it was named, has stopped for good."""
 
         async def give(frames: Sequence[LogFrame]) -> None:
             await self.give(frames)
             for frame in frames:
                 source.note(frame)
 
-        told = ""
-        while (row := self._row(source)) is not None:
+        told, is_done = "", False
+        while not is_done and (row := self._row(source)) is not None:
             why = await self._read(source, give, follow=True)
             if not why:
-                await self._tell_end(source, row.seen.starts)
+                is_done = await self._tell_end(source, row.seen.starts)
             elif self._row(source) is not None:
                 if why != told:
                     await self._tell(source, "unavailable", why)
-                await trio.sleep(RETRY_AFTER)
+                is_done = self._is_done(row)
+                await trio.sleep(0 if is_done else RETRY_AFTER)
             told = why
-        await self._tell(source, "ended", "removed")
+        if is_done:
+            self.done.add(source.row.id)
+        else:
+            await self._tell(source, "ended", "removed")
         del self.sources[source.row.id]
+        if not self._may_have_more(self.replica.state):
+            self.looking.cancel()
 
-    async def _tell_end(self, source: _Source, starts: int) -> None:
-        """After a log has ended, tell how its container has, and wait until that has started again or is gone."""
+    def _may_have_more(self, state: State) -> bool:
+        if self.wish.kind != "project":
+            return is_there(state, self.wish)
+        services = filter(None, map(state.services.get, self.wish.services))
+        containers = filter(None, map(state.containers.get, self.wish.containers - self.done))
+        unread: list[Service | Container] = [*services]
+        unread += (row for row in containers if has_log(row) or not _is_at_rest(state, row))
+        return any(row.removed is None and row.environment_id == self.wish.id for row in unread)
+
+    def _is_done(self, row: Container) -> bool:
+        """Whether a container was named itself, and adds no more to its log."""
+        is_named = row.id in self.wish.containers and row.service_id not in self.wish.services
+        return is_named and (row.launch.log_driver == "none" or _is_at_rest(self.replica.state, row))
+
+    async def _tell_end(self, source: _Source, starts: int) -> bool:
+        """After a log has ended, tell how its container has, and wait for its next start; return whether it is done."""
         if not await self._wait(source, lambda row: row.seen.status != "running" or row.seen.starts > starts, SETTLING):
-            return  # It runs: something else has ended its log, which is read on.
+            return False  # It runs: something else has ended its log, which is read on.
         if (row := self._row(source)) is None:
-            return
+            return False
         if row.seen.status != "running" and row.seen.starts != source.told_end_of:
             source.told_end_of = row.seen.starts
             await self._tell(source, "ended", exit_reason(row) or "")
         if row.seen.status != "running" and row.seen.starts > starts:
-            return  # It may have written more since its log was opened.
-        await self._wait(source, lambda now: now.seen.starts > starts, inf)
-        if (row := self._row(source)) is not None:
+            return False  # It may have written more since its log was opened.
+        await self._wait(source, lambda now: now.seen.starts > starts or self._is_done(now), inf)
+        if (row := self._row(source)) is not None and row.seen.starts > starts:
             source.start_after(row.seen.started)
             await self._tell(source, "began", "started again")
+        return row is not None and row.seen.starts <= starts
 
     def _row(self, source: _Source) -> Container | None:
         """Return the container as it is now, None if it is gone."""
@@ -290,6 +320,8 @@ class _Reading:
         self, source: _Source, give: Callable[[Sequence[LogFrame]], Awaitable[None]], *, follow: bool
     ) -> str:
         """Give the lines that are new; return why the log could not be read, or nothing at its end."""
+        if source.row.launch.log_driver == "none":
+            return "its log driver is none"
         known, ended = source.latest, Ended(error="its host broke off")
         assert source.row.host_id is not None
         try:
@@ -306,3 +338,9 @@ class _Reading:
         except* StreamClosed:
             pass
         return ended.error
+
+
+def _is_at_rest(state: State, row: Container) -> bool:
+    """Whether a container has stopped, and the cluster does not start it again."""
+    host = state.hosts.get(row.host_id or 0)
+    return container_state(row if host is None else as_its_host_runs_it(host, row)) in ("stopped", "removing")

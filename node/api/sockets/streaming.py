@@ -135,7 +135,7 @@ class _Serving:
                 nursery.start_soon(read)
                 async for frames in come:
                     await socket.send_text(encode_frames(frames, times=wish.times).decode())
-                if wish.follow:
+                if wish.follow and wish.kind != "project":
                     await socket.close(GONE, f"the {wish.kind} is gone")
                 nursery.cancel_scope.cancel()
         except* SocketClosed:

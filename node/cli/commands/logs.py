@@ -1,189 +1,37 @@
-"""`logs`: print and follow the logs of containers; those of a service are merged.
+"""`logs`: print and follow the logs of containers and services.
 
-A thread for each container keeps reading into a limited buffer while the output is blocked.
+The API merges them into one stream (node.api.sockets.merged_logs).  If the connection breaks, as it does when the
+output is blocked for long, the command reads on after the last lines that it has.
 """
 
-import contextlib
-import queue
+import json
 import sys
-import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator, Sequence
+from contextlib import closing
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from node.cli.completing import complete_names
-from node.cli.errors import CliError, Interrupted, where_to_look
-from node.cli.finding import Selection, all_containers, containers_of, find_named
+from node.cli.errors import FAILED, CliError, Interrupted, where_to_look
+from node.cli.finding import Selection, all_containers, find_named
 from node.cli.lazy import CliCommand
-from node.cli.names import GONE, NamedRow
 from node.cli.options import reach_options
 from node.cli.output import parse_span
 from node.cli.session import ApiSession, is_coloured, pass_session
 
-if TYPE_CHECKING:
-    from node.cli.sockets import ClientSocket
-
 Json = dict[str, Any]
 
-MAX_WAITING = 20_000
-"""Lines read and not printed yet."""
 MAX_LINES = 100_000
-LOOK_SOON = 0.5
-"""How often a container that was named itself is asked for, after its log has ended."""
-LOOK_AGAIN = 2.0
-"""How often a service that is followed is asked for its containers."""
-RETRY_AFTER = 10.0
-"""How long a log that broke off is left alone; nothing of it is missed."""
+MAX_LINE_CHARS = 1024 * 1024
+"""A line ends with the piece that makes it this long; its rest is a line of its own."""
+MAX_AFTER = 100
+"""The API takes the time of the last line of this many containers."""
+RETRY_AFTER = 0.5
 NORMAL = 1000
-GONE_STATUS = 404
 _TINTS = (36, 33, 32, 35, 34, 31)
-
-
-@dataclass(frozen=True, slots=True)
-class _Line:
-    name: str
-    kind: str
-    at: str
-    text: str
-
-
-@dataclass(frozen=True, slots=True)
-class _End:
-    name: str
-    code: int
-    why: str
-    is_begun: bool = True
-    """Whether something of the log was read."""
-
-    @property
-    def fault(self) -> str:
-        """What went wrong."""
-        return "was cut off" if self.is_begun else "cannot be read"
-
-
-@dataclass(slots=True, eq=False)
-class _Log:
-    """One container's log: up to where it was read, and whether that goes on."""
-
-    first: "Json | None" = None
-    """What to read the first time; None: everything, since the container is newer than this command."""
-    starts: int = -1
-    """How often the container had started when its log was last opened."""
-    latest: str = ""
-    is_open: bool = False
-    is_broken: bool = False
-    retry_at: float = 0.0
-
-
-@dataclass(slots=True, eq=False)
-class _LogReader:
-    """The logs that are being read, and what of them is to be printed."""
-
-    pieces: "queue.Queue[_Line | _End | None]" = field(default_factory=lambda: queue.Queue(MAX_WAITING))
-    """None: one who might have begun to read more logs will not any more."""
-    sockets: "list[ClientSocket]" = field(default_factory=list)
-    logs: dict[str, _Log] = field(default_factory=dict)
-    """By the containers' ids."""
-    begun: int = 0
-    """How many will put an end into `pieces`.  Written by the one thread that begins logs at the time."""
-    is_over: bool = False
-
-    def begin(self, session: ApiSession, each: NamedRow, body: Json) -> None:
-        """Read a log in a thread of its own."""
-        from node.cli.sockets import connect_with
-
-        socket = connect_with(session.target, session.act("container", each.id, "logs", body))
-        log = self.logs.setdefault(each.id, _Log())
-        log.is_open = True
-        log.starts = _starts_of(each)
-        self.begun += 1
-        self.sockets.append(socket)
-        threading.Thread(target=self._read, args=(each.names[0], log, socket), daemon=True).start()
-
-    def end(self) -> None:
-        self.is_over = True
-        for socket in tuple(self.sockets):
-            socket.hang_up()
-
-    def follow(self, session: ApiSession, named: Selection) -> None:
-        """Read the logs of containers that services get later on, and of those that start again, in a thread."""
-        self.begun += 1
-        threading.Thread(target=self._follow, args=(session, named), daemon=True).start()
-
-    def put(self, piece: _Line | _End | None) -> None:
-        """Say something that must not be lost."""
-        while not self.is_over:
-            with contextlib.suppress(queue.Full):
-                self.pieces.put(piece, timeout=1)
-                return
-
-    def _follow(self, session: ApiSession, named: Selection) -> None:
-        from node.cli.client import ApiFailure
-
-        left = [*named.containers, *named.services]
-        services_at = time.monotonic() + LOOK_AGAIN
-        while left and not self.is_over:
-            time.sleep(LOOK_SOON)
-            is_due = time.monotonic() >= services_at
-            services_at = time.monotonic() + LOOK_AGAIN if is_due else services_at
-            for each in tuple(left):
-                try:
-                    if each in named.containers:
-                        if not self._goes_on(session, each):
-                            left.remove(each)
-                    elif is_due:
-                        self._begin_new(session, containers_of(session, each))
-                except ApiFailure as failure:
-                    if failure.status == GONE_STATUS:
-                        left.remove(each)
-                except (CliError, RuntimeError):
-                    continue  # The node is away for a moment, or this command has ended.
-        self.put(None)
-
-    def _goes_on(self, session: ApiSession, each: NamedRow) -> bool:
-        """Read more of a container that was named itself; return False once it has ended for good."""
-        if self.logs[each.id].is_open:
-            return True
-        row = session.client.get(session.path("container", each.id))
-        self._begin_new(session, [replace(each, row=row)])
-        return self.logs[each.id].is_open or row.get("state") not in (*GONE, "stopped", "removing")
-
-    def _begin_new(self, session: ApiSession, containers: Sequence[NamedRow]) -> None:
-        for each in containers:
-            log = self.logs.setdefault(each.id, _Log())
-            # Not the state: a container in a crash loop hardly ever runs at the moment of a look.
-            has_more = log.is_broken or _starts_of(each) > log.starts
-            if not has_more or log.is_open or time.monotonic() < log.retry_at or not _has_log(each):
-                continue
-            body = {"since": milliseconds_of(log.latest), "lines": None} if log.latest else log.first or {"lines": None}
-            self.begin(session, each, {**body, "follow": True})
-
-    def _read(self, name: str, log: _Log, socket: "ClientSocket") -> None:
-        from node.cli.sockets import SocketEnded
-
-        known = log.latest
-        try:
-            while True:
-                kind, _, rest = str(socket.receive()).partition(" ")
-                at, _, text = rest.partition(" ")
-                if not at or at > known:  # What was read before comes again: Docker's `since` is no finer than ours.
-                    self.pieces.put_nowait(_Line(name, kind, at, text))
-                    log.latest = at or log.latest
-        except SocketEnded as ended:
-            last = _End(name, ended.code, "" if ended.code == NORMAL else str(ended), bool(log.latest))
-        except queue.Full:
-            last = _End(name, 0, f"the output was {MAX_WAITING} lines behind; read the log again from here")
-        log.is_broken = last.code != NORMAL
-        if log.is_broken:
-            log.retry_at = time.monotonic() + RETRY_AFTER
-        socket.close()
-        self.sockets.remove(socket)
-        log.is_open = False
-        self.put(last)
 
 
 @click.command(
@@ -216,55 +64,69 @@ def print_logs(session: ApiSession, named: Selection, body: Json, *, prefixed: b
     """Print what the action `logs` gives for `body`; `prefixed` None: with names if there may be several containers."""
     follow = body["follow"]
     containers = all_containers(session, named)
-    open_to = [each for each in containers if _has_log(each)]
+    open_to = [each for each in containers if "logs" in (each.row.get("actions") or {})]
     for each in containers:
         if each not in open_to:
             session.note(f"{each.names[0]} is {each.row['state']} and has no log{' yet' if follow else ''}")
     if not open_to and not follow:
         raise CliError("there is no log to read", "no container of that name has one yet", "see `node container ls`")
-    reading = _LogReader(logs={each.id: _Log(first=body) for each in containers})
+    prefixes = _Prefixes(
+        [each.names[0] for each in open_to],
+        is_wanted=len(containers) > 1 or bool(follow and named.services) if prefixed is None else prefixed,
+    )
+    ids = {"instanceIds": [each.id for each in named.containers], "serviceIds": [each.id for each in named.services]}
     try:
-        for each in open_to:
-            reading.begin(session, each, body)
-        if follow:
-            reading.follow(session, named)
-        pieces = _pieces(reading)
-        is_sorted = not follow and body["lines"] is not None and len(open_to) > 1
-        lines = sorted(pieces, key=_time_of) if is_sorted else pieces
-        prefixes = _Prefixes(
-            [each.names[0] for each in open_to],
-            is_wanted=len(containers) > 1 or bool(follow and named.services) if prefixed is None else prefixed,
-        )
-        broken = _print(session, lines, prefixes, timestamps, follow)
+        _print(session, _frames(session, {**body, **ids}), prefixes, timestamps, follow)
     except KeyboardInterrupt:
         raise Interrupted("stopped reading; the containers keep running") from None
-    finally:
-        reading.end()
-    if broken and not follow:
-        raise CliError(f"the log of {broken[0].name} {broken[0].fault}", broken[0].why, where_to_look(broken[0].why))
 
 
-def _has_log(each: NamedRow) -> bool:
-    return "logs" in (each.row.get("actions") or {})
+def _frames(session: ApiSession, body: Json) -> Iterator[Json]:
+    """Yield whole lines and events.  Connect again if the logs are followed, or the last connection brought lines."""
+    from node.cli.client import ApiFailure
+    from node.cli.sockets import SocketEnded, SocketRefused
+
+    after: dict[str, str] = {}
+    is_away = False
+    while True:
+        before = dict([*after.items()][-MAX_AFTER:])
+        after = dict(before)
+        try:
+            for frame in _read(session, {**body, "after": before}):
+                is_away = False
+                if "time" in frame:
+                    after[frame["id"]] = max(frame["time"], after.pop(frame["id"], ""))  # The latest come last.
+                yield frame
+        except SocketEnded as ended:
+            if ended.code == NORMAL:
+                return
+            if not body["follow"] and after == before:
+                raise CliError("the logs were cut off", str(ended), "see `node status`") from None
+            if body["follow"] and not is_away:
+                session.note(f"the connection was lost: {ended}; connecting again")
+            is_away = body["follow"]
+        except CliError as error:
+            is_refused = isinstance(error, SocketRefused) or (isinstance(error, ApiFailure) and error.status < 500)
+            if is_refused or not is_away:
+                raise
+        time.sleep(RETRY_AFTER)
 
 
-def _starts_of(each: NamedRow) -> int:
-    return int(each.row.get("startCount") or 0)
+def _read(session: ApiSession, body: Json) -> Iterator[Json]:
+    """Yield the frames of one connection, with the pieces of long lines joined; raise SocketEnded at its end."""
+    from node.cli.sockets import connect_with
 
-
-def _pieces(reading: _LogReader) -> Iterator[_Line | _End]:
-    """Yield what comes until nothing can come any more."""
-    ended = 0
-    while ended < reading.begun:
-        piece = reading.pieces.get()
-        ended += not isinstance(piece, _Line)
-        if piece is not None:
-            yield piece
-
-
-def _time_of(piece: _Line | _End) -> str:
-    """Order lines by their time, which sorts as text does, and ends behind them."""
-    return piece.at if isinstance(piece, _Line) else "~"
+    begun: dict[tuple[str, str], str] = {}
+    access = session.client.post(f"{session.scope}/?action=logs", body)
+    with closing(connect_with(session.target, access)) as socket:
+        while True:
+            for frame in json.loads(socket.receive()):
+                if "line" in frame:
+                    frame["line"] = begun.pop((frame["id"], frame["stream"]), "") + frame["line"]
+                if frame.get("continues") and len(frame["line"]) < MAX_LINE_CHARS:
+                    begun[frame["id"], frame["stream"]] = frame["line"]
+                else:
+                    yield frame
 
 
 class _Prefixes:
@@ -284,24 +146,30 @@ class _Prefixes:
         return f"\x1b[{_TINTS[number % len(_TINTS)]}m{text}\x1b[0m " if colour else f"{text} "
 
 
-def _print(
-    session: ApiSession, pieces: Iterable[_Line | _End], prefixes: _Prefixes, timestamps: bool, follow: bool
-) -> list[_End]:
-    """Print lines as they come; returns the ends that no log has by itself."""
+def _print(session: ApiSession, frames: Iterator[Json], prefixes: _Prefixes, timestamps: bool, follow: bool) -> None:
+    """Print lines and events as they come; fail at the end if a log is not complete."""
     colour = is_coloured(sys.stdout, session.settings, session.variables)
-    broken: list[_End] = []
-    for piece in pieces:
-        if isinstance(piece, _Line):
-            stamp = f"{piece.at} " if timestamps else ""
-            line = f"{prefixes.of(piece.name, colour=colour)}{stamp}{piece.text}"
-            click.echo(line, err=piece.kind == "02", color=True)
-        elif piece.code != NORMAL:
-            if follow or broken:  # The first is the error that the command ends with.
-                session.note(f"{piece.name}: the log {piece.fault}: {piece.why}")
-            broken.append(piece)
-        elif follow:
-            session.note(f"{piece.name}: the log ended, the container does not run now")
-    return broken
+    last: dict[str | None, str | None] = {}
+    error: CliError | None = None
+    for frame in frames:
+        name, event = frame.get("name"), frame.get("event")
+        if event is None:
+            stamp = f"{frame.get('time', '')} " if timestamps else ""
+            line = f"{prefixes.of(frame['name'], colour=colour)}{stamp}{frame['line']}"
+            click.echo(line, err=frame["stream"] == "stderr", color=True)
+        elif event == "ended" and last.get(name) != event:
+            session.note(f"{name}: the log ended, the container does not run now")
+        elif event in ("unavailable", "limited"):
+            what = f"the log of {name} cannot be read" if name else "some logs are left out"
+            if follow or error:  # The first is the error that the command ends with.
+                session.note(f"{what}: {frame['detail']}")
+            else:
+                error = CliError(what, frame["detail"], where_to_look(frame["detail"]) if name else "name fewer")
+        last[name] = event
+    if error:
+        raise error
+    if "unavailable" in last.values():
+        raise click.exceptions.Exit(FAILED)
 
 
 def _lines_of(tail: str) -> int | None:
@@ -317,13 +185,8 @@ def _since(text: str) -> int:
     if "-" not in text:
         return int((time.time() - parse_span(text)) * 1000)
     try:
-        return milliseconds_of(text)
+        return max(0, int(datetime.fromisoformat(text).timestamp() * 1000))
     except ValueError:
         raise click.BadParameter(
             f"{text[:40]!r} is no time such as 2016-04-12T06:00:00Z", param_hint="--since"
         ) from None
-
-
-def milliseconds_of(text: str) -> int:
-    """Return a time in milliseconds since the epoch, what is less than one cut off."""
-    return max(0, int(datetime.fromisoformat(text).timestamp() * 1000))

@@ -8,7 +8,9 @@ import subprocess
 import sys
 import termios
 import time
+from contextlib import ExitStack
 from pathlib import Path
+from socket import AF_INET, SHUT_RDWR, SOCK_STREAM, fromfd
 
 import msgspec
 import pytest
@@ -19,7 +21,7 @@ from node.cli.sockets import SocketEnded, connect, connect_with
 from node.commands import Observation, ReportContainers, RestartContainer
 from node.ports import ERR
 from tests.node.cli.conftest import Typed
-from tests.node.cli.served import Served
+from tests.node.cli.served import Served, serving
 from tests.node.cli.test_events_and_stats import ended, started
 
 PATIENCE = 60.0
@@ -66,9 +68,10 @@ def test_websocket_to_nobody_says_so(tmp_path: Path) -> None:
     assert "cannot reach" in missing.value.message
 
 
-def test_receiver_that_is_hung_up_on_hears_of_it(served: Served, box: Typed) -> None:
+def test_receiver_whose_connection_is_cut_hears_of_it(served: Served, box: Typed) -> None:
     socket = connect_with(Target(served.url), access_of(served, box, "logs", "{}"))
-    socket.hang_up()
+    with fromfd(socket.fileno(), AF_INET, SOCK_STREAM) as same:
+        same.shutdown(SHUT_RDWR)
     with pytest.raises(SocketEnded) as ended:
         socket.receive(PATIENCE)
     assert ended.value.code == 1006
@@ -117,11 +120,55 @@ def test_followed_container_goes_on_with_its_next_start_and_ends_with_it(served:
     served.do(served.engine.exit, "docker-1", 3)
     served.replica.now += 1000
     served.engine.say("docker-1", b"two")
-    served.replica.apply(RestartContainer(id=1))
+    served.do(served.replica.apply, RestartContainer(id=1))
     report_end(served, 1, starts=2)
     assert process.stdout.readline() == b"two\n"
     out, _ = process.communicate(timeout=PATIENCE)
     assert (process.returncode, out) == (0, b"")
+
+
+@pytest.mark.parametrize("follow", [(), ("-f",)])
+def test_container_without_a_log_driver_says_so_once_and_ends(typed: Typed, follow: tuple[str, ...]) -> None:
+    body = '{"name": "mute", "imageUuid": "docker:alpine", "requestedHostId": "1h1", "logConfig": {"driver": "none"}}'
+    assert typed("api", "POST", "containers", "-d", body).code == 0
+    result = typed("logs", "mute", *follow)
+    assert (result.code, result.out, result.err.count("its log driver is none")) == (1, "", 1)
+
+
+def test_followed_log_goes_on_after_its_last_line_when_the_node_is_back(tmp_path: Path, away: Typed) -> None:
+    def run_box(served: Served, *lines: bytes) -> None:
+        for line in lines:
+            served.replica.now += 1000
+            served.do(served.engine.say, "docker-1", line)
+        assert away("container", "create", "box", "alpine:3", "--host", "h1", "--socket", str(served.socket)).code == 0
+
+    with ExitStack() as running:
+        with serving(tmp_path) as before:
+            run_box(before, b"one")
+            process = running.enter_context(started(before, "logs", "-f", "box"))
+            assert process.stdout is not None
+            assert process.stdout.readline() == b"one\n"
+            process.send_signal(signal.SIGSTOP)  # Until the next node has the container, too.
+        with serving(tmp_path) as after:
+            run_box(after, b"one", b"two")
+            process.send_signal(signal.SIGCONT)
+            assert process.stdout.readline() == b"two\n"
+            code, err = ended(process)
+    assert (code, err.count("the connection was lost")) == (130, 1)
+
+
+def test_long_line_stays_one_line(served: Served, box: Typed) -> None:
+    served.engine.say("docker-1", b"x" * 200_000)
+    assert box("logs", "box").out == "x" * 200_000 + "\n"
+
+
+def test_logs_of_containers_and_services_are_sorted_together(served: Served, box: Typed) -> None:
+    box("host", "deactivate", "h2", "h3")
+    box("service", "create", "web/nginx", "nginx", "--create-stack")
+    for name, line in (("docker-2", b"one"), ("docker-1", b"two"), ("docker-2", b"three")):
+        served.replica.now += 1000
+        served.engine.say(name, line)
+    assert box("logs", "box", "web/nginx", "web_nginx_1", "--raw", "-n", "all").out == "one\ntwo\nthree\n"
 
 
 def test_raw_logs_have_no_names(served: Served, box: Typed) -> None:
@@ -149,10 +196,15 @@ def test_followed_service_tells_of_containers_that_come_later_and_of_those_that_
         assert said("docker-2", b"two") == "web_nginx_2 | two\n"
         # Its log ends, and what it says after that comes once.
         served.do(served.engine.exit, "docker-1", 1)
+        served.replica.now += 1000
+        served.do(served.engine.say, "docker-1", b"three")
         report_end(served, 1, starts=2)
-        assert said("docker-1", b"three") == "web_nginx_1 | three\n"
-        code, err = ended(process)
-    assert (code, "web_nginx_1: the log ended" in err) == (130, True)
+        assert process.stdout is not None
+        assert process.stdout.readline() == b"web_nginx_1 | three\n"
+        assert process.stderr is not None
+        assert process.stderr.readline().startswith(b"web_nginx_1: the log ended")
+        assert said("docker-2", b"four") == "web_nginx_2 | four\n"
+        assert ended(process)[0] == 130
 
 
 def test_log_of_a_container_that_has_ended_is_read_and_shown_when_a_wait_fails(served: Served, box: Typed) -> None:

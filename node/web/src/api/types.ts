@@ -395,7 +395,9 @@ export interface ContainerExec extends Resource {
 export interface ContainerLogs extends Resource {
   readonly after: Readonly<Record<string, string>> | null;
   readonly follow: boolean;
+  readonly instanceIds: readonly string[] | null;
   readonly lines: number | null;
+  readonly serviceIds: readonly string[] | null;
   readonly since: string | null;
   readonly timestamps: boolean;
 }

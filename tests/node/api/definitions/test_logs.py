@@ -76,6 +76,14 @@ async def test_ticket_has_room_for_all_containers_that_are_read_at_once(scene: L
     assert len((await wish_of(scene, "/v1/services/1s1", {"after": after})).after) == 100
 
 
+async def test_project_reads_a_bounded_number_of_named_containers_and_services(scene: LogScene) -> None:
+    wish = await wish_of(scene, "/v1/projects/1a5", {"instanceIds": ["1i2"], "serviceIds": ["1s1", "1s9"]})
+    assert (wish.kind, wish.id, set(wish.containers), set(wish.services)) == ("project", 5, {2}, {1, 9})
+    for ids, code in ((["web"], "InvalidReference"), (["1s1"] * (logs.MAX_NAMED + 1), "MaxLimitExceeded")):
+        answer = await scene.client.post("/v1/projects/1a5/?action=logs", {"serviceIds": ids})
+        assert (answer.status, answer.body["code"], answer.body["fieldName"]) == (422, code, "serviceIds")
+
+
 async def test_alias_has_no_logs(scene: LogScene) -> None:
     made = await scene.client.post("/v1/dnsServices", {"name": "alias", "environmentId": scene.stack["id"]})
     assert made.status == 201

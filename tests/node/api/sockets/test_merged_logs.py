@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from node.api.derived.logs import Frame, LogEvent, LogFrame, LogWish, parse_moment
 from node.api.sockets import merged_logs
 from node.api.sockets.merged_logs import MAX_FOLLOWED, MergedLogs
-from node.commands import RemoveService, SetServiceState
+from node.commands import RemoveService, SetContainerDesired, SetServiceState
 from node.ports import ERR
 from tests.node.api.sockets.log_scene import LogScene
 
@@ -235,3 +235,44 @@ async def test_reading_ends_with_what_is_read(autojump_clock: MockClock, scene: 
         scene.replica.apply(SetServiceState(id=scene.service, state="removed"))
         with pytest.raises(trio.EndOfChannel):
             await reader.next()
+
+
+async def test_container_that_is_newer_than_the_reading_is_read_from_its_first_line(
+    autojump_clock: MockClock, scene: LogScene
+) -> None:
+    scene.say(await scene.add(1), "old")
+    async with reading(scene, lines=0) as reader:
+        await trio.sleep(0.5)
+        scene.say(await scene.add(1), "new")
+        assert (await reader.event())[0] == "began"
+        assert await reader.lines(1) == ["new"]
+
+
+async def test_named_container_is_read_over_its_starts_until_it_has_stopped_for_good(
+    autojump_clock: MockClock, scene: LogScene
+) -> None:
+    one, two = await scene.add(1), await scene.add(2)
+    scene.say(two, "not named")
+    project = scene.replica.state.containers[one].environment_id
+    async with reading(scene, kind="project", id=project, containers=frozenset({one})) as reader:
+        scene.exit(one, 3)
+        assert await reader.event() == ("ended", f"1i{one}", "exit code 3")
+        await scene.start(one)
+        assert (await reader.event())[0] == "began"
+        scene.say(one, "a")
+        assert await reader.lines(1) == ["a"]
+        scene.replica.apply(SetContainerDesired(id=one, desired="stopped", why="test"))
+        scene.exit(one, 0)
+        assert await reader.event() == ("ended", f"1i{one}", "exit code 0")
+        with pytest.raises(trio.EndOfChannel):
+            await reader.next()
+
+
+@pytest.mark.parametrize("follow", [False, True])
+async def test_project_has_no_logs_of_another(autojump_clock: MockClock, scene: LogScene, follow: bool) -> None:
+    one = await scene.add(1)
+    scene.say(one, "a")
+    named = {"kind": "project", "containers": frozenset({one}), "services": frozenset({scene.service})}
+    project = scene.replica.state.containers[one].environment_id
+    assert texts(await read_all(scene, id=project, **named)) == ["a"]
+    assert await read_all(scene, id=project + 1, follow=follow, **named) == []

@@ -238,7 +238,7 @@ LOSSES = {
 
 
 @pytest.mark.parametrize("loss", LOSSES)
-@pytest.mark.parametrize("door", ["logs", "stack's logs", "execute", "stats", "project's stats"])
+@pytest.mark.parametrize("door", ["logs", "stack's logs", "project's logs", "execute", "stats", "project's stats"])
 async def test_open_websocket_ends_with_the_rights_of_who_opened_it(scene: Scene, door: str, loss: str) -> None:
     await scene.client.make("/v1/localauthconfig", ENABLE)
     root = await logged_in(scene.replica, "root", "secret of root")
@@ -248,6 +248,7 @@ async def test_open_websocket_ends_with_the_rights_of_who_opened_it(scene: Scene
     access = await {
         "logs": lambda: alice.post(f"{container}/?action=logs"),
         "stack's logs": lambda: alice.post(f"{inside}/environments/1e1/?action=logs"),
+        "project's logs": lambda: alice.post(f"{inside}/?action=logs", {"instanceIds": [f"1i{scene.number}"]}),
         "execute": lambda: alice.post(f"{container}/?action=execute", cat),
         "stats": lambda: alice.get(f"{container}/stats"),
         "project's stats": lambda: alice.get(f"{inside}/stats"),
