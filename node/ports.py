@@ -134,9 +134,13 @@ EngineErrorCode = Literal[
     "not-found",
     "invalid",
     "spoiled",
+    "no-program",
     "failed",
 ]
-"""`spoiled`: the engine keeps remains of an earlier run, and can't start this container again."""
+"""`spoiled`: the engine keeps remains of an earlier run, and can't start this container again.
+`no-program`: the image does not have the container's command, or that cannot be run."""
+NO_PROGRAM = 127
+"""The exit code that a host reports after `no-program`, as a shell would."""
 
 
 class EngineError(Exception):

@@ -4,7 +4,6 @@ A container of a service starts again after it has ended, so a crash loop looks 
 time.  The state and the number of starts tell them apart.
 """
 
-import re
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -25,24 +24,25 @@ START_TIMEOUT = 30.0
 MAX_RESTARTS = 3
 LAST_LINES = 10
 READ_TIMEOUT = 5.0
-_CODE = re.compile(r"exited(?: with code (\d+))?", re.IGNORECASE)
-_NO_PROGRAM = 'exec: "'
-"""How Docker's reason begins if the image has no such program, or it cannot be run: no later attempt helps."""
 
 
 def is_ended(row: Json) -> bool:
     """Whether a container that should run has ended by itself, and not as a job that is done, or never can run."""
     if cannot_run(row):
         return True
-    found = _CODE.match(str(row.get("transitioningMessage") or ""))
-    if found is None or row.get("state") not in ("starting", "restarting", "stopped"):
+    if row.get("exitCause") is None or row.get("state") not in ("starting", "restarting", "stopped"):
         return False
-    return row.get("state") != "stopped" or found[1] != "0"
+    return row.get("state") != "stopped" or not is_completed(row)
+
+
+def is_completed(row: Json) -> bool:
+    """Whether a container has ended by itself and without an error, as a job does."""
+    return row.get("exitCause") == "exited" and row.get("exitCode") == 0
 
 
 def cannot_run(row: Json) -> bool:
-    """Whether the image of a container has no program to run."""
-    return row.get("state") == "error" and str(row.get("transitioningMessage")).startswith(_NO_PROGRAM)
+    """Whether the image of a container has no program to run: no later attempt helps."""
+    return row.get("exitCause") == "no-program"
 
 
 @dataclass(slots=True)
@@ -106,9 +106,10 @@ def tell_end(row: Json) -> str:
     """Return how a container has ended, such as `web_nginx_1 exited with code 3, after 4 starts`."""
     if cannot_run(row):
         return clean(f"{row.get('name')}: {row['transitioningMessage']}")
-    how = str(row["transitioningMessage"]).partition("; ")[0] if is_ended(row) else "has ended by itself"
+    how = f"exited with code {row['exitCode']}" if is_ended(row) else "has ended by itself"
+    how += ": out of memory" if row.get("exitCause") == "out-of-memory" else ""
     starts = int(row.get("startCount") or 0)
-    return f"{clean(str(row.get('name')))} {clean(how)}" + (f", after {starts} starts" if starts > 1 else "")
+    return f"{clean(str(row.get('name')))} {how}" + (f", after {starts} starts" if starts > 1 else "")
 
 
 def last_lines(session: ApiSession, row: Json, count: int = LAST_LINES) -> tuple[str, ...]:

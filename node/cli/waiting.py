@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 import click
 
-from node.cli.crashes import CrashWatch, cannot_run, is_ended, last_lines, tell_end
+from node.cli.crashes import CrashWatch, cannot_run, is_completed, is_ended, last_lines, tell_end
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, LEAVING, is_sidekick
 from node.cli.output import clean, fold
@@ -324,7 +324,7 @@ def _raise_crashes(
 
 def _hint_for_jobs(goal: Goal, row: Json) -> str:
     """Say how to run what ends by itself, such as a migration."""
-    is_job = goal.noun == "service" and str(row.get("transitioningMessage")).endswith("code 0")
+    is_job = goal.noun == "service" and is_completed(row)
     return "; a job that may end needs `--label io.rancher.container.start_once=true`" if is_job else ""
 
 

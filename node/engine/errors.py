@@ -115,6 +115,8 @@ def code_of_words(text: str) -> EngineErrorCode | None:
 def _code_of(error: docker.errors.APIError) -> EngineErrorCode:
     if (code := code_of_words(_explain(error))) is not None:
         return code
+    if _explain(error).startswith('exec: "'):
+        return "no-program"
     match error.status_code:
         case 404:
             return "not-found"

@@ -29,7 +29,7 @@ from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
 from node.api.derived.container_states import container_message, container_state
-from node.api.derived.exits import exit_reason
+from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateContainer, RestartContainer, SetContainerDesired, UpdateContainer
@@ -44,12 +44,13 @@ from node.state.tables.health import container_health
 def _values(call: Call, row: Container) -> Values:
     host = None if row.host_id is None else call.state.hosts.get(row.host_id)
     state = container_state(row if host is None else as_its_host_runs_it(host, row))
+    of_host = _engine_message(call, row)
     values = common_values(
         row,
         kind="container",
         owner=row.environment_id,
         state=state,
-        message=_engine_message(call, row) or container_message(row, state),
+        message=of_host or container_message(row, state),
         failed=state == "error",
     )
     return {
@@ -58,6 +59,7 @@ def _values(call: Call, row: Container) -> Values:
         "createIndex": row.create_index or None,
         "environmentId": format_id("environment", row.stack_id),
         "deploymentUnitUuid": row.deployment_unit or None,
+        "exitCause": None if of_host else exit_cause(row),
         "exitCode": row.seen.exit_code,
         "exitReason": exit_reason(row),
         "externalId": row.seen.external_id,
@@ -221,6 +223,7 @@ CONTAINER = Definition(
         **CONFIG_FIELDS,
         "createIndex": define("int", "N", max_length=255),
         "deploymentUnitUuid": define("string", "N", max_length=128),
+        "exitCause": define("enum", "N", options=EXIT_CAUSES, description="null if it runs or was stopped"),
         "exitCode": define("int", "N", description="of its last process, unless it runs again"),
         "exitReason": define("string", "N", description="why it does not run, such as `exit code 3`"),
         "finishedAt": define("date", "N", description="when it last ended"),

@@ -1,8 +1,21 @@
-"""Why a container does not run, in a few words, from what its host has reported."""
+"""Why a container does not run, in a few words and as a code, from what its host has reported."""
 
 import signal
 
 from node.model import Container
+from node.ports import NO_PROGRAM
+
+EXIT_CAUSES = ("exited", "out-of-memory", "no-program")
+
+
+def exit_cause(row: Container) -> str | None:
+    """Return one of EXIT_CAUSES if a container that should run does not, and its own process is the cause."""
+    seen = row.seen
+    if row.desired != "running":
+        return None
+    if seen.has_only_exited and seen.exit_code is not None:
+        return "out-of-memory" if seen.out_of_memory else "exited"
+    return "no-program" if seen.status == "error" and seen.exit_code == NO_PROGRAM else None
 
 
 def exit_reason(row: Container) -> str | None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.crashes import CrashWatch, last_lines, tell_end
+from node.cli.crashes import CrashWatch, is_completed, last_lines, tell_end
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.output import clean, message_of
 from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, progress_of
@@ -153,7 +153,7 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
             is_error = row["state"] == "error"
             what = f"service {job.name} {'cannot start' if is_error else 'does not keep running'}"
             why = clean(f"{row['name']}: {message_of(row)}") if is_error else tell_end(row)
-            hint = '; a job that may end needs `restart: "no"`' if message_of(row).endswith("code 0") else ""
+            hint = '; a job that may end needs `restart: "no"`' if is_completed(row) else ""
             raise CliError(what, why, _advice(stack, job, jobs) + hint, log=last_lines(stack.session, row))
 
 

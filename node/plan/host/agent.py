@@ -35,7 +35,7 @@ from node.plan.host.names import is_preferred, resolv_conf_of
 from node.plan.host.secret_files import HostSecrets
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
 from node.plan.leader.builder import Failure, Steps, finish
-from node.ports import ContainerSpec, EngineContainer
+from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.tables.health import starts_again
 
@@ -493,7 +493,8 @@ def _with_backoff(
     seen: ContainerStatus, row: Container, there: EngineContainer | None, attempt: Attempt
 ) -> ContainerStatus:
     """Say how long a container that keeps ending has to wait."""
-    if there is None or seen.message != _ending(there) or not starts_again(row, seen.exit_code, seen.starts):
+    has_exited = seen.has_only_exited and row.desired == "running"
+    if there is None or not has_exited or not starts_again(row, seen.exit_code, seen.starts):
         return seen
     wait = backoff_ms(_quick_exits(there, attempt))
     if wait < TOLD_BACKOFF_MS or row.restarts_wanted >= seen.starts:
@@ -535,10 +536,11 @@ def observe(
         check = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
         message = f"unhealthy: {there.health_output or f'{check} fails'}"
     has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
+    exit_code = there.exit_code if there.status == "exited" else None
     return ContainerStatus(
         status="error" if has_failed else there.status,
         external_id=there.external_id,
-        exit_code=there.exit_code if there.status == "exited" else None,
+        exit_code=NO_PROGRAM if has_failed and attempt.error_code == "no-program" else exit_code,
         message=message or warning,
         started=there.started,
         starts=count_starts(row, there),

@@ -97,6 +97,7 @@ class Attempt:
     failures: int = 0
     retry_at: int = 0
     error: str | None = None
+    error_code: EngineErrorCode | None = None
     missing_image: str | None = None
     """An image that the engine said it does not have."""
 
@@ -228,6 +229,7 @@ def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, m
         failures=failures,
         retry_at=now + backoff_ms(failures),
         error=message[:MAX_MESSAGE],
+        error_code=code,
         login=action.login if isinstance(action, Pull) else None,
         is_spoiled=code == "spoiled" or (isinstance(action, Start) and code == "address-taken"),
         taken_address=action.spec.address if isinstance(action, Create) and code == "address-taken" else None,

@@ -86,7 +86,10 @@ DIFFERENCES = (
     (r"containerLogs field extra timestamps", "whether lines in JSON have their time"),
     (r"containerLogs field extra (instanceIds|serviceIds)", "whose logs a project's stream has"),
     (r"(environment|project|service) actions extra logs", "the logs of all containers in one stream"),
-    (r"container field extra (exitCode|exitReason|finishedAt|startedAt)", "how a container has ended, and when"),
+    (
+        r"container field extra (exitCause|exitCode|exitReason|finishedAt|startedAt)",
+        "how a container has ended, and when",
+    ),
     (r"containerLogs field lines\.max", "a bound to what one question costs"),
     (r"containerLogs field lines\.description", "what happens without it"),
     (r"identity field extra user", "clients read it: every identity here is a person"),

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, is_ended
+from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, is_ended, tell_end
 from node.cli.errors import CliError, NotConverged
 from node.cli.session import ApiSession
 from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, count_running, look, progress_of, wait_for
@@ -34,6 +34,11 @@ class Node:
         self.now += seconds
 
 
+def exited(code: int) -> dict[str, Any]:
+    """Return the fields of a container that has ended by itself."""
+    return {"exitCause": "exited", "exitCode": code}
+
+
 @dataclass
 class Crashing(Node):
     """Answers for a service with one container that ends a moment after each start, `crashes` times."""
@@ -47,10 +52,9 @@ class Crashing(Node):
     def get(self, path: str, **params: str) -> dict[str, Any]:
         before = int(self.now / (self.runs_for + self.back_off))
         runs = before >= self.crashes or self.now % (self.runs_for + self.back_off) < self.runs_for
-        message = None if runs else f"exited with code {self.code}"
         state = "running" if runs else self.ends
         box = {"id": "1i1", "name": "shop_web_1", "state": state, "startCount": min(before, self.crashes) + 1}
-        box |= {"transitioningMessage": message, "transitioning": "no"}
+        box |= {"transitioning": "no", **({} if runs else exited(self.code))}
         return box if path.startswith("container") else {**box, "state": "active", "scale": 1, "instances": [box]}
 
 
@@ -67,7 +71,7 @@ class Restarting(Node):
         for number in range(self.count):
             has_ended = number == turn and passed < 1.0
             starts = 2 if number < turn or (number == turn and not has_ended) else 1
-            ended = {"state": "starting", "transitioningMessage": "exited with code 0"}
+            ended = {"state": "starting", **exited(0)}
             rows.append({"id": f"1i{number}", "startCount": starts, **(ended if has_ended else {"state": "running"})})
         is_done = turn >= self.count
         state = {"state": "active" if is_done else "restarting", "transitioning": "no" if is_done else "yes"}
@@ -155,6 +159,7 @@ def test_wait_fails_soon_for_a_program_that_the_image_does_not_have() -> None:
         def get(self, path: str, **params: str) -> dict[str, Any]:
             message = 'exec: "ngnix": executable file not found in $PATH'
             box = {"id": "1i1", "name": "shop_web_1", "state": "error", "transitioningMessage": message}
+            box |= {"exitCause": "no-program"}
             return {"state": "activating", "transitioning": "yes", "scale": 1, "instances": [box]}
 
     node = Missing(0)
@@ -197,19 +202,24 @@ def test_failure_names_the_way_back_that_loses_nothing(
 
 
 @pytest.mark.parametrize(
-    ("state", "message", "ended"),
+    ("state", "code", "ended"),
     [
-        ("starting", "exited with code 0", True),
-        ("stopped", "exited with code 0", False),
-        ("stopped", "Exited with code 137", True),
+        ("starting", 0, True),
+        ("stopped", 0, False),
+        ("stopped", 137, True),
         ("stopped", None, False),
         ("running", None, False),
         ("starting", None, False),
-        ("removed", "exited with code 1", False),
+        ("removed", 1, False),
     ],
 )
-def test_end_of_a_job_or_by_request_is_no_crash(state: str, message: str | None, ended: bool) -> None:
-    assert is_ended({"state": state, "transitioningMessage": message}) == ended
+def test_end_of_a_job_or_by_request_is_no_crash(state: str, code: int | None, ended: bool) -> None:
+    assert is_ended({"state": state, **({} if code is None else exited(code))}) == ended
+
+
+def test_end_for_lack_of_memory_is_named() -> None:
+    row = {"name": "box", "state": "starting", "startCount": 2, "exitCause": "out-of-memory", "exitCode": 137}
+    assert tell_end(row) == "box exited with code 137: out of memory, after 2 starts"
 
 
 def test_wait_counts_containers_once_a_second_and_at_the_end(capsys: pytest.CaptureFixture[str]) -> None:
@@ -262,7 +272,7 @@ def test_scale_counts_containers_without_their_sidekicks() -> None:
 
 @pytest.mark.parametrize(("starts", "has_crashed"), [(1, False), (2, True)])
 def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, has_crashed: bool) -> None:
-    watch, row = CrashWatch(), {"id": "1i1", "state": "starting", "transitioningMessage": "Exited with code 143"}
+    watch, row = CrashWatch(), {"id": "1i1", "state": "starting", **exited(143)}
     watch.note([{**row, "startCount": 1}], 0)
     watch.note([{**row, "startCount": starts}], 2 * CRASH_TIMEOUT)
     assert watch.has_crashed(2 * CRASH_TIMEOUT) == has_crashed
@@ -271,7 +281,7 @@ def test_stopped_container_that_is_slow_to_start_has_not_crashed(starts: int, ha
 @pytest.mark.parametrize("code", [0, 137, 143])
 def test_container_whose_restart_is_slow_has_not_crashed_until_it_takes_far_too_long(code: int) -> None:
     watch = CrashWatch()
-    ended = {"id": "1i1", "startCount": 2, "state": "starting", "transitioningMessage": f"Exited with code {code}"}
+    ended = {"id": "1i1", "startCount": 2, "state": "starting", **exited(code)}
     watch.note([{"id": "1i1", "startCount": 2, "state": "running"}], 0)
     watch.note([ended], 1)
     assert not watch.has_crashed(1 + 2 * CRASH_TIMEOUT)

@@ -61,6 +61,7 @@ def test_refusal_has_its_code(error: Exception, code: str) -> None:
 def test_reason_of_a_failed_start_is_told_without_the_layers_that_passed_it_on(wrappers: str) -> None:
     reason = 'exec: "ngnix": executable file not found in $PATH'
     assert str(engine_error(api_error(400, f"{wrappers}{reason}: unknown"))) == reason
+    assert engine_error(api_error(400, f"{wrappers}{reason}: unknown")).code == "no-program"
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.api.derived.exits import exit_reason
+from node.api.derived.exits import exit_cause, exit_reason
 from node.model import ContainerStatus
 from tests.node.api.derived.test_container_states import PLACED
 
@@ -27,3 +27,21 @@ from tests.node.api.derived.test_container_states import PLACED
 )
 def test_container_that_does_not_run_says_why(seen: dict[str, Any], expected: str | None) -> None:
     assert exit_reason(msgspec.structs.replace(PLACED, seen=ContainerStatus(**seen))) == expected
+
+
+@pytest.mark.parametrize(
+    ("seen", "expected"),
+    [
+        ({"status": "running"}, None),
+        ({"status": "exited", "exit_code": 0}, "exited"),
+        ({"status": "exited", "exit_code": 127}, "exited"),
+        ({"status": "exited", "exit_code": 137, "out_of_memory": True}, "out-of-memory"),
+        ({"status": "exited", "exit_code": 0, "step_failed": True}, None),
+        ({"status": "error", "exit_code": 127}, "no-program"),
+        ({"status": "error"}, None),
+    ],
+)
+def test_cause_is_given_only_for_what_should_run(seen: dict[str, Any], expected: str | None) -> None:
+    row = msgspec.structs.replace(PLACED, seen=ContainerStatus(**seen))
+    assert exit_cause(row) == expected
+    assert exit_cause(msgspec.structs.replace(row, desired="stopped")) is None

@@ -127,6 +127,15 @@ def test_start_that_docker_refuses_is_told_from_an_exit(level: int, step_failed:
     assert (refused.seen.status, refused.seen.step_failed) == ("exited", step_failed)
 
 
+@pytest.mark.parametrize(("code", "exit_code"), [("no-program", 127), ("invalid", None)])
+def test_command_that_cannot_be_run_is_reported_with_its_exit_code(code: Any, exit_code: int | None) -> None:
+    state, row = one()
+    there = make(row, "created")
+    memory = note_failed(FRESH, planned_steps(state, there).actions[0], code, "any words", NOW)
+    [refused] = planned_steps(state, there, memory=memory).observations
+    assert (refused.seen.status, refused.seen.exit_code) == ("error", exit_code)
+
+
 def test_label_leaves_out_the_healthcheck_of_the_image() -> None:
     for labels, ignores in (({}, False), ({HEALTHCHECK_LABEL: "none"}, True)):
         [create] = planned_steps(one(launch=launch(labels=labels))[0]).actions
