@@ -220,7 +220,9 @@ def _note_seen(notes: Notes, of: int, old: Container, new: Container) -> None:
         notes.end(of, "stopped", about=new)
     elif is_new and now.status == "exited" and new.desired == "running" and not _must_wait(notes, new):
         lasts = new.launch.labels.get(START_ONCE) != "true" and new.service_id is not None
-        how = (now.message or "").partition("; ")[0]  # Without the wait for its next start, which grows.
+        how = (now.message or "") if now.step_failed else "out of memory" if now.out_of_memory else ""
+        if notes.txn.feature_level < 4:
+            how = (now.message or "").partition("; ")[0]
         notes.add(of, "exit", about=new, detail=f"code {now.exit_code}", why=how, lasts=lasts)
     elif is_new and now.status == "error":
         notes.add(of, "error", about=new, why=now.message or "", lasts=True)

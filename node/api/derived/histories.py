@@ -84,9 +84,10 @@ def describe(told: Told, state: State) -> str:
     if event.hosts:
         text += f" on {', '.join(_host_name(state, each) for each in event.hosts)}"
     detail = next((said for trouble, (said, _) in WORDS.items() if trouble == event.detail), event.detail)
+    why = event.why
     if event.what == "exit":
-        text, detail = f"{text} with {detail}", ""
-    why = "" if event.why and text.endswith(event.why) else event.why
+        # In events that were stored at feature level 3, the reason begins with the same words.
+        text, detail, why = f"{text} with {detail}", "", why.removeprefix(f"exited with {detail}").removeprefix(": ")
     return ": ".join(filter(None, (text, detail, why)))
 
 

@@ -3,8 +3,10 @@
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given, settings, strategies as st
 
+from node.api.derived.histories import Told, describe
 from node.commands import (
     AddContainer,
     AnyCommand,
@@ -109,11 +111,23 @@ def test_deadline_of_a_drain_stops_containers_until_their_host_is_activated() ->
     assert (stopped.outcome, stopped.ended) == ("running", 9000)
 
 
+@pytest.mark.parametrize(("level", "why"), [(3, "exited with code 137: out of memory"), (4, "out of memory")])
+def test_exit_code_stands_once_in_its_line(level: int, why: str) -> None:
+    state = msgspec.structs.replace(running(), feature_level=level)
+    message = "exited with code 137: out of memory; it keeps ending, so it waits 16 s"
+    state = reported(state, 1, "exited", starts=1, exit_code=137, out_of_memory=True, message=message)
+    last = events(state)[-1]
+    assert (last.detail, last.why) == ("code 137", why)
+    line = describe(Told(state.histories[history_id("service", 1)], last), state)
+    assert line.endswith("_1 exited with code 137: out of memory")
+
+
 def test_crash_loop_is_one_event_and_leaves_what_people_did() -> None:
     state = done(running(), UpdateService(id=1, scale=1, description="x", who="bob"), at=2000)
     before = told(state)
+    failed: dict[str, Any] = {"exit_code": 3, "step_failed": True}
     for number in range(1, 215):
-        state = reported(state, 1, "exited", at=2000 + number * 10_000, starts=number, exit_code=3, message=f"{number}")
+        state = reported(state, 1, "exited", at=2000 + number * 10_000, starts=number, **failed, message=f"{number}")
         state = reported(state, 1, "running", at=2001 + number * 10_000, starts=number + 1)
     last = events(state)[-1]
     assert told(state) == [*before, "exit code 3"]
