@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from functools import cache, partial
 from typing import Any
 
-from node.cli.errors import CliError
+from node.cli.errors import CliError, NoNode
 from node.cli.output import render_moment
 from node.cli.reach import Target
 from node.cli.trust import explain, read_authority, trusting
@@ -297,7 +297,7 @@ def _no_daemon(causes: list[BaseException], error: Exception, path: str) -> CliE
         return CliError("only root may use this host's socket", path, "use sudo, or --url with a key")
     if any(isinstance(cause, FileNotFoundError | ConnectionRefusedError) for cause in causes):
         why = f"nothing listens on {path}"
-        return CliError("no node runs on this host", why, "start it with `node start`, or use --url with another node")
+        return NoNode("no node runs on this host", why, "start it with `node start`, or use --url with another node")
     return CliError("this host's node does not answer", str(error) or type(error).__name__, "see its log")
 
 

@@ -17,6 +17,8 @@ FAILED = 1
 USAGE = 2
 NOT_CONVERGED = 3
 INTERRUPTED = 130
+WHERE_TO_LOOK = "see `node host ls` and `node container ls`"
+"""What to try after the stream of a container was cut off."""
 
 
 def program() -> str:
@@ -37,11 +39,6 @@ def say(text: str, file: IO[Any] | None = None) -> None:
     lines = fold(text, shutil.get_terminal_size().columns) if place.isatty() else [text]
     for line in lines:
         click.echo(line, file=place)
-
-
-def where_to_look(why: str) -> str:
-    """Return what to try after a stream was cut off: the API names the host if the fault is there."""
-    return f"see `node {'host' if why.startswith('host ') else 'container'} ls`"
 
 
 class CliError(click.ClickException):
@@ -69,6 +66,10 @@ class CliError(click.ClickException):
         """Print to standard error."""
         for line in self.lines():
             say(line, file)
+
+
+class NoNode(CliError):
+    """Nothing listens on this host's socket."""
 
 
 class NotConverged(CliError):

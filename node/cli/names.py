@@ -57,6 +57,9 @@ def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list
 class NoSuch(CliError):
     """Nothing has that name."""
 
+    has_suggestion = False
+    """Whether `try_` offers similar names."""
+
 
 class Ambiguous(CliError):
     """Several rows have that name, or names that begin like that."""
@@ -98,7 +101,9 @@ def _not_found(candidates: Sequence[NamedRow], text: str, noun: str, where: str)
         hint = f"see `node {noun} ls`" if noun != "environment" else "see `node env ls`"
     known = ", ".join(each.names[0] for each in candidates[:MAX_LISTED])
     why = f"there are: {known}{', …' if len(candidates) > MAX_LISTED else ''}" if known else f"there is no {noun} yet"
-    return NoSuch(f"no {noun} {text[:100]!r}{where}", why, hint)
+    error = NoSuch(f"no {noun} {text[:100]!r}{where}", why, hint)
+    error.has_suggestion = bool(near)
+    return error
 
 
 def is_sidekick(container: Json) -> bool:

@@ -18,7 +18,7 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.ending import clean_ending
-from node.cli.errors import CliError, Interrupted, typed, where_to_look
+from node.cli.errors import WHERE_TO_LOOK, CliError, Interrupted, typed
 from node.cli.finding import check_offers, find_running
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.options import reach_options
@@ -62,7 +62,7 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
             return _Talk(socket, sys.stdin.fileno() if interactive else None, resizes).run()
     except SocketEnded as ended:
         what = f"lost the connection to the command in {name}"
-        raise CliError(what, str(ended), where_to_look(str(ended))) from None
+        raise CliError(what, str(ended), WHERE_TO_LOOK) from None
     except KeyboardInterrupt:
         raise Interrupted(f"closed the connection to the command in {name}") from None
     finally:

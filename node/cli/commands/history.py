@@ -107,7 +107,7 @@ def _find(session: ApiSession, text: str) -> str:
             each = pick(session.candidates(noun), text, noun)
             found[each.id] = each
         except NoSuch as missing:
-            if missing.try_ and missing.try_.startswith("did you mean"):
+            if missing.try_ and missing.has_suggestion:
                 hints.append(missing.try_)
     if len(found) == 1:
         return next(iter(found))

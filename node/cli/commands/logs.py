@@ -15,7 +15,7 @@ from typing import Any
 import click
 
 from node.cli.completing import complete_names
-from node.cli.errors import FAILED, CliError, Interrupted, where_to_look
+from node.cli.errors import FAILED, WHERE_TO_LOOK, CliError, Interrupted
 from node.cli.finding import Selection, all_containers, find_named
 from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
@@ -164,7 +164,7 @@ def _print(session: ApiSession, frames: Iterator[Json], prefixes: _Prefixes, tim
             if follow or error:  # The first is the error that the command ends with.
                 session.note(f"{what}: {frame['detail']}")
             else:
-                error = CliError(what, frame["detail"], where_to_look(frame["detail"]) if name else "name fewer")
+                error = CliError(what, frame["detail"], WHERE_TO_LOOK if name else "name fewer")
         last[name] = event
     if error:
         raise error

@@ -118,7 +118,7 @@ def _stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
         return session.find("stack", name).id
     except NoSuch as error:
         others = [str(error.try_), "add --create-stack to create it"]
-        error.try_ = "; or ".join(others if str(error.try_).startswith("did you mean") else reversed(others))
+        error.try_ = "; or ".join(others if error.has_suggestion else reversed(others))
         raise
 
 

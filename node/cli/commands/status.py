@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from node.cli.errors import CliError
+from node.cli.errors import CliError, NoNode
 from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, clean, paint, pluck, render_table
@@ -25,10 +25,8 @@ def command(session: ApiSession, data_dir: Path) -> None:
     try:
         session.client.tells_stale = False  # Said below.
         cluster = session.client.get(CLUSTER)
-    except CliError as error:
-        if session.target.socket is not None and error.message == "no node runs on this host":
-            raise _not_running(data_dir, session.target.socket) from None
-        raise
+    except NoNode:
+        raise _not_running(data_dir, str(session.target.socket)) from None
     own = own_member(cluster)
     host = session.client.get(f"/v1/hosts/{own['hostId']}") if own.get("hostId") else {}
     environment = session.client.get(f"/v1/projects/{host['accountId']}") if host.get("accountId") else {}

@@ -146,7 +146,7 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
         if job.seen.error is not None and not job.is_done:
             raise CliError(f"service {job.name} failed", clean(job.seen.error), _advice(stack, job, jobs))
     troubled = [job for job in begun if job.watch.ended_at or job.errors_since]
-    if any(not job.is_done and job not in troubled and "waits for" not in job.seen.reason for job in begun):
+    if any(not job.is_done and job not in troubled and not _waits_for_others(stack, job) for job in begun):
         return
     for job in troubled:
         if (row := _culprit(job, now)) is not None:
@@ -155,6 +155,12 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
             why = clean(f"{row['name']}: {message_of(row)}") if is_error else tell_end(row)
             hint = '; a job that may end needs `restart: "no"`' if is_completed(row) else ""
             raise CliError(what, why, _advice(stack, job, jobs) + hint, log=last_lines(stack.session, row))
+
+
+def _waits_for_others(stack: RemoteStack, job: Job) -> bool:
+    """Whether a service depends on others, and has not started a container so far."""
+    row = stack.find(job.name) or {}
+    return bool(row.get("dependsOn")) and all(each["state"] == "stopped" for each in row.get("instances") or ())
 
 
 def _advice(stack: RemoteStack, job: Job, jobs: Sequence[Job]) -> str:
