@@ -278,7 +278,8 @@ class Link:
         backoff = FIRST_BACKOFF
         with peer.scope:
             while True:
-                since = inf
+                # News of the peer from here on ends the back-off, also the news that ends this connection.
+                since, peer.kick = inf, trio.Event()
                 try:
                     peer.where = self._hooks.resolve(peer.node)
                     if (channel := await self._connect(peer.node)) is not None:
@@ -291,7 +292,6 @@ class Link:
                 if trio.current_time() >= since + LAST_BACKOFF:  # A peer that refuses this node hangs up at once.
                     backoff = FIRST_BACKOFF
                 _drain(peer)
-                peer.kick = trio.Event()
                 with trio.move_on_after(backoff):
                     await peer.kick.wait()
                 backoff = min(backoff * 2, LAST_BACKOFF)

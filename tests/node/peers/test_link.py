@@ -338,6 +338,24 @@ async def test_link_reconnects_to_a_peer_that_comes_back(tmp_path: Path) -> None
         nursery.cancel_scope.cancel()
 
 
+async def test_link_follows_a_peer_to_its_new_address_without_a_back_off(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Two machines that claim to be one host take turns in gossip.  With a back-off the leader may always reach the
+    same one, and the other never learns that it has to give way."""
+    monkeypatch.setattr("node.peers.link.FIRST_BACKOFF", 3600.0)
+    async with pair(tmp_path) as (a, b), trio.open_nursery() as nursery:
+        await a.link.request(B, Kind.SUBMIT, b"", timeout=PATIENCE)
+        moved = Node(B, credentials_of(B, tmp_path), {A: a})
+        await start(moved, nursery)
+        b.port = moved.port
+        a.link.hint_changed(B)
+        await until(lambda: B in a.lost and a.link.is_connected(B))
+        a.link.send(B, b"hello")
+        await until(lambda: moved.messages == [(A, b"hello")])
+        nursery.cancel_scope.cancel()
+
+
 async def test_defect_in_a_handler_costs_one_request(tmp_path: Path) -> None:
     async with pair(tmp_path) as (a, _):
         with pytest.raises(RequestFailedError, match="see this node's log"):
