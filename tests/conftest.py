@@ -3,12 +3,16 @@
 import gc
 import os
 import signal
+from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
+from hypothesis import settings
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
 from scripts.lightlib.cluster import allow_forks
+from tests.tiers import may_have, repeatable, tier_of
 
 # A runner that was started in the background ignores SIGINT, and so would every program that a test starts.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -16,9 +20,10 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(50_000)
 if not os.environ.get("CORRAL_COLD"):
     allow_forks()
+IS_FUZZING = "CORRAL_FUZZ" in os.environ
+if not IS_FUZZING:
+    settings.load_profile("ci")  # The same examples in each run, and no deadlines.
 
-WAITING = ("e2e", "light", "live", "ui", "dns/test_server.py")
-"""Folders and files of the tests that start daemons and engines, and mostly wait for them."""
 SECOND_LAB = (
     "test_first_day.py",
     "test_leave.py",
@@ -31,49 +36,40 @@ SECOND_LAB = (
     "test_upgrades.py",
 )
 """End-to-end tests that take about half of the time: they have a lab of their own if two processes share the work."""
-LONGEST = (
-    "node/api/test_steps.py",
-    "sim/test_simulate.py",
-    "sim/test_read_only.py",
-    "e2e/test_chaos.py",
-    "light/test_failpoints.py",
-    "light/test_releases.py",
-    "light/test_chaos.py",
-    "light/test_disk.py",
-)
-"""Files that take minutes."""
+FIRST = ("e2e", "live", "ui", "sim", "light")
+"""Folders with long files, or with files that share a process: begun last, they would keep a processor idle."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Let scripts/test run the tests that wait apart from those that compute."""
-    parser.addoption("--kind", choices=("waiting", "computing"), help="only tests that start daemons, or only others")
-
-
-def _is_left_out(path: Path, config: pytest.Config) -> bool:
-    """Tell whether a file or folder is of the kind that was not asked for; each file is of exactly one."""
-    inside = path.relative_to(Path(__file__).parent)
-    if any(inside in Path(each).parents for each in WAITING):
-        return False  # It has both kinds.
-    is_waiting = any(inside.is_relative_to(each) for each in WAITING)
-    return bool(config.getoption("--kind") == ("computing" if is_waiting else "waiting"))
+    """Let scripts/test run each tier by itself."""
+    parser.addoption("--tier", type=int, choices=(1, 2, 3, 4), help="only the tests of this tier")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not even import tests of the other kind."""
-    return _is_left_out(collection_path, config) or None
+    """Do not even import the files of other tiers."""
+    tier = config.getoption("--tier")
+    return (tier and collection_path.match("test_*.py") and not may_have(collection_path, tier)) or None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out tests of the other kind whose file was named, and begin with the long ones."""
-    items[:] = [item for item in items if not _is_left_out(item.path, config)]
+    """Leave out the tests of other tiers, and begin with the long ones."""
+    for path, tier in {(item.path, tier_of(item)) for item in items}:
+        if not may_have(path, tier):
+            raise pytest.UsageError(f"{path}: write `pytest.mark.tier({tier})` in this file, or no tier runs the test")
+    items[:] = [item for item in items if config.getoption("--tier") in (None, tier_of(item))]
     items.sort(key=_turn_of)
 
 
 def _turn_of(item: pytest.Item) -> int:
-    """Return 0 for what shares a lab or a browser, 1 for long files, 2 for others: the last keep a processor idle."""
-    if any(item.path.match(each) for each in LONGEST):
-        return 1
-    return 0 if item.path.parent.name in ("e2e", "live", "ui") else 2
+    folder = item.path.parent.name
+    return FIRST.index(folder) if folder in FIRST else len(FIRST)
+
+
+@pytest.fixture(autouse=True)
+def _repeatable(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Tier 1 has no second try, so its results must depend on the code alone."""
+    with repeatable(request.node.nodeid) if tier_of(request.node) == 1 and not IS_FUZZING else nullcontext():
+        yield
 
 
 def pytest_collection_finish() -> None:

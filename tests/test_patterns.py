@@ -20,6 +20,8 @@ import pytest
 
 from tests.test_house import ROOT, SOURCES, name_of
 
+pytestmark = pytest.mark.tier(2)
+
 ops: Any = importlib.import_module("re._parser")
 LENGTHS = (24, 400, 6000)
 """Characters at which exponential, cubic and quadratic patterns take milliseconds."""

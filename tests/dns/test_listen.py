@@ -18,6 +18,8 @@ from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask
 from tests.fakes.loopback import free_port
 
+pytestmark = pytest.mark.tier(2)
+
 
 @asynccontextmanager
 async def listening(*, upstreams: tuple[str, ...] = ()) -> AsyncIterator[tuple[Responder, int]]:

@@ -1,11 +1,11 @@
 """The rules of dns.port, over its real socket and in this process."""
 
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from math import inf
 from pathlib import Path
 from random import Random
-from time import process_time
 
 import msgpack
 import pytest
@@ -19,6 +19,8 @@ from dns.responder import Responder
 from dns.upstream import Upstreams
 from dns.zone import Zone, ZoneChange, diff_zones, make_zone
 from tests.dns.questions import make_shop
+
+pytestmark = pytest.mark.tier(2)
 
 
 @asynccontextmanager
@@ -202,12 +204,13 @@ class Steps(trio.abc.Instrument):
     began = inf
 
     def before_task_step(self, task: object) -> None:
-        self.began = process_time()
+        self.began = time.process_time()
 
     def after_task_step(self, task: object) -> None:
-        self.longest = max(self.longest, process_time() - self.began)
+        self.longest = max(self.longest, time.process_time() - self.began)
 
 
+@pytest.mark.tier(4)
 async def test_no_step_is_long_while_a_large_zone_comes_and_replaces_another(tmp_path: Path) -> None:
     zones = [
         make_zone(serial, {f"n{number}.{serial}": (f"10.42.{number % 256}.1",) for number in range(40_000)})

@@ -12,6 +12,8 @@ from dns.upstream import Upstreams
 from tests.dns.outside import answer, outside_resolver
 from tests.dns.questions import STRANGER, WEB_1, addresses_in, ask, make_shop, read
 
+pytestmark = pytest.mark.tier(2)
+
 
 def make_responder(*servers: str) -> Responder:
     responder = Responder(Upstreams([], Random(1)), Random(1))

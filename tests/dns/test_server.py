@@ -20,6 +20,8 @@ from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask, read
 from tests.fakes.loopback import free_port
 
+pytestmark = pytest.mark.tier(2)
+
 MAX_RSS_KB = 30 * 1024
 
 

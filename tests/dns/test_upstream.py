@@ -12,6 +12,8 @@ from dns.wire import Query
 from tests.dns.outside import answer, outside_resolver, truncate
 from tests.dns.questions import addresses_in, ask, read
 
+pytestmark = pytest.mark.tier(2)
+
 
 def query_for(name: str) -> Query:
     query = wire.parse_query(ask(name))

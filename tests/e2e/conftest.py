@@ -45,10 +45,10 @@ def team(day: Day) -> Cluster:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Show the end of every daemon's log with a failure: the lab is gone afterwards."""
     report = yield
-    if report.failed and "e2e" in item.keywords:
+    if report.failed:
         for log in sorted(Lab(lab_name(LAB)).layout.folder.glob("h*/log/node.log")):
             tail = log.read_text(errors="replace").splitlines()[-LOG_LINES:]
             report.sections.append((f"{log.parts[-3]}: the end of its daemon's log", "\n".join(tail)))

@@ -9,7 +9,7 @@ import pytest
 
 from scripts.lablib.layout import REPO
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.tier(4)
 
 SECONDS = 45
 BOUND = 480

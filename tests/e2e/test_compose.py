@@ -7,8 +7,6 @@ import pytest
 
 from scripts.demolib.cluster import Cluster
 
-pytestmark = pytest.mark.e2e
-
 FILE = """
 x-box: &box {image: "busybox:latest", init: true}
 services:

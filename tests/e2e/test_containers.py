@@ -7,8 +7,7 @@ import pytest
 
 from scripts.demolib.cluster import Cluster, Json, eventually
 from tests.e2e.day import MEMCACHED, Day, deploy
-
-pytestmark = pytest.mark.e2e
+from tests.tiers import variants
 
 Run = Callable[..., str]
 
@@ -57,7 +56,7 @@ def remove(cluster: Cluster, stack: str) -> None:
 # Ours
 
 
-@pytest.mark.parametrize("how", [["rm", "-f"], ["kill"], ["stop", "-t", "1"]])
+@pytest.mark.parametrize("how", variants([["rm", "-f"]], [["kill"], ["stop", "-t", "1"]]))
 def test_container_ended_by_hand_comes_back_under_its_name_and_address(day: Day, how: list[str]) -> None:
     cluster, host = day.cluster, day.host_of[MEMCACHED]
     before = cluster.find(MEMCACHED)
@@ -122,6 +121,7 @@ def test_foreign_containers_do_not_show_in_the_cluster(day: Day, stranger: Run) 
     assert "not-ours" not in {row["name"] for row in day.cluster.rows("h1", "containers")}
 
 
+@pytest.mark.tier(4)
 def test_new_container_takes_another_address_than_that_of_a_stranger_on_its_network(day: Day, stranger: Run) -> None:
     cluster = day.cluster
     cluster.node("h1", "container", "create", "first", "corral-test/glibc", "--host", "h1")
@@ -163,6 +163,7 @@ def test_service_that_crashes_is_told_with_its_exit_code_and_its_log(cluster: Cl
     remove(cluster, "crash")
 
 
+@pytest.mark.tier(4)
 def test_service_whose_image_has_no_such_program_is_given_up_with_the_reason(cluster: Cluster) -> None:
     argv = ["node", "service", "create", "typo/web", "busybox", "--create-stack", "--", "ngnix"]
     made = cluster.lab.exec("h1", argv, check=False)
@@ -171,6 +172,7 @@ def test_service_whose_image_has_no_such_program_is_given_up_with_the_reason(clu
     remove(cluster, "typo")
 
 
+@pytest.mark.tier(4)
 def test_mount_that_docker_refuses_is_told_in_the_message_of_the_service(cluster: Cluster) -> None:
     argv = ["service", "create", "mounts/web", "busybox", "--create-stack", "--volume", "/etc/passwd:/etc"]
     identity = json.loads(cluster.node("h1", *argv, "--no-wait", "--json"))["id"]
@@ -178,6 +180,7 @@ def test_mount_that_docker_refuses_is_told_in_the_message_of_the_service(cluster
     remove(cluster, "mounts")
 
 
+@pytest.mark.tier(4)
 def test_image_that_is_tagged_by_hand_is_used_at_once(cluster: Cluster) -> None:
     image = "corral-test/by-hand:1"
     argv = ["service", "create", "later/web", image, "--create-stack", "--no-wait", "--json"]
@@ -204,6 +207,7 @@ def test_port_taken_on_every_host_is_told_and_used_once_free(day: Day, stranger:
     remove(cluster, "ports")
 
 
+@pytest.mark.tier(4)
 def test_port_that_every_host_has_given_away_is_refused_with_the_reason(cluster: Cluster) -> None:
     argv = ["service", "create", "again/web", "nginx:1.8-alpine", "--create-stack", "--port", "10086:80"]
     identity = json.loads(cluster.node("h1", *argv, "--no-wait", "--json"))["id"]
@@ -211,6 +215,7 @@ def test_port_that_every_host_has_given_away_is_refused_with_the_reason(cluster:
     remove(cluster, "again")
 
 
+@pytest.mark.tier(4)
 def test_name_that_somebody_else_s_container_has_stays_theirs(day: Day, stranger: Run) -> None:
     cluster = day.cluster
     for host in ("h1", "h2"):

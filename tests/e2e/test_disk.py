@@ -11,7 +11,7 @@ from scripts.demolib.writer import STACKS
 from tests.e2e.day import GLIBC, SPARE, Day
 from tests.e2e.traces import traces
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.tier(4)
 
 SMALL = "300m"
 MORE = 60

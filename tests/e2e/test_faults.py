@@ -12,8 +12,7 @@ from scripts.demolib.cluster import CLUSTER, Cluster, eventually
 from scripts.demolib.watch import watching
 from scripts.demolib.writer import STACKS, Writer
 from tests.e2e.day import GLIBC, MEMBERS, MUSL, NGINX_1, NGINX_2, Day, deploy
-
-pytestmark = pytest.mark.e2e
+from tests.tiers import variants
 
 SERVICE = "nginx-alpine-service.nginx-app-stack"
 STOP_BOUND = 8.0
@@ -84,6 +83,7 @@ def test_names_of_a_host_that_is_cut_off_leave_the_answers_and_come_back_with_it
     assert identities(cluster, *MEMBERS) == before
 
 
+@pytest.mark.tier(4)
 def test_api_goes_on_with_the_majority_and_the_minority_says_that_it_cannot(day: Day) -> None:
     cluster = day.cluster
     day.lab.cut("h2")
@@ -102,6 +102,7 @@ def test_api_goes_on_with_the_majority_and_the_minority_says_that_it_cannot(day:
     check_nothing_lost(writer)
 
 
+@pytest.mark.tier(4)
 def test_host_that_was_cut_off_for_long_is_back_within_seconds(day: Day) -> None:
     day.lab.cut("h2")
     time.sleep(15)  # TCP's own next attempt would be as far away again.
@@ -109,6 +110,7 @@ def test_host_that_was_cut_off_for_long_is_back_within_seconds(day: Day) -> None
     eventually(lambda: day.cluster.is_active("h2"), "h2 follows the leader", timeout=12)
 
 
+@pytest.mark.tier(4)
 def test_host_that_is_cut_off_shows_as_such_to_the_others(day: Day) -> None:
     day.lab.cut("h2")
 
@@ -135,7 +137,7 @@ def test_leader_killed_and_writes_work_again_with_none_lost(day: Day) -> None:
     check_nothing_lost(writer)
 
 
-@pytest.mark.parametrize("host", ["h1", "h2"])
+@pytest.mark.parametrize("host", variants(["h1"], ["h2"]))
 def test_containers_and_names_never_notice_that_a_daemon_was_killed(day: Day, host: str) -> None:
     cluster = day.cluster
     before = identities(cluster, *MEMBERS)
@@ -173,6 +175,7 @@ def test_daemon_stops_within_its_bound_and_everything_goes_on_without_it(day: Da
     assert identities(cluster, *MEMBERS) == before
 
 
+@pytest.mark.tier(4)
 def test_names_of_a_host_stay_as_long_as_only_its_daemon_is_down(day: Day) -> None:
     cluster = day.cluster
     watcher = day.host_of[GLIBC]
@@ -190,6 +193,7 @@ def status_of(cluster: Cluster, asked: str, host: str) -> str:
     return next(str(m["status"]) for m in cluster.cluster(asked)["members"] if m["hostName"] == host)
 
 
+@pytest.mark.tier(4)
 def test_all_daemons_killed_at_once_come_back_to_the_same_cluster(day: Day) -> None:
     cluster = day.cluster
     before = identities(cluster, *MEMBERS)
@@ -280,6 +284,7 @@ def test_docker_stopped_is_shown_and_its_containers_leave_the_names_until_it_is_
     eventually(lambda: "Docker" not in cluster.node("h1", "host", "ls").partition("\n")[2], "the message is gone")
 
 
+@pytest.mark.tier(4)
 def test_docker_that_hangs_is_shown_and_what_it_runs_keeps_its_name(day: Day) -> None:
     cluster, lab = day.cluster, day.lab
     here, one = min((day.host_of[name], name) for name in (NGINX_1, NGINX_2))
@@ -294,6 +299,7 @@ def test_docker_that_hangs_is_shown_and_what_it_runs_keeps_its_name(day: Day) ->
     eventually(lambda: "Docker hangs" not in cluster.node("h1", "host", "ls"), "it is over", timeout=SLACK)
 
 
+@pytest.mark.tier(4)
 def test_reload_of_the_firewall_is_shown_until_docker_starts_again(day: Day) -> None:
     cluster, lab = day.cluster, day.lab
     lab.exec("h2", ["nft", "flush", "ruleset"])
@@ -307,6 +313,7 @@ def test_reload_of_the_firewall_is_shown_until_docker_starts_again(day: Day) -> 
     eventually(lambda: "firewall" not in cluster.node("h1", "host", "ls"), "it is over", timeout=SLACK)
 
 
+@pytest.mark.tier(4)
 def test_container_keeps_its_address_over_a_restart_of_its_daemon(day: Day) -> None:
     cluster = day.cluster
     before = cluster.find(MUSL)["primaryIpAddress"]

@@ -22,8 +22,6 @@ from tests.e2e.day import (
     Day,
 )
 
-pytestmark = pytest.mark.e2e
-
 OVERLAY = IPv4Network("10.42.0.0/16")
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

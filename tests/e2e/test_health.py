@@ -7,8 +7,6 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import MUSL, Day
 
-pytestmark = pytest.mark.e2e
-
 SERVICE, FIRST = "ward/web", "ward_web_1"
 SERVES = "mkdir /www && echo yes >/www/well && exec busybox httpd -f -p 80 -h /www"
 CHECK = ("--health-port", "80", "--health-path", "/well", "--health-interval", "0.5")

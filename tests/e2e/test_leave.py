@@ -7,8 +7,7 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import NGINX_1, SPARE, Day
 from tests.e2e.traces import traces
-
-pytestmark = pytest.mark.e2e
+from tests.tiers import variants
 
 
 @pytest.fixture
@@ -45,7 +44,7 @@ def test_leaving_removes_all_trace_and_nothing_else(spare: Cluster) -> None:
     eventually(lambda: len(spare.cluster("h1")["voters"]) == 3, "three voters remain")
 
 
-@pytest.mark.parametrize("is_rebooted", [False, True], ids=["killed", "after a power loss"])
+@pytest.mark.parametrize("is_rebooted", variants([False], [True]), ids=["killed", "after a power loss"])
 def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted: bool) -> None:
     """Its old containers, network, tunnel and DNS server are in the way of the new membership."""
     lab = spare.lab
@@ -76,6 +75,7 @@ def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted:
     assert traces(lab, SPARE) == before
 
 
+@pytest.mark.tier(4)
 def test_last_host_leaves_only_by_force_and_without_a_trace(spare: Cluster) -> None:
     before = traces(spare.lab, SPARE)
     spare.start(SPARE)
@@ -88,6 +88,7 @@ def test_last_host_leaves_only_by_force_and_without_a_trace(spare: Cluster) -> N
     assert traces(spare.lab, SPARE) == before
 
 
+@pytest.mark.tier(4)
 def test_host_that_left_can_join_again(spare: Cluster) -> None:
     for _ in range(2):
         token = spare.node("h1", "token", "create", "--env", "test", "-q").strip()

@@ -11,8 +11,6 @@ from scripts.demolib.cluster import Cluster
 from tests.e2e.day import SPARE
 from tests.ui.conftest import find_chromium, profile, running_browser
 
-pytestmark = pytest.mark.e2e
-
 PORT = 10087
 
 

@@ -8,8 +8,6 @@ import pytest
 from scripts.demolib.cluster import Cluster
 from tests.e2e.day import ADMIN, MEMBERS, ROLES, Day
 
-pytestmark = pytest.mark.e2e
-
 
 def typed(cluster: Cluster, host: str, line: str, *, check: bool = True) -> str:
     """What a line of a host's shell prints, errors first."""

@@ -11,8 +11,6 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import MEMBERS, SPARE, Day
 
-pytestmark = pytest.mark.e2e
-
 Done: TypeAlias = "subprocess.CompletedProcess[str]"
 STATE = """
 find /var/lib/corral /run/corral -mindepth 1 -not -size 0 2>/dev/null | sort
@@ -68,6 +66,7 @@ def in_mounts_of_its_own(script: str) -> list[str]:
 # Tokens and URLs
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(
     ("bad", "words"),
     [
@@ -79,12 +78,14 @@ def test_malformed_token_is_refused(day: Day, bad: str, words: list[str]) -> Non
     check_refused(join(day, bad), *words)
 
 
+@pytest.mark.tier(4)
 def test_rotated_token_is_refused(day: Day) -> None:
     old = day.cluster.node("h1", "token", "create", "--env", "test", "-q").strip()
     day.cluster.node("h1", "token", "rotate", "--env", "test", "-q")
     check_refused(join(day, old), "token", "node token create")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(
     ("url", "words"),
     [
@@ -101,6 +102,7 @@ def test_url_that_is_not_ours_is_refused(day: Day, token: str, url: str, words: 
 # This host
 
 
+@pytest.mark.tier(4)
 def test_joining_twice_is_refused(day: Day, token: str) -> None:
     done = day.lab.exec("h2", ["node", "join", "http://h1:8080", "--token", token], check=False)
     check_refused(done, "member of a cluster already", "node leave")
@@ -110,10 +112,12 @@ def test_starting_twice_is_refused(day: Day) -> None:
     check_refused(day.lab.exec("h2", ["node", "start"], check=False), "already", "node status")
 
 
+@pytest.mark.tier(4)
 def test_name_of_a_live_host_is_refused(day: Day, token: str) -> None:
     check_refused(join(day, token, "--name", "h2"), "h2", "--name")
 
 
+@pytest.mark.tier(4)
 def test_name_that_cannot_be_is_refused_as_wrong_usage(day: Day, token: str) -> None:
     done = join(day, token, "--name", "under_score!")
     assert done.returncode == 2
@@ -129,6 +133,7 @@ def test_address_range_in_use_is_refused_and_named(day: Day, token: str) -> None
         check_refused(join(day, token), "10.42.5.0/24 on br9", "--overlay-network")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(("port", "flag"), [(8080, "--api-port"), (8090, "--peer-port"), (53, "ss -lntup")])
 def test_port_in_use_is_refused_and_named(day: Day, token: str, port: int, flag: str) -> None:
     hold = f"import socket, time; s = socket.create_server(('', {port})); print('up', flush=True); time.sleep(60)"
@@ -211,6 +216,7 @@ def test_full_disk_is_refused(day: Day, token: str) -> None:
     check_refused(join(day, token, before=hide), "disk", "make room")
 
 
+@pytest.mark.tier(4)
 def test_data_folder_of_another_cluster_is_refused(day: Day, token: str) -> None:
     cluster = day.cluster
     cluster.start(SPARE)

@@ -13,8 +13,6 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import Day
 
-pytestmark = pytest.mark.e2e
-
 HOSTS = ("h1", "h2")
 REGISTRY = "127.0.0.1:5000"
 IMAGE = f"{REGISTRY}/shop/box:1"

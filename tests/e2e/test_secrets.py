@@ -9,8 +9,6 @@ from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import SPARE, Day
 from tests.e2e.traces import traces
 
-pytestmark = pytest.mark.e2e
-
 API = "/v1/projects/1a5"
 FILE = "/run/secrets/db"
 FIRST, SECOND = "canary-7f3a-first", "canary-7f3a-second"

@@ -8,8 +8,6 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import NGINX_1, NGINX_2, Day, deploy
 
-pytestmark = pytest.mark.e2e
-
 TALKERS = "talk/er"
 
 

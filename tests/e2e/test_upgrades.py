@@ -7,8 +7,6 @@ import pytest
 from scripts.demolib.cluster import Cluster, Json, eventually
 from tests.e2e.day import MEMBERS, Day, deploy
 
-pytestmark = pytest.mark.e2e
-
 SERVICE, BOXES = "shop/web", ("shop_web_1", "shop_web_2")
 QUICK = ("--interval", "0.1", "--steady", "0")
 
@@ -65,6 +63,7 @@ def test_upgraded_service_goes_back_to_the_same_containers_or_keeps_the_new_ones
     assert not ids & {each.split()[0] for each in before.values()}, "the old containers are removed"
 
 
+@pytest.mark.tier(4)
 def test_upgrade_and_rollback_end_the_same_when_the_leader_and_a_host_die_half_way(shop: Cluster) -> None:
     def service() -> Json:
         return next(row for row in shop.rows("h1", "services") if row["name"] == "web")

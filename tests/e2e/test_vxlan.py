@@ -12,7 +12,7 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import Lab
 from tests.e2e.traces import traces
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.tier(4)
 
 HOSTS = ("h5", "h6", "h7")
 SERVICE = "vx/box"

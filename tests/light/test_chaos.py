@@ -7,9 +7,13 @@ import sys
 import time
 from pathlib import Path
 
+import pytest
+
 from scripts.lablib import procs
 from scripts.lightlib.cluster import ROOT
 from tests.sim.history import load
+
+pytestmark = pytest.mark.tier(4)
 
 SECONDS = 12
 BOUND = 300

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
+from tests.tiers import variants
 
 REFUSED = "this data folder is a copy: h2"
 
@@ -63,7 +64,7 @@ def alarms(node: LightNode) -> str:
     return " ".join((node.cluster() or {}).get("alarms", ()))
 
 
-@pytest.mark.parametrize("copy_is_first", [False, True], ids=["original first", "copy first"])
+@pytest.mark.parametrize("copy_is_first", variants([False], [True]), ids=["original first", "copy first"])
 def test_second_of_two_copies_is_refused_and_the_first_goes_on(
     light: LightCluster, h2: LightNode, copy_is_first: bool
 ) -> None:

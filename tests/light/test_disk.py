@@ -14,6 +14,7 @@ from node.failpoints import SNAPSHOT_VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
 from scripts.lightlib.failover import STACKS
 from tests.light.test_failpoints import OFTEN
+from tests.tiers import variants
 
 DISK_MB = 300
 LEFT = 8 * 1024 * 1024
@@ -120,7 +121,7 @@ def full(node: LightNode) -> Iterator[None]:
 
 
 @needs_root
-@pytest.mark.parametrize("leads", [False, True])
+@pytest.mark.parametrize("leads", variants([False], [True]))
 def test_cluster_goes_on_when_the_disk_of_one_voter_is_full(light: LightCluster, leads: bool) -> None:
     first = light.found()
     second, small = light.join(), light.join(within=on_a_small_disk)

@@ -20,6 +20,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
         yield cluster
 
 
+@pytest.mark.tier(4)
 def test_writes_work_again_soon_and_none_is_lost_when_leaders_are_killed(three: LightCluster) -> None:
     found = run_trials(three, TRIALS)
     assert len(found.seconds) == TRIALS

@@ -80,7 +80,8 @@ def check_nothing_is_lost(nodes: Sequence[LightNode], names: set[str]) -> None:
 
 @pytest.mark.parametrize(
     ("site", "role"),
-    [(site, role) for site in REACHED for role in ("follower", "leader") if role == "leader" or site not in OF_LEADERS],
+    [(site, "leader") for site in REACHED]
+    + [pytest.param(site, "follower", marks=pytest.mark.tier(4)) for site in REACHED if site not in OF_LEADERS],
 )
 def test_node_that_dies_at_a_site_comes_back_and_nothing_acknowledged_is_lost(
     three: LightCluster, site: str, role: str
@@ -115,6 +116,7 @@ def test_node_that_dies_while_it_installs_a_snapshot_comes_back(three: LightClus
     check_nothing_is_lost(three.nodes, {name for name, _, _ in writer.acknowledged})
 
 
+@pytest.mark.tier(4)
 def test_leader_is_killed_at_random_moments_and_no_acknowledged_write_is_lost(three: LightCluster) -> None:
     seed = random.randrange(2**32)
     print(f"seed {seed}")

@@ -143,7 +143,7 @@ def test_url_that_is_none_is_named(newcomer: LightNode, cluster: LightCluster, u
     assert not newcomer.data.exists()
 
 
-@pytest.mark.live
+@pytest.mark.tier(3)
 def test_name_that_dns_does_not_know_is_named(newcomer: LightNode, cluster: LightCluster) -> None:
     # In a network namespace of its own the question leaves this machine for nowhere.
     words = [sys.executable, "-m", "node", "join", "http://h9.example.invalid:8080", "--token", cluster.token]

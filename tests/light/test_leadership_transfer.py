@@ -7,6 +7,7 @@ import pytest
 
 from scripts.lightlib.cluster import LightCluster, eventually
 from scripts.lightlib.failover import Writer
+from tests.tiers import variants
 
 GENEROUS = 10.0
 """Seconds; the benchmark has the goal, a shared machine may be slow."""
@@ -25,7 +26,7 @@ def longest(writer: Writer) -> float:
     return max(done - begun for _, begun, done in writer.acknowledged)
 
 
-@pytest.mark.parametrize("trial", range(3))
+@pytest.mark.parametrize("trial", variants([0], [1, 2]))
 def test_writes_hardly_wait_when_the_leader_is_stopped_politely(three: LightCluster, trial: int) -> None:
     leader = three.leader()
     with Writer([node for node in three.nodes if node is not leader], f"stop{trial}") as writer:
@@ -39,7 +40,7 @@ def test_writes_hardly_wait_when_the_leader_is_stopped_politely(three: LightClus
     three.start(leader)
 
 
-@pytest.mark.parametrize("trial", range(3))
+@pytest.mark.parametrize("trial", variants([0], [1, 2]))
 def test_writes_hardly_wait_when_another_host_is_told_to_lead(three: LightCluster, trial: int) -> None:
     leader = three.leader()
     transferee = next(node for node in three.nodes if node is not leader)

@@ -2,6 +2,8 @@
 
 import signal
 
+import pytest
+
 from node.consensus.crash_loop import MAX_ENDS
 from node.failpoints import SNAPSHOT_VARIABLE, VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
@@ -30,6 +32,7 @@ def make_read_only(light: LightCluster, node: LightNode) -> None:
     eventually(node.cluster, "the read-only host answers")
 
 
+@pytest.mark.tier(4)
 def test_spare_host_takes_the_vote_of_one_that_is_read_only(light: LightCluster) -> None:
     light.make(VOTERS + 1)
     first = eventually(light.leader, "one leads")

@@ -14,6 +14,8 @@ from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ra
 from scripts.lightlib.releases import NoHistoryError, install_release
 from tests.light.conftest import picture, says
 
+pytestmark = pytest.mark.tier(4)
+
 EARLIER = "bd13e285c1a3545cc6b1df95c4b1726245191d5d"
 """The last commit of release 0.1.0, of feature level 1."""
 PREVIOUS = "ad5972fdcf2960bf885fb73cc1dfe32567fc808b"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.live
+pytestmark = pytest.mark.tier(4)
 
 NODE = (sys.executable, "-m", "node")
 READ_LINES = 60

@@ -9,8 +9,6 @@ import pytest
 
 from dns.control import ServerOptions
 
-pytestmark = pytest.mark.live
-
 SCRIPT = """
 set -e
 ip link set lo up

@@ -26,8 +26,6 @@ from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
 from tests.node.engine.streams_contract import read_log
 from tests.node.plan.leader.services.test_lifecycle import planned
 
-pytestmark = pytest.mark.live
-
 CLUSTER = EngineContract.cluster
 NETWORK = NetworkSpec(name="corral-contract", bridge="cc0", subnet="10.43.7.0/24", gateway="10.43.7.1", mtu=1370)
 

@@ -13,8 +13,6 @@ from scripts.lablib import Lab
 from tests.live.engine_lab import client_of, one_host
 from tests.node.engine.streams_contract import PATIENCE, StreamsContract, read_log
 
-pytestmark = pytest.mark.live
-
 LISTENS = "while read -r kind line; do if [ $kind = 2 ]; then echo $line >&2; else echo $line; fi; done <>/said"
 """Passes on what is written to a pipe in the container: so tests say when it writes, and with a terminal too."""
 

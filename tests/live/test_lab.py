@@ -14,7 +14,7 @@ import pytest
 from scripts.lablib import Lab, LabError, Layout, cgroups, procs
 from tests.labs import lab_name, own_lab
 
-pytestmark = pytest.mark.live
+pytestmark = pytest.mark.tier(4)
 
 REPO = Path(__file__).parents[2]
 STAND_INS = {

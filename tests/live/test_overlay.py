@@ -15,8 +15,9 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from node.plan.host.overlay import OVERHEAD
 from node.plan.host.overlay_model import Mode, OverlayConfig, Peer
 from tests.live.overlay_lab import Host, Space, exchange, ping, refusals, traffic, until
+from tests.tiers import variants
 
-pytestmark = [pytest.mark.live, pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")]
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")
 
 PORT = 51820
 
@@ -80,7 +81,7 @@ def watching(space: Space) -> Iterator[subprocess.Popen[bytes]]:
         yield watch
 
 
-@pytest.fixture(params=["wireguard", "vxlan"])
+@pytest.fixture(params=variants(["wireguard"], ["vxlan"]))
 def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """Two hosts, nothing applied yet."""
     lab = Lab(request.param, 2)

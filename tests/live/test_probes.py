@@ -14,7 +14,7 @@ import trio
 from node.joining import preflight, probes
 from protocol.probe import ProbeKeys, derive_probe_key
 
-pytestmark = [pytest.mark.live, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 KEY = derive_probe_key(b"secret", b"n" * 16)
 LEFT, RIGHT = "10.9.1.2", "10.9.2.2"

@@ -97,6 +97,7 @@ def test_renewed_certificate_is_known_by_its_key() -> None:
     assert not has_same_key(WWW.cert, ROOT.cert)
 
 
+@pytest.mark.tier(4)
 def test_large_key_is_read_without_holding_up_the_node() -> None:
     key = rsa.generate_private_key(65537, 2048)
     text = key.private_bytes(

@@ -35,6 +35,7 @@ def test_site_that_is_none_is_refused_with_those_there_are() -> None:
         Failpoint.parse("store.nowhere")
 
 
+@pytest.mark.tier(2)
 def test_process_ends_at_the_site_as_by_sigkill() -> None:
     program = "from node.failpoints import failpoint; failpoint('store.before-write'); print('alive')"
     for at, code, out in (("store.before-write", -9, b""), ("store.after-flush", 0, b"alive\n"), ("", 0, b"alive\n")):

@@ -540,6 +540,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
 }
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("name", SCENES)
 async def test_part_that_fails_once_begins_again_and_does_its_work(
     autojump_clock: MockClock, tmp_path: Path, name: str

@@ -63,6 +63,7 @@ def test_valid_input_is_read(decoder: Decoder) -> None:
         decoder.decode(sample)
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda each: each.name)
 def test_hostile_input_is_refused_in_our_words(decoder: Decoder) -> None:
     for data in HOSTILE:
@@ -72,6 +73,7 @@ def test_hostile_input_is_refused_in_our_words(decoder: Decoder) -> None:
             decode(decoder, sample[:1] + data)
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda each: each.name)
 def test_any_input_is_read_or_refused_in_our_words(decoder: Decoder) -> None:
     inputs = st.one_of(changed(decoder.samples), st.binary(max_size=400))

@@ -47,6 +47,7 @@ def test_every_question_has_a_program() -> None:
     assert {"all", "deploy", "dns", "failover", "footprint", "join", "names", "start"} <= set(SCRIPTS)
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_help_says_what_is_measured_and_how_to_be_quick(name: str) -> None:
     done = subprocess.run([BENCH / name, "--help"], capture_output=True, text=True, timeout=60, check=False)
@@ -98,6 +99,7 @@ def test_closing_line_is_told_from_the_rest(lib: Any, line: str, is_one: bool) -
 # Running all
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize(
     ("text", "status", "lines", "holds"),
     [

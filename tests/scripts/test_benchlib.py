@@ -136,6 +136,7 @@ def test_subscriber_knows_a_word_however_the_network_cuts_it(cut: int) -> None:
         assert subscriber.told_at == {b"change-0002": (len(data) - 3) // cut * cut}
 
 
+@pytest.mark.tier(2)
 def test_prober_counts_each_answer_once() -> None:
     with socket(AF_INET, SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 0))

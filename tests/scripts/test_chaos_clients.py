@@ -13,6 +13,8 @@ import pytest
 from scripts.chaoslib.clients import Client, Ground
 from tests.sim.history import History, Operation
 
+pytestmark = pytest.mark.tier(2)
+
 
 class OneNode:
     """A node at a port of this machine."""

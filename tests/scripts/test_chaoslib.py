@@ -260,6 +260,7 @@ def troubled(seed: int) -> Troubled:
     return world
 
 
+@pytest.mark.tier(2)
 def test_every_fault_ends_and_the_world_is_mended_when_the_time_is_up() -> None:
     world = troubled(1)
     assert len(world.begun) >= 10
@@ -267,10 +268,12 @@ def test_every_fault_ends_and_the_world_is_mended_when_the_time_is_up() -> None:
     assert world.mended >= 1
 
 
+@pytest.mark.tier(2)
 def test_fault_of_the_leader_befalls_the_leader() -> None:
     assert {host for name, host in troubled(2).begun if name == "leader"} == {"h2"}
 
 
+@pytest.mark.tier(2)
 def test_same_seed_draws_the_same_faults() -> None:
     assert troubled(3).begun[:3] == troubled(3).begun[:3]
 

@@ -6,6 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.tier(2)
+
 SCRIPTS = Path(__file__).resolve().parents[2] / "scripts"
 PACKAGE = '{"name": "pages", "lockfileVersion": 3, "packages": {"": {"name": "pages"}}}'
 BUILD = """

@@ -14,6 +14,7 @@ from tests.sim.cluster import Cluster, SimHost
 from tests.sim.cluster_clients import persist
 from tests.sim.cluster_story import Story
 from tests.sim.faults import Scenario
+from tests.tiers import variants
 
 HOSTS, VOTERS = 4, 3
 
@@ -109,7 +110,7 @@ async def lack_room_for_snapshots(cluster: Cluster, host: SimHost) -> None:
     assert first.life.consensus.trouble is None
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", variants([1], [2]))
 @pytest.mark.parametrize("scene", [stay_full, fail_by_turns, fail_once, lack_room_for_snapshots])
 def test_vote_of_a_host_whose_disk_fails(scene: Callable[[Cluster, SimHost], Awaitable[None]], seed: int) -> None:
     QuietStory(seed, scene).run()

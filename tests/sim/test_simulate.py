@@ -25,6 +25,7 @@ from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
 from tests.sim.state_scene import StateStory
 from tests.sim.workers import Crew
+from tests.tiers import variants
 
 FIRST, _, LAST = os.environ.get("CORRAL_SIM_SEEDS", "0-2").partition("-")
 ME = NodeId("a" * 32)
@@ -108,6 +109,7 @@ def test_cluster_lives_the_same_life_from_the_same_seed() -> None:
     assert first.trace == second.trace
 
 
+@pytest.mark.tier(4)
 def test_what_seeds_reach_is_measured_in_the_processes_that_play_them(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -147,7 +149,8 @@ QUICK = {
 """Each with the seed to try first: it found the bug when this was written."""
 
 
-@pytest.mark.parametrize("name", QUICK)
+@pytest.mark.tier(2)
+@pytest.mark.parametrize("name", variants([*QUICK][:1], [*QUICK][1:]))
 def test_planted_bug_is_found(name: str) -> None:
     seeds = [*range(QUICK[name], 100), *range(QUICK[name])]
     catch = planted.look_for(bugs.by_name(name), seeds, ("group", "gossip", "disk", "state", "entry", "releases"))

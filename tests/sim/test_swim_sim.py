@@ -204,6 +204,7 @@ def test_same_seed_gives_the_same_trace(seed: int) -> None:
     assert play_everything(seed).trace_hash() == play_everything(seed).trace_hash()
 
 
+@pytest.mark.tier(2)
 def test_same_seed_gives_the_same_trace_in_another_process() -> None:
     code = "from tests.sim.test_swim_sim import play_everything; print(play_everything(28).trace_hash())"
     env = {"PYTHONHASHSEED": "1234", "PYTHONPATH": str(ROOT)}

@@ -43,13 +43,6 @@ AXE = ROOT / "node" / "web" / "node_modules" / "axe-core" / "axe.min.js"
 PROJECT = "/v1/projects/1a5"
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark all of this folder: it starts daemons and a browser."""
-    for item in items:
-        if Path(__file__).parent in item.path.parents:
-            item.add_marker(pytest.mark.light)
-
-
 def find_chromium() -> str:
     """Return the path of the distribution's browser."""
     program = next(filter(None, map(shutil.which, PROGRAMS)), None)

@@ -54,11 +54,13 @@ BODIES = {
 }
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("name", BODIES)
 def test_json_of_any_kind_is_read_or_refused_at_once(name: str) -> None:
     assert cost_of(lambda: parse_body(Request("POST", "/v1/token", body=BODIES[name]), [])) < MOST
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("piece", ["%41", "%zz", "%41é", "+", "a=", "=", "&", ";"])
 def test_form_of_any_kind_is_read_or_refused_at_once(piece: str) -> None:
     request = Request("POST", "/v1/token", headers=FORM, body=filled("a=", piece))
@@ -66,6 +68,7 @@ def test_form_of_any_kind_is_read_or_refused_at_once(piece: str) -> None:
     assert cost_of(lambda: parse_body(request, [])) < MOST
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("piece", ["%41", "%zz", "/", "/a", "%2f", ".", "v1"])
 def test_target_of_any_kind_is_read_or_refused_at_once(piece: str) -> None:
     target = "/v1/" + piece * (HEAD // len(piece))
@@ -73,6 +76,7 @@ def test_target_of_any_kind_is_read_or_refused_at_once(piece: str) -> None:
     assert cost_of(lambda: parse_params(target)) < MOST
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("piece", ["a", "a_", "%a", "%a_", "_", "%_", "ab", "a%b_"])
 @pytest.mark.parametrize("text", ["a", "ab", "aab"])
 def test_text_of_any_length_is_compared_with_any_pattern_at_once(text: str, piece: str) -> None:
@@ -100,6 +104,7 @@ async def test_what_lists_are_filtered_by_is_bounded_when_it_is_written() -> Non
         assert refused.body["code"] == "MaxLengthExceeded"
 
 
+@pytest.mark.tier(4)
 async def test_include_that_is_given_many_times_is_followed_once() -> None:
     """In any case of letters: the rows behind it were rendered for each of them."""
     client = Client(FakeReplica(open_access=True))

@@ -28,6 +28,8 @@ from tests.node.api.samples import Maker
 from tests.node.api.walk import Operation, operations_of
 from tests.node.api.world import OWN, QuietOperations, World
 
+pytestmark = pytest.mark.tier(4)
+
 PARTS = 8
 """All types together take longer than one test may."""
 

@@ -1,6 +1,7 @@
 """A whole state is counted in pieces, so that other work goes on meanwhile."""
 
 import msgspec
+import pytest
 import trio
 import trio.testing
 
@@ -35,6 +36,7 @@ async def test_large_state_is_counted_while_others_have_their_turn() -> None:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.tier(2)
 async def test_every_member_knows_what_its_state_takes() -> None:
     async with leading_alone() as consensus:
         await consensus.submit(CreateStack(uuid="s", environment_id=5, name="shop", docker_compose="x" * 10_000))

@@ -143,6 +143,7 @@ class EngineContract:
         """Give the engine an image without a pull, for example with `docker load`."""
         raise NotImplementedError
 
+    @pytest.mark.tier(2)
     async def test_watch_wakes_when_an_image_arrives(self, engine: Engine) -> None:
         woken = trio.Event()
         async with trio.open_nursery() as nursery:

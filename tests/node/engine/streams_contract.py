@@ -102,6 +102,7 @@ class StreamsContract:
                         nursery.start_soon(engine.stop, running, 1)
         assert found == [b"late"]
 
+    @pytest.mark.tier(2)
     async def test_followed_log_is_left_at_once(self, engine: StreamingEngine, running: str) -> None:
         with trio.move_on_after(0.3):
             async with engine.logs(running, follow=True) as batches:
@@ -149,6 +150,7 @@ class StreamsContract:
             assert b"one two\r\n" in output
             assert await session.exit_code() == 3
 
+    @pytest.mark.tier(2)
     async def test_command_that_runs_is_left_at_once(self, engine: StreamingEngine, running: str) -> None:
         with trio.fail_after(PATIENCE):
             with trio.move_on_after(0.3):
@@ -161,6 +163,7 @@ class StreamsContract:
             async with engine.exec(running, ExecSpec(command=("true",))):
                 pass
 
+    @pytest.mark.tier(2)
     async def test_figures_come_again_and_again(self, engine: StreamingEngine, running: str) -> None:
         with trio.fail_after(PATIENCE):
             async with engine.stats(running) as stats:

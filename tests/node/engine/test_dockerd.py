@@ -188,6 +188,7 @@ class OldEngine(BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.tier(2)
 async def test_engine_too_old_for_our_client_still_says_how_old_it_is(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     with ThreadingUnixStreamServer(str(path), OldEngine) as server:
@@ -204,6 +205,7 @@ async def test_engine_too_old_for_our_client_still_says_how_old_it_is(tmp_path: 
             serving.join()
 
 
+@pytest.mark.tier(2)
 async def test_engine_that_was_replaced_by_another_release_is_asked_in_its_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -350,6 +352,7 @@ async def test_answer_of_an_unknown_shape_is_an_engine_error(engine: DockerEngin
         await engine.list_containers()
 
 
+@pytest.mark.tier(2)
 async def test_call_to_an_engine_that_hangs_is_left_behind_when_cancelled(engine: DockerEngine) -> None:
     client = use(engine, FakeClient(hangs=Event()))
     assert client.hangs is not None
@@ -405,6 +408,7 @@ async def test_network_of_another_owner_is_not_changed(engine: DockerEngine) -> 
     assert not client.removed
 
 
+@pytest.mark.tier(2)
 async def test_watch_goes_on_after_whatever_the_events_end_with(
     engine: DockerEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:

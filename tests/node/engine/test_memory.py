@@ -12,6 +12,7 @@ def now_ms() -> int:
     return 1_000_000
 
 
+# Some tests of the two contracts wait for real time, and have `pytest.mark.tier(2)` there.
 class TestMemoryEngine(EngineContract):
     @pytest.fixture
     def engine(self) -> MemoryEngine:

@@ -21,6 +21,7 @@ ALIKE = (
 )
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("script", ALIKE)
 def test_script_does_what_a_shell_does(script: str) -> None:
     shell = shutil.which("bash")

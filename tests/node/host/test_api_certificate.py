@@ -113,6 +113,7 @@ async def test_certificate_is_due_at_two_thirds_of_its_life_and_when_the_names_c
     assert part.is_due is is_due
 
 
+@pytest.mark.tier(2)
 async def test_changed_address_is_in_the_next_certificate(tmp_path: Path) -> None:
     leader = Leader()
     part = make(tmp_path, leader)
@@ -236,6 +237,7 @@ def test_key_with_a_password_is_refused_without_asking_for_it(files: Files) -> N
     assert "OpenSSL" in refusal(files)
 
 
+@pytest.mark.tier(2)
 async def test_new_files_are_shown_and_broken_ones_are_not(files: Files, caplog: pytest.LogCaptureFixture) -> None:
     part = OwnFiles(files.certificate, files.key, NOW.timestamp, look_every=0.01)
     async with kept(part):
@@ -251,6 +253,7 @@ async def test_new_files_are_shown_and_broken_ones_are_not(files: Files, caplog:
         assert part.shown.check(NOW.timestamp()).level == "ok"
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize(("days", "level", "said"), [(75, "ok", 0), (77, "warn", 1), (91, "fail", 1)])
 async def test_end_of_a_certificate_is_warned_of_once_a_day(
     files: Files, caplog: pytest.LogCaptureFixture, days: int, level: str, said: int

@@ -37,6 +37,8 @@ from tests.fakes.states import admit, done, found, node_id
 from tests.node.peers.certificates import authority, ca_pem
 from tests.node.plan.host.test_troubles import member
 
+pytestmark = pytest.mark.tier(2)
+
 HOSTS = 3
 NOW = datetime.now(UTC).timestamp()
 IDLE = 0.2

@@ -37,6 +37,7 @@ async def web_server(answer: bytes | None) -> AsyncIterator[int]:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize(
     ("answer", "fault"),
     [
@@ -54,6 +55,7 @@ async def test_http_check_wants_2xx_or_3xx(answer: bytes | None, fault: str | No
         assert await check_health("127.0.0.1", check) == fault
 
 
+@pytest.mark.tier(2)
 async def test_check_without_a_request_wants_a_connection_only() -> None:
     async with web_server(None) as port:
         assert await check_health("127.0.0.1", HealthCheck(port=port)) is None

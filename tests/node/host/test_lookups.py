@@ -53,6 +53,7 @@ def two_hosts(resolv_conf: str) -> tuple[Network, State]:
     return network, state
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("container", [1, 2])
 async def test_servers_of_the_container_are_asked_in_order_on_its_host(container: int) -> None:
     async with outside_resolver() as resolver:
@@ -66,6 +67,7 @@ async def test_servers_of_the_container_are_asked_in_order_on_its_host(container
     assert "search a.example" in found.resolv_conf
 
 
+@pytest.mark.tier(2)
 async def test_container_in_memory_asks_where_the_dns_server_listens() -> None:
     async with outside_resolver() as resolver:
         network, state = two_hosts("nameserver 169.254.169.250\n")
@@ -105,7 +107,7 @@ async def test_other_hosts_ask_for_containers_of_this_host_only(caller: int, que
         await network.hosts[node_id(1)].answer(PeerCaller(node_id(caller), "192.0.2.9"), encode(question))
 
 
-@pytest.mark.live
+@pytest.mark.tier(3)
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a network namespace")
 def test_socket_is_in_the_network_of_the_container_and_this_thread_is_not() -> None:
     own = os.readlink("/proc/thread-self/ns/net")

@@ -13,6 +13,8 @@ from node.host.names_check import ask_names
 from tests.dns.outside import answer, outside_resolver
 from tests.fakes.loopback import free_port
 
+pytestmark = pytest.mark.tier(2)
+
 
 @pytest.mark.parametrize(
     ("zone", "level", "said"),

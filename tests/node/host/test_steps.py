@@ -39,6 +39,8 @@ from tests.node.host.test_agent import until
 from tests.node.host.test_audit_writer import entry
 from tests.node.peers.certificates import NOW
 
+pytestmark = pytest.mark.tier(4)
+
 OTHERS = [node_id(number) for number in range(2, HOSTS + 1)]
 
 

@@ -50,6 +50,7 @@ def test_probes_are_answered_from_the_address_asked_where_the_daemon_will_be(
     assert probe_address(replace(JOINING, bind=bind, address=address)) == answers_at
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize(("bind", "is_free"), [("0.0.0.0", False), ("127.0.0.1", True), ("127.0.0.2", False)])
 async def test_port_held_on_another_address_counts_if_the_daemon_would_meet_it(
     tmp_path: Path, bind: str, is_free: bool
@@ -70,6 +71,7 @@ async def test_port_held_on_another_address_counts_if_the_daemon_would_meet_it(
     assert found.ok is is_free
 
 
+@pytest.mark.tier(2)
 async def test_authority_that_somebody_appends_to_the_clusters_is_not_trusted(tmp_path: Path) -> None:
     """A man in the middle could otherwise read the token's secret: the digest covers only the first certificate."""
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")

@@ -20,6 +20,8 @@ from tests.fakes.loopback import free_port
 from tests.node.peers.certificates import authority
 from tests.protocol.test_join import FACTS, KERNEL
 
+pytestmark = pytest.mark.tier(2)
+
 KEY = derive_probe_key(b"secret", b"n" * 16)
 HERE = "127.0.0.1"
 

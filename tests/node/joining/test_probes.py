@@ -10,6 +10,8 @@ from trio.testing import MockClock
 from node.joining import probes
 from protocol.probe import ANSWER_BYTES, ProbeAnswer, ProbeKeys, decode_answer, derive_probe_key, encode_question
 
+pytestmark = pytest.mark.tier(2)
+
 KEY = derive_probe_key(b"secret", b"n" * 16)
 OTHER = derive_probe_key(b"secret", b"m" * 16)
 HERE = "127.0.0.1"

@@ -59,11 +59,13 @@ def _longest_step(state: State, command: SingleCommand) -> float:
     return max(tried - began, ended - tried)
 
 
+@pytest.mark.tier(4)
 def test_host_with_the_most_containers_is_removed_in_a_short_step(full: State) -> None:
     rows = {each: replace(row, host_id=1) if each <= MAX_ON_HOST else row for each, row in full.containers.items()}
     assert longest_step(replace(full, containers=rows), RemoveHost(id=1)) < STEP
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(
     ("count", "keys"),
     [
@@ -88,6 +90,7 @@ def environment_with_most(full: State) -> State:
     return replace(full, environments={**full.environments, 7: made}, containers=rows)
 
 
+@pytest.mark.tier(4)
 def test_change_of_too_many_rows_is_given_up_early_by_who_would_propose_it(full: State) -> None:
     state = environment_with_most(full)
     indexes = indexes_of(state)
@@ -108,6 +111,7 @@ async def test_person_is_told_to_make_such_a_change_in_parts(full: State, autoju
             await consensus.submit(RemoveEnvironment(id=7))
 
 
+@pytest.mark.tier(4)
 def test_service_is_purged_in_a_short_step_where_there_are_the_most_links(full: State) -> None:
     """There are ten such environments, and the service is of one."""
     links = tuple(ServiceLink(id=number, service_id=2, name=f"a{number}", created=1) for number in range(MAX_LINKS))

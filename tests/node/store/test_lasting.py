@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from node.store.lasting import open_lasting
 
 WRITE_AND_DIE = """
@@ -16,6 +18,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
+@pytest.mark.tier(2)
 def test_what_was_written_outlives_a_killed_process(tmp_path: Path) -> None:
     path = tmp_path / "memory"
     ended = subprocess.run([sys.executable, "-c", WRITE_AND_DIE, str(path)], check=False)

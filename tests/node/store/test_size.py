@@ -3,6 +3,8 @@
 import time
 from pathlib import Path
 
+import pytest
+
 from node.store.database import WAL_LIMIT_BYTES
 from node.store.log import LogStore
 from protocol.ids import Index, Term
@@ -58,6 +60,7 @@ def test_write_ahead_log_is_short_again_after_a_large_write(tmp_path: Path) -> N
     store.close()
 
 
+@pytest.mark.tier(4)
 def test_hundred_thousand_entries_open_soon(tmp_path: Path) -> None:
     store = LogStore(tmp_path / "state.db")
     for number in range(20):

@@ -63,6 +63,7 @@ async def test_writes_are_made_in_the_order_in_which_they_are_asked_for(store: T
     assert commit == 19
 
 
+@pytest.mark.tier(2)
 async def test_thread_and_its_descriptors_end_with_the_store(tmp_path: Path) -> None:
     def open_files() -> int:
         return len(list(Path("/proc/self/fd").iterdir()))
@@ -86,6 +87,7 @@ async def test_thread_and_its_descriptors_end_with_the_store(tmp_path: Path) -> 
     log.close()
 
 
+@pytest.mark.tier(2)
 async def test_call_that_was_begun_is_waited_for_when_its_caller_is_cancelled(store: ThreadedStore) -> None:
     began, may_end = threading.Event(), threading.Event()
 

@@ -182,6 +182,7 @@ async def test_entry_of_the_largest_request_is_one_that_the_log_takes() -> None:
     written(replica, client)
 
 
+@pytest.mark.tier(2)
 async def test_canary_is_in_no_row_no_log_and_no_later_answer(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG)
     replica, admin = await enabled()

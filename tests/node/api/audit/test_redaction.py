@@ -111,6 +111,7 @@ def test_long_body_loses_its_longest_fields_first() -> None:
     assert kept == {"name": "web", "description": "x" * 64 + CUT, CUT: CUT}
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("piece", ["pass", "key=", "://a", "basic ", "auth:'", "token "])
 def test_hostile_text_is_read_in_bounded_time(piece: str) -> None:
     start = time.process_time()

@@ -49,6 +49,7 @@ async def test_token_is_shown_by_no_host_that_cannot_open_it() -> None:
     assert [row[name] for name in SHOWN] == [None] * 3
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("has_host", [False, True])
 async def test_token_is_made_while_its_environment_has_no_key(has_host: bool) -> None:
     replica = FakeReplica()
@@ -58,6 +59,7 @@ async def test_token_is_made_while_its_environment_has_no_key(has_host: bool) ->
     assert replica.state.tokens[1].secret is None
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize(
     ("told", "url"),
     [

@@ -1,5 +1,6 @@
 """The progress of a drain is part of a host's row, and so is worked out in one step of the event loop."""
 
+import pytest
 from msgspec.structs import replace
 
 from node.api.derived.drains import drain_values
@@ -7,6 +8,8 @@ from node.model import Drain
 from node.state.tables.health import START_ONCE
 from tests.fakes.crowds import crowd, make_host, make_service, make_slot
 from tests.fakes.steps import LONGEST, processor_time
+
+pytestmark = pytest.mark.tier(4)
 
 
 def test_drain_of_many_containers_that_may_be_jobs_is_shown_in_a_short_step() -> None:

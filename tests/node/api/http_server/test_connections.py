@@ -40,6 +40,7 @@ async def serving(limits: HttpLimits) -> AsyncIterator[int]:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.tier(2)
 @pytest.mark.parametrize("half", HALVES)
 async def test_addresses_that_hold_half_a_request_open_keep_nobody_else_out(half: str) -> None:
     async with serving(HttpLimits(connections=16, connections_per_client=2)) as port, AsyncExitStack() as held:
@@ -52,6 +53,7 @@ async def test_addresses_that_hold_half_a_request_open_keep_nobody_else_out(half
                 assert "200 OK" in await say(other, GET)
 
 
+@pytest.mark.tier(2)
 async def test_neighbouring_addresses_cannot_have_most_places() -> None:
     limits = HttpLimits(connections=16, connections_per_client=2, connections_per_network=8)
     async with serving(limits) as port, AsyncExitStack() as held:
@@ -87,6 +89,7 @@ async def test_head_that_trickles_has_its_time_from_the_first_byte(autojump_cloc
     assert trio.current_time() - began == pytest.approx(limits.head_timeout)
 
 
+@pytest.mark.tier(4)
 async def test_bodies_in_chunks_of_one_byte_do_not_keep_others_from_the_loop() -> None:
     """Thirty such requests at once once blocked a node for half a minute."""
     pool, longest = ConnectionPool(echo, HttpLimits()), 0.0
@@ -252,6 +255,7 @@ async def test_connection_that_fails_in_an_unknown_way_ends_alone(
     assert "planted" in caplog.text
 
 
+@pytest.mark.tier(2)
 async def test_tls_that_cannot_begin_ends_one_connection(caplog: pytest.LogCaptureFixture) -> None:
     async def no_certificate() -> ssl.SSLContext:
         raise FileNotFoundError("planted")

@@ -93,6 +93,7 @@ def test_chunks_of_one_byte_are_refused_soon_and_small_ones_are_not() -> None:
     assert len(found[1]) == 16_000 * CHUNK_BYTES
 
 
+@pytest.mark.tier(4)
 def test_head_is_read_in_linear_time_whatever_is_in_it() -> None:
     """Spaces before a control character once took h11 two seconds."""
     with processor_time() as took:
@@ -140,7 +141,7 @@ def test_request_in_any_pieces_is_what_h11_reads(
 
 
 def test_random_bytes_are_a_request_or_refused() -> None:
-    seed = random.SystemRandom().getrandbits(32)
+    seed = random.getrandbits(32)
     rng = random.Random(seed)
     for _ in range(3000):
         text = bytearray(f"POST /v1 HTTP/1.1\r\n{HOST}Transfer-Encoding: chunked\r\n\r\n1;a\r\na\r\n0\r\n\r\n".encode())

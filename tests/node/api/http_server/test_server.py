@@ -232,6 +232,7 @@ async def test_server_answers_503_when_every_connection_is_busy(autojump_clock: 
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.tier(4)
 async def test_server_survives_ten_thousand_random_byte_strings(autojump_clock: MockClock) -> None:
     seed = random.SystemRandom().getrandbits(32)
     log.warning("seed %d", seed)
@@ -250,6 +251,7 @@ async def test_server_survives_ten_thousand_random_byte_strings(autojump_clock: 
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.tier(2)
 async def test_server_tells_the_client_address_over_tcp() -> None:
     listeners = await open_tcp_listeners("127.0.0.1", 0)
     port = listeners[0].socket.getsockname()[1]
@@ -278,6 +280,7 @@ async def say(stream: trio.abc.Stream, text: str) -> str:
         return (await stream.receive_some()).decode()
 
 
+@pytest.mark.tier(2)
 async def test_one_address_cannot_hold_all_connections_with_half_sent_requests() -> None:
     listeners = await open_tcp_listeners("127.0.0.1", 0)
     port = listeners[0].socket.getsockname()[1]
@@ -302,6 +305,7 @@ async def test_one_address_cannot_hold_all_connections_with_half_sent_requests()
         stop.set()
 
 
+@pytest.mark.tier(2)
 async def test_unix_socket_is_root_only_local_and_gone_after_the_stop(tmp_path: Path) -> None:
     path = tmp_path / "corral.sock"
     stale = socket.socket(socket.AF_UNIX)
@@ -319,6 +323,7 @@ async def test_unix_socket_is_root_only_local_and_gone_after_the_stop(tmp_path: 
     assert not path.exists()
 
 
+@pytest.mark.tier(2)
 async def test_unix_listener_leaves_a_file_that_is_no_socket_and_a_successors_socket(tmp_path: Path) -> None:
     path = tmp_path / "corral.sock"
     path.write_text("precious")
@@ -334,6 +339,7 @@ async def test_unix_listener_leaves_a_file_that_is_no_socket_and_a_successors_so
     assert not path.exists()
 
 
+@pytest.mark.tier(2)
 async def test_server_lets_a_request_under_way_end_when_it_stops(tmp_path: Path, autojump_clock: MockClock) -> None:
     async def slow(request: Request) -> Response:
         stop.set()
@@ -358,6 +364,7 @@ async def receive_all(stream: trio.abc.Stream) -> bytes:
     return bytes(data)
 
 
+@pytest.mark.tier(2)
 async def test_server_cuts_a_request_that_outlasts_the_stop_deadline(tmp_path: Path, autojump_clock: MockClock) -> None:
     async def endless(request: Request) -> Response:
         stop.set()

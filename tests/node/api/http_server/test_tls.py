@@ -20,6 +20,8 @@ from node.api.http_server.websocket import Socket, SocketServer
 from node.host.api_certificate import Shown, new_context
 from tests.node.peers.certificates import ca_pem, client_hello, show
 
+pytestmark = pytest.mark.tier(2)
+
 GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
 HELLO = b"\x16\x03\x01\x02\x00\x01"
 """The beginning of a TLS client's hello, which would have 512 bytes."""

@@ -22,6 +22,8 @@ from tests.node.api.client import BASE, Client
 from tests.node.api.http_server.test_server import SMALL, receive
 from tests.node.api.test_conventions import FIREFOX, header
 
+pytestmark = pytest.mark.tier(2)
+
 TOKEN = "corral1_1a5_" + "a" * 32
 
 

@@ -82,6 +82,7 @@ def test_accept_encoding_is_read_with_its_weights(header: str, accepted: bool) -
     assert accepts_gzip(header) is accepted
 
 
+@pytest.mark.tier(4)
 async def test_other_tasks_run_while_the_largest_answers_are_compressed(client: Client) -> None:
     request = Request("GET", INSIDE, headers=(("accept-encoding", "gzip"),), is_local=True)
     call = replace(client.api._scoped(request, client.api._caller(request, {}), "1a5", {}))

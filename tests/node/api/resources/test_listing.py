@@ -132,6 +132,7 @@ def test_like_is_sqls(text: str, pattern: str, expected: bool) -> None:
     assert is_like(text, pattern) == expected
 
 
+@pytest.mark.tier(4)
 async def test_like_stays_fast_for_a_hostile_pattern() -> None:
     assert not is_like("a" * 1000, "%a" * 400 + "b")
     began = time.process_time()

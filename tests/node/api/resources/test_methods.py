@@ -218,6 +218,7 @@ async def test_registration_token_ends_when_it_is_told_to() -> None:
         assert (refused.status, refused.body["code"], refused.body["fieldName"]) == (422, code, "expires")
 
 
+@pytest.mark.tier(2)
 async def test_registration_command_names_this_node_when_asked_on_the_host_itself() -> None:
     replica = FakeReplica()
     admit(replica)

@@ -84,6 +84,7 @@ async def test_socket_is_a_connection_to_docker_in_base64() -> None:
             assert base64.b64decode(await text_of(peer)).endswith(b"\r\n\r\nOK")
 
 
+@pytest.mark.tier(2)
 async def test_setting_takes_the_socket_away_from_everybody_at_once() -> None:
     replica = FakeReplica(open_access=True)
     admit_here(replica)
@@ -99,6 +100,7 @@ async def test_setting_takes_the_socket_away_from_everybody_at_once() -> None:
     assert (await ask(client)).status == 403
 
 
+@pytest.mark.tier(2)
 async def test_owner_who_is_none_any_more_is_hung_up_on() -> None:
     replica, admin = await enabled()
     admit_here(replica)

@@ -26,6 +26,8 @@ from tests.node.api.definitions.test_accounts import ENABLE, logged_in, member
 from tests.node.api.http_server.test_websocket import HEADERS, Peer
 from tests.node.api.resources.test_methods import add_container, report
 
+pytestmark = pytest.mark.tier(2)
+
 PATIENCE = 10.0
 
 

@@ -140,6 +140,7 @@ def test_names_are_as_many_as_rows_and_aliases_and_not_their_product() -> None:
     assert len(zone.gather(names["alias7.web2.shop.rancher.internal"])) == 600
 
 
+@pytest.mark.tier(4)
 def test_large_state_is_taken_in_many_small_pieces_and_a_change_of_it_in_one() -> None:
     state, renderer = linked(100, 256, 900), NameRenderer(DEFAULT_ENVIRONMENT_ID, 1)
     pieces = 0
@@ -160,6 +161,7 @@ def test_large_state_is_taken_in_many_small_pieces_and_a_change_of_it_in_one() -
     assert {name for each in changed for name in each} == {"c7.rancher.internal", "target.shop.rancher.internal"}
 
 
+@pytest.mark.tier(4)
 def test_aliases_that_stand_for_each_other_hold_up_nothing() -> None:
     """Every one of 600 is linked to 256 others, half of them aliases: members may make them."""
     state, count = linked(0, 0, 1), 600

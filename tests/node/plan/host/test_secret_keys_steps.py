@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from msgspec.structs import replace
 
 from node.host.secret_keys import command_steps
@@ -10,6 +11,8 @@ from node.plan.host.secret_keys import MakeKey, Reseal, ShareKey, secrets_steps
 from protocol.seal import new_private_key, public_of
 from tests.fakes.crowds import HOSTS, STEP, crowd, timed
 from tests.fakes.states import node_id
+
+pytestmark = pytest.mark.tier(4)
 
 ENVIRONMENTS = 1000
 ME = node_id(1)

@@ -200,6 +200,7 @@ def full_house(alone: int) -> State:
     return done(state, Batch(commands=tuple(create)))
 
 
+@pytest.mark.tier(2)
 def test_what_fits_nowhere_is_told_once_and_left_alone() -> None:
     planner, rng = Planner(), Random(1)
     state = play(planner, full_house(1600), rng, now=NOW + 1)

@@ -23,6 +23,8 @@ from tests.fakes.states import launch, node_id
 from tests.node.plan.host.test_agent import make
 from tests.node.plan.leader.services.test_lifecycle import NOW
 
+pytestmark = pytest.mark.tier(4)
+
 MOST_PORTS = launch(ports=tuple(map(str, range(1, MAX_PORTS + 1))))
 ALIVE = ClusterView()
 DEAD = ClusterView(dead_for={node_id(number): 60.0 for number in range(1, HOSTS + 1)})

@@ -76,6 +76,7 @@ def test_last_port_is_found_and_then_there_is_none() -> None:
     assert port_bit(80) == port_bit(LAST_PORT + 1) == 0
 
 
+@pytest.mark.tier(4)
 def test_a_full_host_costs_no_more_than_an_empty_one() -> None:
     ports = HostPorts()
     began = time.thread_time()
@@ -89,6 +90,7 @@ def test_a_full_host_costs_no_more_than_an_empty_one() -> None:
     assert not ports._holders
 
 
+@pytest.mark.tier(4)
 def test_one_port_on_each_of_many_addresses_is_as_quick() -> None:
     ports, rng = HostPorts(), Random(1)
     binds = [f"127.{number >> 8}.{number & 255}.1" for number in range(20_000)]
@@ -121,12 +123,14 @@ def test_port_published_twice_is_refused(ports: tuple[str, ...], is_refused: boo
     return None
 
 
+@pytest.mark.tier(4)
 def test_most_ports_are_checked_at_once() -> None:
     with processor_time() as took:
         check_launch(launch(ports=tuple(f"127.0.{number}.1:80:80" for number in range(MAX_PORTS))))
     assert took() < 0.1
 
 
+@pytest.mark.tier(4)
 def test_what_happens_to_containers_with_the_most_ports_costs_little() -> None:
     """Their ports were taken back and given again at each change: 300 ms of the leader for a stopped service."""
     config = launch(ports=tuple(f"{private}/tcp" for private in range(1, MAX_PORTS + 1)))
@@ -157,6 +161,7 @@ def test_what_happens_to_containers_with_the_most_ports_costs_little() -> None:
     check_indexes(indexes, after)
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("binds", [1, 16])
 def test_as_many_containers_as_can_end_at_once_give_their_ports_back_in_a_moment(binds: int) -> None:
     """The leader tries what it proposes and takes that back, and each replica applies it: each is one step."""

@@ -3,6 +3,7 @@
 from random import Random
 
 import msgspec
+import pytest
 from hypothesis import given, settings, strategies as st
 
 from node.commands import Placement, SetHostState, UpdateHost, UpdateService
@@ -88,6 +89,7 @@ def test_next_host_is_the_one_that_the_scheduler_takes_on_any_day(seed: int, ste
         }
 
 
+@pytest.mark.tier(4)
 def test_no_step_is_long_in_a_full_cluster() -> None:
     state = full_cluster()
     service = max(state.services.values(), key=lambda row: row.scale)

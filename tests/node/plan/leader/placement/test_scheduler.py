@@ -221,6 +221,7 @@ def test_refusal_stays_short_when_each_host_has_its_own_reason() -> None:
     assert len(why) < 500
 
 
+@pytest.mark.tier(4)
 def test_two_hundred_containers_with_most_ports_take_a_moment() -> None:
     state, config = grown(3), launch(ports=tuple(str(private) for private in range(1, MAX_PORTS + 1)))
     allocations, placed = Allocations(()), []

@@ -310,6 +310,7 @@ def test_usage_kept_from_change_to_change_is_that_of_the_state(history: list[Any
     assert shares_of(leader.usage) == shares_of(counted(leader.state))
 
 
+@pytest.mark.tier(4)
 def test_a_large_state_is_counted_in_bounded_pieces() -> None:
     state = with_service(with_stack(grown(1)), scale=0)
     row = done(state, c.CreateContainer(uuid="u", environment_id=5, name="n", launch=launch())).containers[1]
