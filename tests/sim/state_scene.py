@@ -29,6 +29,7 @@ from node.commands import (
     decode_proposal,
     encode_proposal,
 )
+from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
 from node.host.agent import carry_out
 from node.model import DEFAULT_ENVIRONMENT_ID, ContainerStatus, EngineHealth, host_of_node
@@ -137,6 +138,7 @@ class StateStory:
             overlay_network="10.42.0.0/24",
             overlay_mode=self._overlays.mode,
             overlay_subnet_bits=self.rng.choice([28, 29]),
+            feature_level=FEATURE_LEVEL,
         )
         hosts = [admission(seat.number) for seat in self._seats]
         stack = CreateStack(uuid="s", environment_id=DEFAULT_ENVIRONMENT_ID, name="a")

@@ -59,7 +59,7 @@ def test_disk_gives_back_what_was_promised_or_refuses(seed: int) -> None:
 
 
 def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what() -> None:
-    never = {kind.__name__ for kind in get_args(SingleCommand)}
+    never = {kind.__name__ for kind in get_args(SingleCommand)} - {"RaiseFeatureLevel"}  # The scene `releases` has it.
     # It ends as soon as all have; a command that takes effect in one seed of twenty must not fail it by chance.
     for count, seed in enumerate(dict.fromkeys((*RARE_SEEDS, *range(200)))):
         story = StateStory(seed, lambda line: None)

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_typ
 
 import msgspec
 
-from node.commands import Proposal, encode_proposal
+from node.commands import Command, Proposal, encode_proposal
 from node.config import FEATURE_LEVEL
 from node.features import Since
 from node.model import State
@@ -20,7 +20,7 @@ from protocol.messages import SINCE, Kind
 from tests.sim.state_scene import StateStory
 
 FOLDER = Path(__file__).parent
-SEEDS = 8
+SEEDS = range(10, 30)
 PER_STAGE = 200
 
 Stage = tuple[list[bytes], bytes]
@@ -28,12 +28,12 @@ Stage = tuple[list[bytes], bytes]
 
 
 def describe_level(level: int) -> list[str]:
-    """Return a line for each frame, record and field that the marks allow at a feature level."""
+    """Return a line for each frame, command and field that the marks allow at a feature level."""
     lines = {f"frame {kind.value}" for kind in Kind if SINCE.get(kind, 1) <= level}
     found: list[type[msgspec.Struct]] = [State, Proposal]
     for kind in found:  # It grows on the way.
         lines.update(_describe_fields(kind, level, found))
-    return sorted(lines)
+    return sorted(lines | {f"command {kind.__name__}" for kind in found if issubclass(kind, Command)})
 
 
 def _describe_fields(kind: type[msgspec.Struct], level: int, found: list[type[msgspec.Struct]]) -> Iterator[str]:
@@ -59,12 +59,12 @@ def _describe_type(hint: Any, level: int, found: list[type[msgspec.Struct]]) -> 
         for part in parts[:1] if origin is Annotated else parts:
             yield from _describe_type(part, level, found)
     elif origin is not None:
-        inner = (" | ".join(sorted(_describe_type(part, level, found))) for part in parts)
+        inner = (" | ".join(sorted({*_describe_type(part, level, found)})) for part in parts)
         yield f"{origin.__name__}[{', '.join(inner)}]"
     elif getattr(hint, "SINCE", 1) <= level:
         if isinstance(hint, type) and issubclass(hint, msgspec.Struct) and hint not in found:
             found.append(hint)
-        yield getattr(hint, "__name__", "...")
+        yield "Command" if hint in Command.__subclasses__() else getattr(hint, "__name__", "...")
 
 
 def record_log(seed: int) -> Iterator[Stage]:
@@ -80,7 +80,7 @@ def record_log(seed: int) -> Iterator[Stage]:
 
 
 def main() -> None:
-    logs = [list(record_log(seed)) for seed in range(SEEDS)]
+    logs = [list(record_log(seed)) for seed in SEEDS]
     with (FOLDER / f"level-{FEATURE_LEVEL}.txt").open("x") as text:
         text.writelines(f"{line}\n" for line in describe_level(FEATURE_LEVEL))
     with lzma.open(FOLDER / f"level-{FEATURE_LEVEL}.logs.xz", "xb") as packed:

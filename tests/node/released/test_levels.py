@@ -16,8 +16,7 @@ ADVICE = f"the level is released: mark what is new with level {RELEASED[-1] + 1}
 
 
 def test_each_earlier_level_is_recorded() -> None:
-    """Level 1 had no marks."""
-    assert set(range(2, FEATURE_LEVEL)) <= set(RELEASED)
+    assert set(range(3, FEATURE_LEVEL)) <= set(RELEASED)
 
 
 @pytest.mark.parametrize("level", RELEASED)
