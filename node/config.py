@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-VERSION = "0.3.0"
-FEATURE_LEVEL = 3
-"""The feature level of this release; raised with each new command, field or frame: see node/features.py."""
+VERSION = "0.4.0.dev0"
+FEATURE_LEVEL = 4
+"""The feature level of this release; all that is new since the last release has it: see node/features.py."""
 
 API_PORT = 8080
 PEER_PORT = 8090

@@ -1,9 +1,10 @@
-"""Records the feature level of this checkout for later releases: `python -m tests.node.released.record`.
+"""Records the feature level of this checkout: `python -m tests.node.released.record` after each change of a format.
 
-Run it once, at the commit that is released.  It never changes existing records.
+With `--release`, at the commit that is released, it also records logs.  From then on the record never changes.
 """
 
 import lzma
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from types import UnionType
@@ -80,11 +81,13 @@ def record_log(seed: int) -> Iterator[Stage]:
 
 
 def main() -> None:
-    logs = [list(record_log(seed)) for seed in SEEDS]
-    with (FOLDER / f"level-{FEATURE_LEVEL}.txt").open("x") as text:
-        text.writelines(f"{line}\n" for line in describe_level(FEATURE_LEVEL))
-    with lzma.open(FOLDER / f"level-{FEATURE_LEVEL}.logs.xz", "xb") as packed:
-        packed.write(msgspec.msgpack.encode(logs))
+    packed = FOLDER / f"level-{FEATURE_LEVEL}.logs.xz"
+    if packed.exists():
+        sys.exit(f"level {FEATURE_LEVEL} is released: raise FEATURE_LEVEL, and mark what is new")
+    lines = describe_level(FEATURE_LEVEL)
+    (FOLDER / f"level-{FEATURE_LEVEL}.txt").write_text("".join(f"{line}\n" for line in lines))
+    if "--release" in sys.argv:
+        packed.write_bytes(lzma.compress(msgspec.msgpack.encode([list(record_log(seed)) for seed in SEEDS])))
 
 
 if __name__ == "__main__":
