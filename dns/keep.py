@@ -1,7 +1,7 @@
 """Keeps the last zone on disk, so that a DNS server that starts without a daemon can answer.
 
 Shell.  The file contains the messages that a publisher would send for the zone, each with a checksum, and is replaced
-as a whole.  A damaged file is reported and not used.  The file of release 1, one message, can be read too.
+as a whole.  A damaged file is reported and not used.
 """
 
 import os
@@ -13,7 +13,6 @@ from dns.messages import FrameError, Full, Message, decode_body, encode_body, pa
 from dns.zone import GapError, NextZone, Zone, ZoneChange
 
 MAGIC = b"corral dns zone 2\n"
-MAGIC_1 = b"corral dns zone 1\n"
 
 
 class StateError(Exception):
@@ -59,17 +58,12 @@ def load_in_steps(path: Path) -> Generator[None, None, Zone | None]:
         raise StateError(str(failed)) from failed
     messages = _read_messages(kept)
     match next(messages, None):
-        case Full(zone, False) if next(messages, None) is None:
-            return zone
         case Full(zone, True):
             return (yield from _put_together(zone, messages))
     raise StateError("it holds no zone")
 
 
 def _read_messages(kept: bytes) -> Iterator[Message]:
-    if kept.startswith(MAGIC_1):
-        yield _read_message(kept[len(MAGIC_1) : len(MAGIC_1) + 4], kept[len(MAGIC_1) + 4 :])
-        return
     if not kept.startswith(MAGIC):
         raise StateError("it does not start as a kept zone does")
     at = len(MAGIC)

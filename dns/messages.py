@@ -30,9 +30,6 @@ VERSION = 3
 TIMELESS = ("Status", "Stop", "Ack")
 """Accepted in any version: a daemon must be able to stop a server of another release."""
 
-KEPT: dict[tuple[int, str], list[Any]] = {(1, "Full"): [False, {}], (2, "Full"): [{}], (2, "Change"): [{}, []]}
-"""Accepted in older versions, which earlier releases left on disk; with values for the fields that came later."""
-
 MAX_FRAME_BYTES = 256 << 10
 """The size that one step of the server's loop can read; larger content is sent in parts."""
 
@@ -151,10 +148,10 @@ def decode_body(body: bytes) -> Message:
             raise FrameError("expected a list that starts with a kind and a version")
     if kind not in _READERS:
         raise FrameError(f"expected a kind of message that is known here, got {kind[:40]!r}")
-    if version != VERSION and kind not in TIMELESS and (version, kind) not in KEPT:
+    if version != VERSION and kind not in TIMELESS:
         raise FrameError(f"version {version!r} of {kind} is unknown here, expected {VERSION}")
     try:
-        return _READERS[kind](fields + KEPT.get((version, kind), []))
+        return _READERS[kind](fields)
     except (ValueError, TypeError, IndexError, AttributeError) as wrong:
         raise FrameError(f"{kind}: {wrong}") from wrong
 

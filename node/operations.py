@@ -102,8 +102,7 @@ class NodeOperations:
                 await consensus.step_down()
                 self.wants_to_leave = True
                 await self._tell_of_leaving(host)
-                who = f"root on {host.name}" if consensus.state.feature_level >= 3 else ""
-                await consensus.submit(RemoveHost(id=host.id, who=who))
+                await consensus.submit(RemoveHost(id=host.id, who=f"root on {host.name}"))
                 await self._transfer_leadership()
             except (Unavailable, ApiError):
                 if not force:

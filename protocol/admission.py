@@ -11,6 +11,7 @@ import msgspec
 
 from protocol.join import Finding, JoinFacts, JoinInfo, JoinRefused, KernelFeatures, RefusalCode, TokenProof
 from protocol.tokens import ParsedToken, is_expired, secret_matches, token_secret_hash
+from protocol.wire import OLDEST_FEATURE_LEVEL
 
 CLOCK_WARN_SECONDS = 5.0
 CLOCK_FAIL_SECONDS = 30.0
@@ -182,7 +183,10 @@ def check_docker(api: str, version: str) -> Finding:
 
 
 def check_release(facts: JoinFacts, cluster: ClusterFacts) -> Finding:
-    """Fail for a release that does not know what the cluster already uses; warn for a newer one."""
+    """Fail for a release that does not know what the cluster uses, or for a cluster too old; warn for a newer one."""
+    if cluster.feature_level < OLDEST_FEATURE_LEVEL:
+        what = f"the cluster (level {cluster.feature_level}) is too old for release {facts.version}"
+        return Finding("release", "fail", what, "start a new cluster with this release")
     if facts.feature_level < cluster.feature_level:
         return Finding(
             "release",

@@ -34,8 +34,8 @@ class Kind(IntEnum):
     RENEW = 8
     PROBE = 9
     EXECUTE = 10
-    """As SUBMIT; the reply comes once the command is applied on the leader, and tells its result.  Nodes send it only
-    below feature level 3, to learn why a command is refused."""
+    """As SUBMIT; the reply comes once the command is applied on the leader, and tells its result.  The benchmark of
+    commits sends it; nodes do not."""
     READ_INDEX = 11
     """Ask the leader for the read index; no payload, and the reply is an index."""
     TRANSFER = 12
@@ -56,8 +56,8 @@ class Kind(IntEnum):
     """Ask a host with an environment's key whether a secret has a certain value: node.host.secret_comparer."""
 
 
-SINCE: Mapping[Kind, int] = {Kind.LOOKUP: 3, Kind.CLAIM: 3, Kind.JOIN_SECRET: 3, Kind.COMPARE_SECRET: 3}
-"""The feature level that a kind needs, else 1: releases of level 1 close the connection at unknown kinds."""
+SINCE: Mapping[Kind, int] = {}
+"""The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
 
 
@@ -79,8 +79,7 @@ class SubmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array
     """The leader, if it is another node."""
     detail: str = ""
     refused: bytes | None = None
-    """The encoded result of a command that is refused for good.  Only from feature level 3 on: earlier releases cannot
-    read a reply that has it."""
+    """The encoded result of a command that is refused for good."""
 
 
 class ExecuteReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
@@ -113,9 +112,6 @@ _transfer_reply = msgspec.msgpack.Decoder(TransferReply)
 
 def encode(record: Submit | SubmitReply | ExecuteReply | TransferReply) -> bytes:
     """Return the record's bytes."""
-    if isinstance(record, SubmitReply) and record.refused is None:
-        # msgspec writes defaults into arrays, and earlier releases refuse a fourth element.
-        return _encoder.encode((record.accepted, record.leader, record.detail))
     return _encoder.encode(record)
 
 

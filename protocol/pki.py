@@ -158,7 +158,7 @@ def _sign(
     end: datetime,
     serial: int | None = None,
 ) -> Certificate:
-    # The locality says in which environment the node is: the names must be one, and the units too, for older releases.
+    # The locality says in which environment the node is: the names must be one, and the units too.
     where = () if content.environment_id is None else (x509.NameAttribute(_ENVIRONMENT, content.environment_id),)
     subject = x509.Name(
         [
@@ -258,7 +258,7 @@ def role_of(certificate: Certificate) -> str:
 
 
 def environment_of(certificate_der: bytes) -> str | None:
-    """Return in which environment the issuer knew the node, None in a certificate of an older release."""
+    """Return in which environment the issuer knew the node, None if the certificate names none."""
     places = certificate_from_der(certificate_der).subject.get_attributes_for_oid(_ENVIRONMENT)
     return ",".join(str(place.value) for place in places) or None
 

@@ -46,7 +46,6 @@ from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
 from node.commands import AnyCommand, Batch
 from node.model import RefusedError, host_of_node
-from node.plan.leader.features import outdated_members
 from node.ports import Unavailable
 
 READ_TIMEOUT = 5.0
@@ -337,13 +336,7 @@ class Api:
         return 200, planned
 
     def _signed(self, call: Call, command: AnyCommand) -> AnyCommand:
-        """Return a command that says who asked for it, for the history of what it changes.
-
-        A host that was put back to an earlier release could not read it, and would not know what was changed.
-        """
-        state, members = self._replica.state, self._replica.members
-        if state.feature_level < 3 or outdated_members(state, members):
-            return command
+        """Return a command that says who asked for it, for the history of what it changes."""
         who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
         if isinstance(command, Batch):
             return Batch(commands=tuple(msgspec.structs.replace(each, who=who) for each in command.commands))

@@ -13,9 +13,6 @@ from typing import Any
 
 from node.cli.errors import CliError
 
-LATER = ("session", "ca")
-"""Fields that earlier releases refuse; not written if they are empty."""
-
 
 @dataclass(frozen=True, slots=True)
 class Context:
@@ -79,11 +76,7 @@ def _parse(found: Any) -> Saved:
 def save(path: Path, saved: Saved) -> None:
     """Replace the file atomically; only its owner can read it."""
     contexts = {
-        context.name: {
-            key: value
-            for key, value in asdict(context).items()
-            if key != "name" and (value is not None or key not in LATER)
-        }
+        context.name: {key: value for key, value in asdict(context).items() if key != "name"}
         for context in saved.contexts
     }
     text = json.dumps(

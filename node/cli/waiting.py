@@ -260,10 +260,7 @@ def is_global(row: Json) -> bool:
 
 def count_running(row: Json) -> int:
     """Count a service's running containers as its scale does: without sidekicks."""
-    if row.get("currentScale") is not None:
-        return int(row["currentScale"])
-    # Release 0.1.0 does not say it.
-    return sum(each.get("state") == "running" and not is_sidekick(each) for each in row.get("instances") or ())
+    return int(row.get("currentScale") or 0)
 
 
 def _undo(goal: Goal, row: Json) -> str:

@@ -1,10 +1,9 @@
 """What all commands have in common."""
 
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 import msgspec
 
-from node.features import Since
 from node.model import Table
 
 
@@ -17,7 +16,7 @@ class CommandType(msgspec.StructMeta):
 
     def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
         if bases != (msgspec.Struct,):
-            namespace.setdefault("__annotations__", {})["who"] = Annotated[str, Since(3)]
+            namespace.setdefault("__annotations__", {})["who"] = str
             namespace["who"] = ""
         return super().__new__(cls, name, bases, namespace, **config)
 

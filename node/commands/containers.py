@@ -1,11 +1,10 @@
 """Commands for containers: clients ask for them, the planner places them, agents report them."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
-from node.features import Since
 from node.model import ContainerConfig, ContainerStatus, PortBinding
 from protocol.ids import NodeId
 
@@ -32,7 +31,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     host_id: int
     address: str | None
     ports: tuple[PortBinding, ...] = ()
-    sidekicks: Annotated[tuple[Seat, ...], Since(3)] = ()
+    sidekicks: tuple[Seat, ...] = ()
     """Those of its service, in order."""
 
 
@@ -42,12 +41,12 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     BY = "leader"
 
     uuid: str
-    sidekicks: Annotated[tuple[str, ...], Since(3)] = ()
+    sidekicks: tuple[str, ...] = ()
     """The uuids of its sidekicks."""
     service_id: int
     number: int
     placement: Placement
-    replaces: Annotated[int | None, Since(3)] = None
+    replaces: int | None = None
     """The container that has the slot and is to leave its host: both run until the new one has settled."""
     why: str
 
@@ -56,7 +55,6 @@ class MoveContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Have a service's container move to another host, with its sidekicks; None: it stays where it is."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
     host_id: int | None
@@ -66,7 +64,6 @@ class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     """Planner: a container has no other place.  On a drained host it waits for one; else it does not move."""
 
     BY = "leader"
-    SINCE = 3
 
     id: int
     why: str
@@ -98,7 +95,7 @@ class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields
     BY = "people"
 
     id: int
-    why: Annotated[str, Since(3)] = ""
+    why: str = ""
 
 
 class UpdateContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -142,7 +139,6 @@ class ReportHealth(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """A host reports the health of containers that it checks for the cluster, changes only."""
 
     BY = "host"
-    SINCE = 3
 
     node: NodeId
     verdicts: tuple[HealthVerdict, ...]

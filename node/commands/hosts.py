@@ -1,9 +1,8 @@
 """Commands for hosts: the leader admits them, they report about themselves, clients change them."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 from node.commands.command import Command
-from node.features import Since
 from node.model import EngineTrouble, HostFacts
 from protocol.ids import NodeId
 
@@ -25,7 +24,7 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     seal_key: bytes
     labels: dict[str, str] = {}
     facts: HostFacts = HostFacts()
-    feature_level: Annotated[int, Since(2)] = 1
+    feature_level: int = 1
     """The feature level of its release; refused if the cluster uses a higher one."""
 
 
@@ -40,14 +39,13 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     api_port: int | None = None
     overlay_port: int | None = None
     facts: HostFacts | None = None
-    engine_trouble: Annotated[EngineTrouble | None, Since(3)] = None
+    engine_trouble: EngineTrouble | None = None
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record a start of a host's node; refused if it is from a copy of the data folder."""
 
     BY = "leader"
-    SINCE = 3
 
     node: NodeId
     start: str
@@ -80,7 +78,6 @@ class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     """Deactivate a host and move its containers to other hosts; on a drained host only the deadline changes."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
     deadline_ms: int | None = None
@@ -91,7 +88,6 @@ class StopDrainedHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Planner: the deadline of a drain has passed, so the host stops what it still runs until it is activated."""
 
     BY = "leader"
-    SINCE = 3
 
     id: int
     why: str

@@ -1,9 +1,6 @@
 """Commands for images that hosts pull before a container needs them."""
 
-from typing import Annotated
-
 from node.commands.command import Command
-from node.features import Since
 from node.model import PullTaskConfig
 from protocol.ids import NodeId
 
@@ -24,7 +21,7 @@ class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     node: NodeId
     id: int
     error: str | None = None
-    warning: Annotated[str | None, Since(3)] = None
+    warning: str | None = None
     """Why the host could only keep the image that it had."""
 
 

@@ -3,12 +3,11 @@
 Secrets are sealed before they become part of a command; that needs only the environment's public key.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
-from node.features import Since
 from node.model import RegistryConfig, SealedSecret
 
 SecretTable = Literal["registry_credentials", "certificates", "tokens", "secrets"]
@@ -98,7 +97,6 @@ class CreateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Add a secret for containers."""
 
     BY = "people"
-    SINCE = 3
     MAKES = "secrets"
 
     uuid: str
@@ -112,7 +110,6 @@ class UpdateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Change a secret; None leaves a field as it is.  A new value restarts the containers that have the old one."""
 
     BY = "people"
-    SINCE = 3
     CHANGES = "secrets"
 
     id: int
@@ -126,7 +123,6 @@ class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Remove a secret that nothing uses."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
 
@@ -156,7 +152,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
-    table: Annotated[SecretTable, Since(3, ("tokens", "secrets"))]
+    table: SecretTable
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -1,9 +1,6 @@
 """Commands for stacks, their services, and links between services."""
 
-from typing import Annotated
-
 from node.commands.command import Command
-from node.features import Since
 from node.model import ServiceChange, ServiceConfig, ServiceHealth, ServiceState, StackConfig, WantedLink
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
@@ -26,8 +23,8 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
     MAKES = "stacks"
 
     uuid: str
-    services: Annotated[tuple[StackService, ...], Since(2)] = ()
-    links: Annotated[StackLinks, Since(3)] = {}
+    services: tuple[StackService, ...] = ()
+    links: StackLinks = {}
 
 
 class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -134,5 +131,5 @@ class SetServiceState(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     id: int
     state: ServiceState
     message: str | None = None
-    health: Annotated[ServiceHealth, Since(3)] = ""
-    is_stuck: Annotated[bool, Since(3)] = False
+    health: ServiceHealth = ""
+    is_stuck: bool = False

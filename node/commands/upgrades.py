@@ -18,7 +18,6 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """
 
     BY = "people"
-    SINCE = 3
 
     id: int
     launch: LaunchConfig
@@ -32,7 +31,6 @@ class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_u
     """Let another service take over, by changing the scales of both step by step (active → upgrading → upgraded)."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
     to_id: int
@@ -45,7 +43,6 @@ class RestartService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """Restart a service's containers batch by batch (active → restarting → active)."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
 
@@ -54,7 +51,6 @@ class FinishUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Remove the old containers (upgraded → finishing-upgrade → active)."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
 
@@ -63,7 +59,6 @@ class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Start the old containers again and remove the new ones (upgraded → rolling-back → active)."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
 
@@ -72,7 +67,6 @@ class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_f
     """Planner: the new containers took too long, and the upgrade was to roll back then (upgrading → rolling-back)."""
 
     BY = "leader"
-    SINCE = 3
 
     id: int
     why: str
@@ -82,7 +76,6 @@ class CancelUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Replace no more containers for now (upgrading → canceling-upgrade → canceled-upgrade)."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
 
@@ -91,7 +84,6 @@ class ContinueUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Go on with a canceled upgrade (canceled-upgrade → upgrading)."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
 
@@ -100,7 +92,6 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Give a stack new compose files, and change all its services to match them, or none."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
     files: StackFiles
@@ -114,7 +105,6 @@ class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fiel
     """Finish, roll back, cancel or continue the upgrades of all services of a stack, or of none."""
 
     BY = "people"
-    SINCE = 3
 
     id: int
     move: UpgradeMove

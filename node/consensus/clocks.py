@@ -34,7 +34,7 @@ class Clocks:
     """By node: what its clock showed when the loop's clock was 0, and when it told that."""
 
     def note(self, sender: NodeId, message: RaftMessage, now: float) -> None:
-        """Take the time from a reply; replies of older releases have none."""
+        """Take the time from a reply that has one."""
         if isinstance(message, AppendReply | VoteReply) and message.clock:
             self._heard[sender] = (message.clock - _ms(now), now)
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from node.consensus.ports import Transport
 from node.consensus.state_machine import StateMachine
 from node.model import State
-from node.plan.leader.features import outdated_members
 from node.ports import MemberView
 from protocol.ids import NodeId
 from protocol.raft.core import Raft
@@ -36,8 +35,3 @@ class ConsensusContext:
     def state(self) -> State | None:
         """Return the state applied here, None on a newcomer."""
         return self.machine.state
-
-    def outdated(self) -> frozenset[NodeId]:
-        """Return the hosts whose release does not know all that the cluster uses: none of them may lead."""
-        state = self.machine.state
-        return frozenset() if state is None else outdated_members(state, self.members())

@@ -41,7 +41,7 @@ from node.model import Done, Refused, RefusedError, State
 from node.parts import Part
 from node.peers.link import Handler, Taker
 from node.plan.host.troubles import Trouble
-from node.plan.leader.features import explain_needed_level, outdated_alarms
+from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
 from node.tasks.alarm import Alarm
 from node.tasks.notify import notify
@@ -52,8 +52,6 @@ from protocol.messages import Kind
 from protocol.raft.core import Raft
 from protocol.raft.messages import (
     Config,
-    PreVoteRequest,
-    VoteRequest,
     decode_message,
     encode_message,
 )
@@ -164,8 +162,7 @@ class Consensus(LocalReplica):
         """Problems of this node that need a person, each with what to do."""
         parts = (self._disk, self.crash_loop, self._core, self._snapshots, self._group, self._machine)
         clocks = self._clocks.alarms(self._me, *self._times())
-        outdated = outdated_alarms(self.state, self.members) if self.has_state else ()
-        return (*(alarm for part in parts for alarm in part.alarms), *clocks, *outdated)
+        return (*(alarm for part in parts for alarm in part.alarms), *clocks)
 
     @property
     def why_disk_fails(self) -> str | None:
@@ -433,8 +430,6 @@ class Consensus(LocalReplica):
     def _handle_message(self, raft: Raft, sender: NodeId, payload: bytes, now: float) -> None:
         try:
             message = decode_message(payload)
-            if isinstance(message, PreVoteRequest | VoteRequest) and sender in self.outdated:
-                return  # Its state may differ from that of the others, so it must not lead.
             if not self._snapshots.refuses(message):
                 raft.handle_message(sender, message, now)
             self._caught_up.note_heard(raft, sender, message)

@@ -167,7 +167,7 @@ class LeaderLoop:
     async def _raise_feature_level(self, state: State) -> bool:
         """Raise the cluster's feature level to what all hosts know; return whether it was lower.
 
-        The command gets its own entry, because an earlier release skips the whole entry.
+        The command gets its own entry: an earlier release applies that entry, and stops after it.
         """
         commands = plan_feature_level(state, self._consensus.members)
         for command in commands:
@@ -235,7 +235,7 @@ class LeaderLoop:
         hosts = {host.node: host for host in state.hosts.values() if host.state != "removed"}
         peers = raft.peers(now)
         caught_up = {node for node, status in peers.items() if status.is_caught_up}
-        drained = drained_nodes(state) | self._consensus.outdated
+        drained = drained_nodes(state)
         useless = dead_since.keys() | self._read_only_since.keys()
         transferees = [v for v in raft.config.voters if v in peers.keys() - drained - useless]
         is_in_trouble = self._consensus.trouble is not None

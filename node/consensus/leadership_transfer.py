@@ -89,14 +89,11 @@ class LeadershipTransfer:
         return reply.leader
 
     async def _transfer_here(self, to: NodeId | None) -> NodeId:
-        outdated = self.context.outdated()
-        if to in outdated:
-            raise RefusedError(CANNOT_BE, "that host runs an earlier release than the cluster uses: upgrade it first")
         begun = Begun()
 
         def begin(raft: Raft, now: float) -> None:
             try:
-                begun.transferee = raft.transfer(to, now, outdated)
+                begun.transferee = raft.transfer(to, now)
             except ProtocolError as error:
                 begun.refusal = error
             begun.answered.set()

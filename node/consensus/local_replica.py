@@ -91,11 +91,6 @@ class LocalReplica:
     def members(self) -> Mapping[NodeId, MemberView]:
         return self._context.members()
 
-    @property
-    def outdated(self) -> frozenset[NodeId]:
-        """Hosts of a release that does not know all that the cluster uses; they may not lead."""
-        return self._context.outdated()
-
     def last_heard(self) -> Mapping[NodeId, float]:
         """Return when this node last heard the members that it exchanges heartbeats with."""
         return {} if self._context.raft is None else self._context.raft.last_heard()

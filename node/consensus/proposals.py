@@ -28,7 +28,6 @@ from protocol.messages import (
     Kind,
     Submit,
     SubmitReply,
-    decode_execute_reply,
     decode_submit,
     decode_submit_reply,
     encode as encode_record,
@@ -333,26 +332,10 @@ class Proposals:
             waiting.is_out |= reply.accepted
             if reply.refused is not None:
                 waiting.end(_decode_refusal(reply.refused))
-            elif not reply.accepted and reply.leader is None and not self._replies_have_refusals():
-                await self._ask_why(leader, waiting)
             return reply
         except (LinkDownError, RequestFailedError, DecodeError) as error:
             waiting.is_out = True  # The leader may have it, and only the reply was lost.
             return SubmitReply(False, None, f"the leader {leader[:8]} did not take it: {error}")
-
-    def _replies_have_refusals(self) -> bool:
-        state = self.state()
-        return state is not None and state.feature_level >= 3
-
-    async def _ask_why(self, leader: NodeId, waiting: Waiting) -> None:
-        """Ask a leader why it did not take a change: below feature level 3 its reply has no room for the reason."""
-        data = await self.transport.request(leader, Kind.EXECUTE, encode_record(waiting.submit), timeout=SUBMIT_TIMEOUT)
-        reply = decode_execute_reply(data)
-        result = None if reply.result is None else decode_result(reply.result)
-        if isinstance(result, Refused):
-            waiting.end(result)
-        else:  # The leader may have taken it this time, even without a result.
-            waiting.is_out = True
 
     async def _offer_here(
         self, submit: Submit, command: AnyCommand, asker: NodeId | None = None, waiting: Waiting | None = None
@@ -369,9 +352,8 @@ class Proposals:
             return SubmitReply(False, self.leader(), str(offered.refusal))
         if waiting is not None:
             waiting.end(offered.refusal.refused)
-        refused = encode_result(offered.refusal.refused) if self._replies_have_refusals() else None
         # No leader is named, so that the sender does not try again.
-        return SubmitReply(False, None, str(offered.refusal), refused)
+        return SubmitReply(False, None, str(offered.refusal), encode_result(offered.refusal.refused))
 
     def _why_not_here(self, size: int) -> str | None:
         if self.leader() != self.me:

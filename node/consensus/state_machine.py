@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import trio
 
-from node.commands import AnyCommand, Batch, Proposal, RaiseFeatureLevel, decode_proposal
+from node.commands import AnyCommand, Batch, InitCluster, Proposal, RaiseFeatureLevel, decode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.output_order import cut_piece
@@ -21,9 +21,11 @@ from node.model import Change, Refused, Result, State
 from node.plan.leader.quotas.limits import why_over
 from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, rehearse
 from node.state.clock import next_time
+from node.store.errors import OldDataError
 from node.tasks.notify import notify
 from protocol.ids import Index
 from protocol.raft.messages import Entry, EntryKind
+from protocol.wire import OLDEST_FEATURE_LEVEL
 
 log = logging.getLogger("corral.consensus")
 
@@ -113,7 +115,8 @@ class StateMachine:
         return self._last_at
 
     def install(self, index: Index, state: State) -> None:
-        """Replace the state by that of a snapshot."""
+        """Replace the state by that of a snapshot; OldDataError if it is too old."""
+        _check_age(state.feature_level)
         self.index = index
         self._guard.note_applied(index)
         self._last_at = state.last_at
@@ -142,6 +145,8 @@ class StateMachine:
         for entry in entries:
             if entry.kind is not EntryKind.COMMAND or (proposal := self._read_proposal(entry)) is None:
                 continue
+            if self.state is None and not read and isinstance(proposal.command, InitCluster):
+                _check_age(proposal.command.feature_level)
             read.append((entry.index, proposal))
             if _raised_level(proposal.command) > FEATURE_LEVEL:
                 # Later entries may mean something else to the others, or be unreadable for this release.
@@ -197,6 +202,12 @@ class StateMachine:
     def _tell(self, changes: Sequence[Change]) -> None:
         if self.state is not None:
             notify(self._listeners, self.state, changes)
+
+
+def _check_age(level: int) -> None:
+    """Refuse a feature level whose rules this release does not have."""
+    if level < OLDEST_FEATURE_LEVEL:
+        raise OldDataError
 
 
 def _raised_level(command: AnyCommand) -> int:

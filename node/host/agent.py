@@ -255,9 +255,8 @@ class Agent:
         """Whether containers may start.  Until the leader has marked this host up, it may still move them."""
         if not self._has_returned:
             host = host_of_node(state, self._me)
-            has_leader = state.feature_level >= 3 and self._consensus.stale_since is None
-            timeout = CATCH_UP_WITH_LEADER if has_leader else CATCH_UP_TIMEOUT
-            is_back = self._consensus.is_current and (state.feature_level < 3 or (host is not None and host.up))
+            timeout = CATCH_UP_WITH_LEADER if self._consensus.stale_since is None else CATCH_UP_TIMEOUT
+            is_back = self._consensus.is_current and host is not None and host.up
             self._has_returned = is_back or trio.current_time() >= self._started_at + timeout
         return self._has_returned
 

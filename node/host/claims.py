@@ -21,7 +21,7 @@ from node.host.local_identity import LocalIdentity
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.peers.link import PeerCaller
-from node.plan.host.claims import CLAIMS_SINCE, explain_copy, judge_replies, remember
+from node.plan.host.claims import explain_copy, judge_replies, remember
 from node.plan.host.troubles import Trouble
 from node.ports import Unavailable
 from node.state.tables.hosts import may_follow
@@ -198,8 +198,8 @@ class Claims:
         return encode_claim(await self._decide(msgspec.structs.replace(claim, address=caller.address)))
 
     def _row(self) -> Host | None:
-        """Return this host's row, or None while the cluster records no starts."""
-        if not self.consensus.has_state or self.consensus.state.feature_level < CLAIMS_SINCE:
+        """Return this host's row, or None while its state has none."""
+        if not self.consensus.has_state:
             return None
         return host_of_node(self.consensus.state, self.identity.current.node)
 
@@ -277,7 +277,7 @@ class Claims:
         """Decide on a claim, if this node leads."""
         consensus, node = self.consensus, NodeId(claim.node)
         host = host_of_node(consensus.state, node) if consensus.has_state else None
-        if host is None or consensus.state.feature_level < CLAIMS_SINCE:
+        if host is None:
             return ClaimReply("unsure")
         command = ClaimHost(node=node, start=claim.start, place=claim.place, known=claim.known)
         if not consensus.is_leader:

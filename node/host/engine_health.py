@@ -29,8 +29,6 @@ RULES_EVERY = 15.0
 """How often to look for Docker's firewall rules, which takes two processes."""
 RULES_AGAIN = 2.0
 """A Docker that has just started has not made its rules yet: look twice."""
-LEVEL = 3
-"""Releases of a lower feature level do not know what is reported here."""
 
 log = logging.getLogger("corral.engine")
 
@@ -100,7 +98,6 @@ class EngineHealth:
         return ""
 
     async def _report(self) -> None:
-        state = self.consensus.state
-        host = host_of_node(state, self.me)
-        if host is not None and host.engine_trouble != self.trouble and state.feature_level >= LEVEL:
+        host = host_of_node(self.consensus.state, self.me)
+        if host is not None and host.engine_trouble != self.trouble:
             await self.consensus.submit(ReportHost(node=self.me, engine_trouble=self.trouble))

@@ -67,8 +67,6 @@ class HostReporter:
             self._note_removed()
             return
         facts = _facts(await self.engine.version(), await self.machine.hardware(), *self.overlay_facts())
-        if state.feature_level < 3:
-            facts = msgspec.structs.replace(facts, addresses=())
         wanted = _host_as_it_is(host, identity, facts)
         if wanted != host:
             await self.consensus.submit(

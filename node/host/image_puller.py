@@ -105,8 +105,7 @@ class ImagePuller:
         return done
 
     def _done(self, task: PullTask, warning: str | None = None) -> ReportPull:
-        is_known = self._replica.state.feature_level >= 3
-        return ReportPull(node=self._me, id=task.id, warning=warning[:MAX_ERROR] if warning and is_known else None)
+        return ReportPull(node=self._me, id=task.id, warning=warning[:MAX_ERROR] if warning else None)
 
     async def _has(self, image: str) -> bool:
         try:

@@ -74,7 +74,7 @@ class Renewal(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defa
 
     csr: bytes
     for_api: bool = False
-    """Whether the certificate is for its API, and not for the peer link; leaders of release 0.1.0 refuse that."""
+    """Whether the certificate is for its API, and not for the peer link."""
 
 
 _renewals = msgspec.msgpack.Decoder(Renewal)

@@ -1,10 +1,9 @@
 """How to run a container: one record, used by the API, the state and the engine."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.features import Since
 from node.model.health import HealthCheck
 
 CAPABILITIES = (
@@ -62,19 +61,17 @@ class LaunchConfig(
     expose: tuple[str, ...] = ()
     data_volumes: tuple[str, ...] = ()
     volume_driver: str | None = None
-    secrets: Annotated[tuple[SecretMount, ...], Since(3)] = ()
+    secrets: tuple[SecretMount, ...] = ()
     tty: bool = False
     stdin_open: bool = False
     privileged: bool = False
     read_only: bool = False
     publish_all_ports: bool = False
-    data_volumes_from_launch_configs: Annotated[tuple[str, ...], Since(3)] = ()
+    data_volumes_from_launch_configs: tuple[str, ...] = ()
     """Containers of the same unit whose volumes it has: names of sidekicks; any other name is the service's own, and
     means the primary."""
-    network_mode: Annotated[Literal["managed", "bridge", "host", "none", "container"], Since(3, ("container",))] = (
-        "managed"
-    )
-    network_launch_config: Annotated[str | None, Since(3)] = None
+    network_mode: Literal["managed", "bridge", "host", "none", "container"] = "managed"
+    network_launch_config: str | None = None
     """With the mode `container`: the container of the same unit whose network it shares."""
     hostname: str | None = None
     domain_name: str | None = None
@@ -91,9 +88,9 @@ class LaunchConfig(
     memory: int | None = None
     """Bytes."""
     memory_swap: int | None = None
-    memory_reservation: Annotated[int | None, Since(3)] = None
+    memory_reservation: int | None = None
     """Bytes that its host keeps for it: node.state.resources.reservations."""
-    milli_cpu_reservation: Annotated[int | None, Since(3)] = None
+    milli_cpu_reservation: int | None = None
     """The same for processors, in thousandths of one."""
     cpu_shares: int | None = None
     cpu_set: str | None = None
@@ -102,47 +99,47 @@ class LaunchConfig(
     restart_policy: str | None = None
     """For stand-alone containers only: `no`, `always`, `on-failure[:n]`; the agent restarts containers of services."""
     requested_host_id: int | None = None
-    start_on_create: Annotated[bool, Since(3)] = True
+    start_on_create: bool = True
     """If not, new containers stay stopped until they are started by hand."""
-    health_check: Annotated[HealthCheck | None, Since(3)] = None
+    health_check: HealthCheck | None = None
     registry_credential_id: int | None = None
     """The login to pull the image with; None: the newest that fits its registry."""
-    ulimits: Annotated[tuple[Ulimit, ...], Since(3)] = ()
-    tmpfs: Annotated[dict[str, str], Since(3)] = {}
+    ulimits: tuple[Ulimit, ...] = ()
+    tmpfs: dict[str, str] = {}
     """Path in the container → mount options, which may be empty."""
-    sysctls: Annotated[dict[str, str], Since(3)] = {}
-    storage_opt: Annotated[dict[str, str], Since(3)] = {}
-    shm_size: Annotated[int | None, Since(3)] = None
+    sysctls: dict[str, str] = {}
+    storage_opt: dict[str, str] = {}
+    shm_size: int | None = None
     """Bytes."""
-    ipc_mode: Annotated[Literal["host", "private", "shareable", "none"] | None, Since(3)] = None
-    uts: Annotated[Literal["host"] | None, Since(3)] = None
-    userns_mode: Annotated[Literal["host"] | None, Since(3)] = None
-    cgroup_parent: Annotated[str | None, Since(3)] = None
-    runtime: Annotated[str | None, Since(3)] = None
-    stop_signal: Annotated[str | None, Since(3)] = None
-    stop_timeout: Annotated[int | None, Since(3)] = None
+    ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
+    uts: Literal["host"] | None = None
+    userns_mode: Literal["host"] | None = None
+    cgroup_parent: str | None = None
+    runtime: str | None = None
+    stop_signal: str | None = None
+    stop_timeout: int | None = None
     """Seconds between the stop signal and SIGKILL."""
-    run_init: Annotated[bool, Since(3)] = False
-    group_add: Annotated[tuple[str, ...], Since(3)] = ()
-    cpu_quota: Annotated[int | None, Since(3)] = None
+    run_init: bool = False
+    group_add: tuple[str, ...] = ()
+    cpu_quota: int | None = None
     """Microseconds of processor time in each `cpu_period`."""
-    cpu_period: Annotated[int | None, Since(3)] = None
-    pids_limit: Annotated[int | None, Since(3)] = None
-    oom_score_adj: Annotated[int | None, Since(3)] = None
-    memory_swappiness: Annotated[int | None, Since(3)] = None
-    oom_kill_disable: Annotated[bool, Since(3)] = False
-    dns_opt: Annotated[tuple[str, ...], Since(3)] = ()
-    device_cgroup_rules: Annotated[tuple[str, ...], Since(3)] = ()
-    platform: Annotated[str | None, Since(3)] = None
-    health_cmd: Annotated[tuple[str, ...], Since(3)] = ()
+    cpu_period: int | None = None
+    pids_limit: int | None = None
+    oom_score_adj: int | None = None
+    memory_swappiness: int | None = None
+    oom_kill_disable: bool = False
+    dns_opt: tuple[str, ...] = ()
+    device_cgroup_rules: tuple[str, ...] = ()
+    platform: str | None = None
+    health_cmd: tuple[str, ...] = ()
     """Docker's own check: `("CMD", program, …)`, `("CMD-SHELL", line)` or `("NONE",)`; empty: that of the image."""
-    health_interval_millis: Annotated[int | None, Since(3)] = None
-    health_timeout_millis: Annotated[int | None, Since(3)] = None
-    health_start_period_millis: Annotated[int | None, Since(3)] = None
-    health_retries: Annotated[int | None, Since(3)] = None
-    volume_options: Annotated[dict[str, VolumeOptions], Since(3)] = {}
+    health_interval_millis: int | None = None
+    health_timeout_millis: int | None = None
+    health_start_period_millis: int | None = None
+    health_retries: int | None = None
+    volume_options: dict[str, VolumeOptions] = {}
     """By the name that a volume has in `data_volumes`."""
-    net_alias: Annotated[tuple[str, ...], Since(3)] = ()
+    net_alias: tuple[str, ...] = ()
     """More DNS names of the container in its stack."""
 
     @property

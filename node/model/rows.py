@@ -6,11 +6,10 @@ API names differ: an Environment is the API's `project`, a Stack is its `environ
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, ClassVar, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, ClassVar, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from node.features import Since
 from node.model.drain import Drain
 from node.model.health import EngineHealth, Health, ServiceHealth
 from node.model.history import History
@@ -38,7 +37,7 @@ class StatefulRow(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A row with a life cycle: `since` tells how long it has been in its state."""
 
     since: int | None = None
-    """When the row entered its present state, set by `node.state.txn`; None: before this field existed."""
+    """When the row entered its present state, set by `node.state.txn`."""
 
 
 class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -88,7 +87,7 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     overlay_kind: str = ""
     """`wireguard kernel`, `wireguard-go` or `vxlan`, as in use."""
     mtu: int = 0
-    addresses: Annotated[tuple[str, ...], Since(3)] = ()
+    addresses: tuple[str, ...] = ()
     """Its IPv4 addresses without loopback; empty: unknown."""
 
 
@@ -122,16 +121,16 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     labels: dict[str, str] = {}
     """Labels that users set."""
     facts: HostFacts = HostFacts()
-    engine_trouble: Annotated[EngineTrouble, Since(3)] = ""
-    engine_silent_since: Annotated[int | None, Since(3)] = None
+    engine_trouble: EngineTrouble = ""
+    engine_silent_since: int | None = None
     """When its Docker ceased to answer; None while it does."""
-    start: Annotated[str, Since(3)] = ""
+    start: str = ""
     """The last start of its node that the cluster has granted: see node.plan.host.claims."""
-    place: Annotated[str, Since(3)] = ""
+    place: str = ""
     """Where that was."""
-    drain: Annotated[Drain | None, Since(3)] = None
+    drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
-    volumes: Annotated[tuple[tuple[str, int], ...], Since(3)] = ()
+    volumes: tuple[tuple[str, int], ...] = ()
     """Named volumes that containers have left there, oldest first, each with the last one's service (0: none)."""
 
     @property
@@ -164,7 +163,7 @@ class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The API's `environment` map, used by compose files."""
     docker_compose: str | None = None
     rancher_compose: str | None = None
-    warnings: Annotated[tuple[str, ...], Since(3)] = ()
+    warnings: tuple[str, ...] = ()
     """What the files say that has no effect, or another one than it seems."""
 
 
@@ -180,40 +179,26 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     """A named group of services (the API's environment)."""
 
     state: Literal["active", "removing", "removed"] = "active"
-    previous: Annotated[StackFiles | None, Since(3)] = None
+    previous: StackFiles | None = None
     """Its files before an upgrade that is neither finished nor rolled back."""
 
 
-ServiceState = Annotated[
-    Literal[
-        "inactive",
-        "activating",
-        "active",
-        "updating-active",
-        "updating-inactive",
-        "deactivating",
-        "removing",
-        "removed",
-        "upgrading",
-        "upgraded",
-        "canceling-upgrade",
-        "canceled-upgrade",
-        "rolling-back",
-        "finishing-upgrade",
-        "restarting",
-    ],
-    Since(
-        3,
-        (
-            "upgrading",
-            "upgraded",
-            "canceling-upgrade",
-            "canceled-upgrade",
-            "rolling-back",
-            "finishing-upgrade",
-            "restarting",
-        ),
-    ),
+ServiceState = Literal[
+    "inactive",
+    "activating",
+    "active",
+    "updating-active",
+    "updating-inactive",
+    "deactivating",
+    "removing",
+    "removed",
+    "upgrading",
+    "upgraded",
+    "canceling-upgrade",
+    "canceled-upgrade",
+    "rolling-back",
+    "finishing-upgrade",
+    "restarting",
 ]
 
 
@@ -250,23 +235,23 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     description: str | None = None
     scale: int | None = None
     metadata: dict[str, Any] | None = None
-    depends_on: Annotated[dict[str, DependencyCondition] | None, Since(3)] = None
+    depends_on: dict[str, DependencyCondition] | None = None
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The fields of a service that a client sets when it creates one: the row and the commands have them."""
 
-    kind: Annotated[ServiceKind, Since(2)] = "service"
+    kind: ServiceKind = "service"
     """Chosen when it is made; node.state.service_kinds says what follows."""
     name: str
     scale: int = 1
     launch: LaunchConfig
-    sidekicks: Annotated[tuple[Sidekick, ...], Since(3)] = ()
+    sidekicks: tuple[Sidekick, ...] = ()
     metadata: dict[str, Any] = {}
     external_id: str | None = None
     start_on_create: bool = False
     retain_ip: bool = False
-    depends_on: Annotated[dict[str, DependencyCondition], Since(3)] = {}
+    depends_on: dict[str, DependencyCondition] = {}
     """By the name of a service in the same stack, which need not exist yet."""
 
 
@@ -278,25 +263,25 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     state: ServiceState = "inactive"
     message: str | None = None
     """Why it is not ready, for users."""
-    health: Annotated[ServiceHealth, Since(3)] = ""
-    is_stuck: Annotated[bool, Since(3)] = False
+    health: ServiceHealth = ""
+    is_stuck: bool = False
     """Whether its rollback may wait for ever, so that an upgrade may end it."""
     create_index: int = 0
     """How many containers it has ever created."""
-    retained: Annotated[dict[str, str], Since(3)] = {}
+    retained: dict[str, str] = {}
     """Slot → the address of its last container, for the next one; only with `retain_ip`."""
     links: tuple[ServiceLink, ...] = ()
-    launch_number: Annotated[int, Since(3)] = 1
+    launch_number: int = 1
     """Which version of its launch config the service has now."""
-    launch_history: Annotated[tuple[LaunchVersion, ...], Since(3)] = ()
+    launch_history: tuple[LaunchVersion, ...] = ()
     """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
-    upgrade: Annotated[Upgrade | None, Since(3)] = None
+    upgrade: Upgrade | None = None
     """The upgrade that is neither finished nor rolled back."""
-    upgrade_failure: Annotated[str, Since(3)] = ""
+    upgrade_failure: str = ""
     """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
-    succession: Annotated[Succession | None, Since(3)] = None
+    succession: Succession | None = None
     """The same for an upgrade to another service."""
-    restart: Annotated[RollingRestart | None, Since(3)] = None
+    restart: RollingRestart | None = None
     """The restart in progress."""
 
 
@@ -325,19 +310,19 @@ class ContainerStatus(
     message: str | None = None
     started: int | None = None
     starts: int = 0
-    paused: Annotated[bool, Since(3)] = False
+    paused: bool = False
     """`docker pause`: it exists, and does not answer."""
-    health: Annotated[EngineHealth, Since(3)] = ""
+    health: EngineHealth = ""
     """What Docker finds with the HEALTHCHECK of the image."""
-    taken_address: Annotated[str | None, Since(3)] = None
+    taken_address: str | None = None
     """Its address, if a container that is not the cluster's has it: then `apply` gives this one another."""
-    finished: Annotated[int | None, Since(3)] = None
+    finished: int | None = None
     """When it last ended, in milliseconds since the epoch."""
-    out_of_memory: Annotated[bool, Since(3)] = False
+    out_of_memory: bool = False
     """Whether the kernel has ended it because it used too much memory."""
-    secrets_version: Annotated[int, Since(3)] = 0
+    secrets_version: int = 0
     """That of the files with which it has started: `secrets_version` in node.state.tables.secret_files."""
-    step_failed: Annotated[bool, Since(3)] = False
+    step_failed: bool = False
     """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
 
     @property
@@ -366,13 +351,13 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     create_index: int = 0
     deployment_unit: str = ""
     """The uuid of the unit's primary: a service's container and its sidekicks are one unit."""
-    sidekick: Annotated[str, Since(3)] = ""
+    sidekick: str = ""
     """Its name in the service's `sidekicks`; empty for the primary."""
-    network_of: Annotated[int | None, Since(3)] = None
+    network_of: int | None = None
     """The container of the unit whose network it shares."""
-    replaces: Annotated[int | None, Since(3)] = None
+    replaces: int | None = None
     """The container of the same slot that moves here: it goes once this one has settled."""
-    moves_to: Annotated[int | None, Since(3)] = None
+    moves_to: int | None = None
     """The host to which it is to move."""
     host_id: int | None = None
     address: str | None = None
@@ -384,7 +369,7 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     message: str | None = None
     """Why it could not be placed, or cannot leave a host that is drained."""
     seen: ContainerStatus = ContainerStatus()
-    health: Annotated[Health | None, Since(3)] = None
+    health: Health | None = None
     """None: no host has told of a health check yet."""
 
     @property
@@ -478,7 +463,7 @@ class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     secret_hash: bytes
     """What tokens are checked against."""
     expires: int | None = None
-    secret: Annotated[SealedSecret | None, Since(3)] = None
+    secret: SealedSecret | None = None
     """For administrators, who may see the token again; None: it was shown once."""
 
 
@@ -561,7 +546,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     registries: dict[int, Registry] = {}
     registry_credentials: dict[int, RegistryCredential] = {}
     certificates: dict[int, Certificate] = {}
-    secrets: Annotated[dict[int, Secret], Since(3)] = {}
+    secrets: dict[int, Secret] = {}
     environment_keys: dict[int, EnvironmentKey] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
@@ -569,7 +554,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     """By session id, limited per account: see node/state/tables/accounts.py."""
     audit_log: dict[int, AuditRow] = {}
     """In the order of ids."""
-    histories: Annotated[dict[int, History], Since(3)] = {}
+    histories: dict[int, History] = {}
     """What happened to hosts, stacks, services and containers."""
     sealed_ca_keys: dict[NodeId, bytes] = {}
     """The CA's private key, sealed to each voter's seal_key."""

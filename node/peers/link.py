@@ -75,7 +75,7 @@ class PeerCaller:
     node: NodeId | None
     address: str
     environment_id: str | None = None
-    """The environment in its certificate; None for certificates of release 0.1.0."""
+    """The environment in its certificate; None for a stranger."""
 
 
 @dataclass(slots=True, eq=False)
@@ -423,9 +423,7 @@ class Link:
         """Return the reply to a node whose messages are refused, or None if they are accepted."""
         if not self._hooks.may_speak(node):
             return REFUSAL
-        known = self._hooks.environment_of(node)
-        is_elsewhere = None not in (known, caller.environment_id) and known != caller.environment_id
-        return ELSEWHERE if is_elsewhere else None
+        return None if self._hooks.environment_of(node) in (None, caller.environment_id) else ELSEWHERE
 
     async def _serve_stranger(self, caller: PeerCaller, channel: Channel) -> None:
         if self._strangers.total() >= MAX_STRANGERS or self._strangers[caller.address] >= MAX_STRANGERS_PER_ADDRESS:

@@ -185,4 +185,4 @@ async def request_stream(channel: Channel, request: StreamRequest) -> tuple[Fram
                 return reader, frames[1:]
         except (ProtocolError, *NETWORK_ERRORS) as error:
             raise LinkDownError(f"the host broke off: {tell_error(error)}") from None
-    raise LinkDownError("the host did not begin to answer; is its release older than this one?")
+    raise LinkDownError("the host did not begin to answer")

@@ -1,8 +1,7 @@
 """Join tokens: who made them, and whether they are valid now.  Every check of a token uses `refuse_token`.
 
 Pure.  Root on any host administers the cluster, so a token is worth an administrator's word.  It ends with its time,
-its environment, or its maker's rights.  The row's uuid says who made it (version 8 of RFC 9562 leaves the bits to us),
-because older releases would refuse an unknown field in the command and in the row.
+its environment, or its maker's rights.  The row's uuid says who made it (version 8 of RFC 9562 leaves the bits to us).
 """
 
 import uuid
@@ -37,7 +36,7 @@ def new_token_uuid(maker: Maker, rng: Random) -> str:
 
 
 def maker_of(token: JoinToken) -> Maker | None:
-    """Return who made a token; None for an older release's token, which a member may have made."""
+    """Return who made a token; None if its uuid does not say."""
     try:
         number = uuid.UUID(token.uuid)
     except ValueError:
@@ -64,7 +63,7 @@ def why_over(state: State, token: JoinToken) -> str | None:
         return "is for an environment that is not active"
     maker = maker_of(token)
     if maker is None:
-        return "was made by an older release, which let others than administrators make them"
+        return "does not say who made it"
     return None if _may_make(state, maker) else "has ended with its maker's rights: that is no administrator any more"
 
 

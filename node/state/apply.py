@@ -129,8 +129,7 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
         done = HANDLERS[type(command)](txn, command)
-        if txn.feature_level >= 3:
-            note_history(txn, command, before)
+        note_history(txn, command, before)
         return done
     except RefusedError as refusal:
         txn.undo_to(before)

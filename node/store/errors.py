@@ -17,6 +17,16 @@ class NewerStateError(Exception):
     """The snapshot on this host's disk is intact, but a later release wrote it."""
 
 
+class OldDataError(Exception):
+    """The data on this host's disk is intact, but older than the oldest that this release reads."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "this host's data is from a release before 0.3.0, which this one cannot read: move the data folder away, "
+            "then start a new cluster or join one"
+        )
+
+
 class NoRoomError(Exception):
     """The disk has too little room for a snapshot; nothing was written, and the store keeps working."""
 

@@ -13,9 +13,9 @@ import msgspec
 from msgspec.structs import replace
 
 from node.failpoints import failpoint
-from node.store import format1, records
+from node.store import records
 from node.store.database import Database
-from node.store.errors import CorruptStoreError, NoRoomError, StoreFailedError
+from node.store.errors import CorruptStoreError, NoRoomError, OldDataError, StoreFailedError
 from node.store.files import sync_directory, sync_file
 from node.store.mark import Mark
 from node.store.records import FORMAT_VERSION, Position, Stored
@@ -208,8 +208,7 @@ class LogStore:
         except OSError as error:
             raise StoreFailedError(self.path, error.strerror or str(error)) from error
         try:
-            if self._find_format(database, must_exist) != FORMAT_VERSION:
-                database = self._migrate(database)
+            self._check_format(database, must_exist)
             self._mark = Mark(self.path.with_name(f"{self.path.name}-mark"))
             self._database = database
         except OSError as error:
@@ -221,7 +220,7 @@ class LogStore:
         self._opening += 1
         self._staged.clear()
 
-    def _find_format(self, database: Database, must_exist: bool) -> int:
+    def _check_format(self, database: Database, must_exist: bool) -> None:
         if not database.has_table("meta"):
             if must_exist:
                 raise CorruptStoreError(self.path, "the file", "it has no tables")
@@ -230,19 +229,13 @@ class LogStore:
             sync_directory(self.path.parent)
         with database.reading():
             (version,) = database.one("SELECT value FROM meta WHERE key = 'format'") or (0,)
-            if version == FORMAT_VERSION:
-                records.check_format(database)
-        if version not in (1, FORMAT_VERSION):
-            raise CorruptStoreError(self.path, "its format version", f"{version}, this release reads 1 and 2")
-        return int(version)
-
-    def _migrate(self, database: Database) -> Database:
-        with database.reading():
-            _check_file(database)
-            saved, commit, snapshot = format1.load(database)
-        database.close()
-        replace_file(self.path, Content(saved, commit, snapshot, writes=0))
-        return Database(self.path)
+            if version == 1:
+                raise OldDataError
+            if version != FORMAT_VERSION:
+                raise CorruptStoreError(
+                    self.path, "its format version", f"{version}, this release reads {FORMAT_VERSION}"
+                )
+            records.check_format(database)
 
     def _open_again(self) -> None:
         """Open the file after a failure, and trust nothing that was held in memory."""

@@ -15,7 +15,7 @@ import trio
 from node.consensus.crash_loop import CrashLoopError
 from node.error_groups import first_error
 from node.logs import name_error
-from node.store.errors import CorruptStoreError, NewerStateError, StoreFailedError
+from node.store.errors import CorruptStoreError, NewerStateError, OldDataError, StoreFailedError
 from node.store.files import CorruptFileError
 from node.store.identity import FolderInUseError
 
@@ -31,7 +31,15 @@ class CannotRunError(Exception):
     """This host cannot run a node; the message says why and what to do."""
 
 
-CANNOT_RUN = (CannotRunError, CorruptFileError, CorruptStoreError, CrashLoopError, FolderInUseError, NewerStateError)
+CANNOT_RUN = (
+    CannotRunError,
+    CorruptFileError,
+    CorruptStoreError,
+    CrashLoopError,
+    FolderInUseError,
+    NewerStateError,
+    OldDataError,
+)
 """Errors that a restart cannot mend: a person has to act."""
 FATAL = (*CANNOT_RUN, StoreFailedError, MemoryError)
 

@@ -5,7 +5,7 @@ in the order that Output states: persist, send, apply.  So the core counts what 
 inputs give equal outputs; randomness comes only from `rng`.  Section numbers are those of Ongaro's dissertation.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from math import inf
 from random import Random
 from typing import assert_never
@@ -280,13 +280,13 @@ class Raft:
         leadership.begin_read(self._asked_reads, now)
         return self._asked_reads
 
-    def transfer(self, to: NodeId | None, now: float, unfit: Collection[NodeId] = ()) -> NodeId:
-        """3.10: transfer leadership to `to`, or to the voter with the longest log, never to `unfit`; return which.
+    def transfer(self, to: NodeId | None, now: float) -> NodeId:
+        """3.10: transfer leadership to `to`, or to the voter with the longest log; return which.
 
         Proposals are refused meanwhile.  If that voter has not taken over within an election timeout, we lead on.
         """
         leadership = self._require_leader()
-        transferee = leadership.begin_transfer(to, now, unfit)
+        transferee = leadership.begin_transfer(to, now)
         self.wake_at = min(self.wake_at, leadership.wake_at(now))
         return transferee
 

@@ -4,7 +4,7 @@ Lives for one term of leadership.  Never changes role, term or commit index: cor
 Section numbers are those of Ongaro's dissertation.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from math import inf
 from typing import TypeVar
 
@@ -133,9 +133,9 @@ class Leadership:
 
     # 3.10: leadership transfer.
 
-    def begin_transfer(self, to: NodeId | None, now: float, unfit: Collection[NodeId] = ()) -> NodeId:
+    def begin_transfer(self, to: NodeId | None, now: float) -> NodeId:
         """Choose the next leader, and tell it once it has the whole log; TransferRefused if no voter can lead."""
-        others = [v for v in self._log.config.voters if v in self._progress and v not in unfit]
+        others = [v for v in self._log.config.voters if v in self._progress]
         voters = [v for v in others if not self._progress[v].has_lost_log]
         timeout = self._timing.election_timeout
 

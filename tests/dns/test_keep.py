@@ -1,14 +1,12 @@
 """The rules of dns.keep: what is kept comes back, what is broken is named and not used."""
 
 from pathlib import Path
-from zlib import crc32
 
-import msgpack
 import pytest
 
 from dns.keep import StateError, encode_kept, load_in_steps, load_zone, write_kept
-from dns.zone import Alias, make_zone
-from tests.dns.questions import WEB_1, WEB_2, make_shop
+from dns.zone import make_zone
+from tests.dns.questions import WEB_1, make_shop
 
 
 def test_kept_zone_comes_back_with_its_reverse_names(tmp_path: Path) -> None:
@@ -32,27 +30,6 @@ def test_large_zone_is_kept_in_pieces_and_not_read_without_one_of_them(tmp_path:
         write_kept(tmp_path / "zone", (magic, *wrong))
         with pytest.raises(StateError):
             load_zone(tmp_path / "zone")
-
-
-def test_file_of_release_0_2_0_is_read() -> None:
-    assert load_zone(Path(__file__).with_name("zone-of-0.2.0")) == make_shop(2)
-
-
-def test_file_of_the_first_release_is_read(tmp_path: Path) -> None:
-    names = {"web.shop.rancher.internal": [WEB_1, WEB_2], "old.rancher.internal": ["CNAME", "example.com"]}
-    scopes = {WEB_1: ["shop.rancher.internal"]}
-    fields = ["Full", 1, 7, "rancher.internal", names, scopes, ["192.0.2.53"], ["10.42.1.0/24"], ["10.42.0.0/16"]]
-    body = msgpack.packb(fields)
-    assert body is not None
-    (tmp_path / "zone").write_bytes(b"corral dns zone 1\n" + crc32(body).to_bytes(4, "big") + body)
-    assert load_zone(tmp_path / "zone") == make_zone(
-        7,
-        {"web.shop.rancher.internal": (WEB_1, WEB_2), "old.rancher.internal": Alias("example.com")},
-        scopes={WEB_1: ("shop.rancher.internal",)},
-        upstreams=("192.0.2.53",),
-        allow=("10.42.1.0/24",),
-        networks=("10.42.0.0/16",),
-    )
 
 
 def test_no_file_is_no_zone(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import trio
 
-from node.commands import AnyCommand, InitCluster, Proposal, RaiseFeatureLevel, encode_proposal
+from node.commands import AnyCommand, InitCluster, Proposal, encode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
@@ -123,12 +123,6 @@ async def leading_alone(disk: SimDisk | None = None) -> AsyncIterator[Consensus]
             while not consensus.leads_currently:
                 await trio.sleep(0.01)
         yield consensus
-
-
-async def raise_level(consensus: Consensus) -> None:
-    """Let the cluster use everything that this release knows."""
-    if consensus.state.feature_level < FEATURE_LEVEL:
-        await consensus.submit(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(consensus.state.hosts)))
 
 
 @dataclass

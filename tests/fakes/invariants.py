@@ -217,7 +217,7 @@ def check_indexes(indexes: Indexes, state: State) -> None:
 
 def contents(allocations: Allocations) -> dict[str, Any]:
     """Everything an index says, empty places left out."""
-    said: dict[str, Any] = {"uuids": allocations.uuids, "names": allocations.names}
+    said: dict[str, Any] = {"uuids": allocations.uuids}
     names = (
         "addresses",
         "_sharing",

@@ -1,6 +1,6 @@
 """Hosts of two releases in one cluster: people work through all of them, and the last upgrade turns on what is new.
 
-The earlier releases are built from this repository's history.
+The earlier release is built from this repository's history.
 """
 
 from functools import partial
@@ -16,34 +16,18 @@ from tests.light.conftest import picture, says
 
 pytestmark = pytest.mark.tier(4)
 
-EARLIER = "bd13e285c1a3545cc6b1df95c4b1726245191d5d"
-"""The last commit of release 0.1.0, of feature level 1."""
-PREVIOUS = "ad5972fdcf2960bf885fb73cc1dfe32567fc808b"
-"""The same for release 0.2.0, of feature level 2."""
+PREVIOUS = "8ed563d1167344e60acae4daa3e0d0520aa48469"
+"""Release 0.3.0, of feature level 3."""
 STACKS, SERVICES = "/v1/projects/1a5/environments", "/v1/projects/1a5/services"
 
 
-@pytest.fixture(scope="module")
-def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder that an earlier release is installed in."""
-    return install(EARLIER, tmp_path_factory.mktemp("earlier"))
-
-
-def install(commit: str, folder: Path) -> Path:
-    try:
-        return install_release(commit, folder)
-    except NoHistoryError as error:
-        pytest.skip(f"the earlier release cannot be built: {error}")
-
-
 @pytest.fixture
-def mixed(light: LightCluster, earlier: Path) -> LightCluster:
-    """A cluster that a host of the earlier release founded and two of the present one joined; all vote."""
-    light.found(release=earlier)
-    light.join()
-    light.join()
-    eventually(lambda: all(len((node.cluster() or {}).get("voters", ())) == 3 for node in light.nodes), "all vote")
-    return light
+def previous(tmp_path: Path) -> Path:
+    """The folder that the previous release is installed in."""
+    try:
+        return install_release(PREVIOUS, tmp_path / "previous")
+    except NoHistoryError as error:
+        pytest.skip(f"the previous release cannot be built: {error}")
 
 
 def ask(node: LightNode, method: str, path: str, body: object = None) -> Any:
@@ -95,86 +79,29 @@ def all_at(cluster: LightCluster, level: int) -> bool:
     return all((node.cluster() or {}).get("featureLevel") == level for node in cluster.nodes)
 
 
-def test_hosts_of_two_releases_work_together_until_the_last_is_upgraded(mixed: LightCluster) -> None:
-    old, new, _ = mixed.nodes
-    for leader in (old, new, old):
-        says(run_node("cluster", "transfer-leader", leader.name, "--url", new.url), 0)
-        assert mixed.leader() is leader
-        work(mixed.nodes, f"{leader.name}-{len(services(new))}")
-        assert "new features are off until these are upgraded: h1 (0.1.0)" in status(new)
-        assert "unknown to this node" in status(old)
-    before = services(new)
-    run_release(mixed, old, ROOT)
-    eventually(lambda: all_at(mixed, FEATURE_LEVEL), "the feature level rises")
-    assert f"level {FEATURE_LEVEL}, that of all hosts" in status(old)
-    assert services(old) == services(new) == before
-    mixed.join()  # It is admitted with its level, which release 0.1.0 cannot read.
-    work(mixed.nodes, "after")
-
-
-def use_what_has_other_rules_now(nodes: list[LightNode], name: str) -> None:
-    """Ask the first host for things that level 3 does in another way, and check that all hosts show the same."""
-    stack = ask(nodes[0], "POST", STACKS, {"name": name})["id"]
-    launch = {"imageUuid": "docker:nginx", "ports": ["80"]}
-    service = {"name": name, "environmentId": stack, "launchConfig": launch, "startOnCreate": True, "retainIp": True}
-    made = f"{SERVICES}/{ask(nodes[0], 'POST', SERVICES, service)['id']}"
-    ask(nodes[0], "POST", "/v1/projects/1a5/containers", {"name": name, "startOnCreate": False, **launch})
-    ask(nodes[0], "POST", "/v1/projects/1a5/registrationtokens", {})
-    eventually(lambda: all(node.ask("GET", made).body.get("state") == "active" for node in nodes), f"{name} runs")
-    assert len({tuple(ask(node, "GET", made)["launchConfig"]["ports"]) for node in nodes}) == 1
-
-
-def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCluster, tmp_path: Path) -> None:
-    previous = install(PREVIOUS, tmp_path / "previous")
+def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCluster, previous: Path) -> None:
     first, second, last = light.found(release=previous), light.join(release=previous), light.join(release=previous)
     eventually(lambda: all(len((node.cluster() or {}).get("voters", ())) == 3 for node in light.nodes), "all vote")
-    use_what_has_other_rules_now(light.nodes, "before")
-    upgrade = f"{SERVICES}/{ask(first, 'GET', SERVICES)['data'][0]['id']}?action=upgrade"
-    wish = {"inServiceStrategy": {"launchConfig": {"imageUuid": "docker:nginx:1.9"}}}
+    work(light.nodes, "before")
+    before = services(first)
     for node, leader in ((first, last), (second, first)):
         run_release(light, node, ROOT)
         light.leader()
         says(run_node("cluster", "transfer-leader", leader.name, "--url", node.url), 0)
-        use_what_has_other_rules_now(light.nodes, f"under-{leader.name}")
-        work(light.nodes, leader.name)
-        assert "release 0.2.0: upgrade" in first.ask("POST", upgrade, wish).body["detail"]
-        assert all_at(light, 2)
+        work(light.nodes, f"under-{leader.name}")
+        assert all_at(light, 3)
+    assert "new features are off until these are upgraded: h3 (0.3.0)" in status(first)
     run_release(light, last, ROOT)
     eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
-    ask(last, "POST", upgrade, wish)
-    eventually(
-        lambda: all(services(node)["before"][0] == "upgraded" for node in light.nodes), "the service is upgraded"
-    )
+    assert f"level {FEATURE_LEVEL}, that of all hosts" in status(last)
+    work(light.nodes, "after")
     for node in light.nodes:
+        assert before.items() <= services(node).items()
         assert "cannot read" not in node.log()
         assert not node.cluster()["alarms"]
 
-
-def test_host_put_back_to_an_earlier_release_does_no_harm(mixed: LightCluster, earlier: Path) -> None:
-    old, new, other = mixed.nodes
-    run_release(mixed, old, ROOT)
-    eventually(lambda: all_at(mixed, FEATURE_LEVEL), "the feature level rises")
-    run_release(mixed, old, earlier)
-    alarm = eventually(lambda: [each for each in new.cluster()["alarms"] if "put back" in each], "it is noticed")
-    assert "h1 was put back to release 0.1.0" in alarm[0]
-    assert "not all of it is known to h1 (0.1.0)" in status(new)
-    says(run_node("cluster", "transfer-leader", "h1", "--url", new.url), 1, "upgrade it first")
-    work([new, other], "without")
-    assert mixed.stop(mixed.leader(among=[new, other])) == 0
-    left = mixed.leader(among=[new, other])  # With the vote of the third: it may vote, and not lead.
-    ask(left, "POST", STACKS, {"name": "still"})
-    mixed.start(new if left is other else other)
-    run_release(mixed, old, ROOT)
-    work(mixed.nodes, "again")
-    assert not [each for each in new.cluster()["alarms"] if "put back" in each]
-
-
-def test_cluster_of_the_present_release_refuses_a_host_of_an_earlier_one(light: LightCluster, earlier: Path) -> None:
-    members = [light.found(), light.join()]
-    late = light.host(release=earlier)
-    light.launch(late, ["join", members[1].url, "--token", light.token, *late.flags()])
+    late = light.host(release=previous)
+    light.launch(late, ["join", first.url, "--token", light.token, *late.flags()])
     assert late.process is not None
     ran = Ran(late.process.wait(PATIENCE), "", late.log())
-    says(ran, 1, "release 0.1.0 (level 1) is older than the cluster", f"install release {VERSION} on this host")
-    assert not late.data.exists()
-    work([*members, light.join()], "without")
+    says(ran, 1, "release 0.3.0 (level 3) is older than the cluster", f"install release {VERSION} on this host")

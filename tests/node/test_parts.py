@@ -55,7 +55,6 @@ from tests.fakes.consensus import (
     leading_alone,
     make_consensus,
     now_ms,
-    raise_level,
     running,
     two_voters,
 )
@@ -201,7 +200,6 @@ async def cluster_hears_of_an_engine_that_is_down(folder: Path) -> None:
     fault, engine = Fault(), MemoryEngine(now_ms)
     async with leading_alone() as consensus:
         agent = Agent(ME, consensus, engine, ready=trio.Event(), now_ms=now_ms)
-        await raise_level(consensus)
         async with supervised("engine health", EngineHealth(ME, consensus, fault.within(engine, "ping"), agent).run):
             await strike(fault)
             engine.is_up = False
@@ -500,7 +498,6 @@ async def port_of_the_overlay_is_watched(folder: Path) -> None:
 async def start_is_recorded(folder: Path) -> None:
     fault = Fault()
     async with leading_alone() as consensus:
-        await raise_level(consensus)
         claims = make_claims(folder, fault.within(consensus, "submit"))
         fault.is_armed = True
         async with supervised("claim", claims.run):

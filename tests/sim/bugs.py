@@ -1004,7 +1004,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "error of Docker kept from the service",
         "node.plan.leader.services.steps",
-        "if row.seen.message and not _was_stopped(plan, row)]",
+        "if row.seen.message and not _was_stopped(row)]",
         "if False]",
         SERVICES,
     ),

@@ -20,7 +20,6 @@ from trio.testing import MockClock
 from dns.zone import Zone
 from node.assembly import Node
 from node.commands import AdmitHost, Proposal, encode_proposal
-from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import RECORD_BYTES
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
@@ -216,11 +215,7 @@ class Cluster:
         return host
 
     def admission_of(self, host: SimHost) -> AdmitHost:
-        """As the leader words it: by the feature level that it knows of."""
-        leader = self.leader()
-        life = None if leader is None else leader.life
-        level = life.consensus.state.feature_level if life is not None and life.consensus.has_state else 1
-        return admission_of(host.identity, level)
+        return admission_of(host.identity)
 
     def found(self) -> SimHost:
         """Write a one-host cluster as `node start` does, and start it."""
@@ -228,7 +223,7 @@ class Cluster:
         host.stage = "member"
         start = bootstrap(host.node)
         entries = list(start.entries)
-        for number, command in enumerate(founding(host.identity, FEATURE_LEVEL, self._rng())):
+        for number, command in enumerate(founding(host.identity, self._rng())):
             proposal = Proposal(id=f"{number:032x}", at=self.now_ms(), command=command)
             index = Index(entries[-1].index + 1)
             entries.append(Entry(index, Term(1), EntryKind.COMMAND, encode_proposal(proposal)))

@@ -84,7 +84,6 @@ class Seat:
     has_state: bool = True
     is_current: bool = True
     is_config_committed: bool = True
-    outdated: frozenset[NodeId] = frozenset()
     trouble: None = None
     quotas: QuotaWatch = field(default_factory=QuotaWatch)
     """Counts nothing: what is played here needs no room."""

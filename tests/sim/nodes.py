@@ -17,7 +17,7 @@ from dns.control import ServerOptions
 from node.adapters import Adapters, Options
 from node.assembly import Node
 from node.commands import AdmitHost, InitCluster, SealCaKey, SingleCommand
-from node.config import API_PORT, Folders
+from node.config import API_PORT, FEATURE_LEVEL, Folders
 from node.host.claims import Place
 from node.host.machine import Hardware, Machine
 from node.host.names import ZoneServer
@@ -86,7 +86,7 @@ def write_identity(folder: Path, node: NodeId, name: str, address: tuple[str, in
     return identity
 
 
-def admission_of(identity: Identity, feature_level: int) -> AdmitHost:
+def admission_of(identity: Identity) -> AdmitHost:
     """Return the command that admits a host."""
     return AdmitHost(
         uuid=f"host-{identity.name}",
@@ -99,16 +99,16 @@ def admission_of(identity: Identity, feature_level: int) -> AdmitHost:
         overlay_port=identity.overlay_port,
         overlay_key=public_of(identity.overlay_private),
         seal_key=public_of(identity.seal_private),
-        feature_level=feature_level,
+        feature_level=FEATURE_LEVEL,
     )
 
 
-def founding(identity: Identity, feature_level: int, rng: Random) -> list[SingleCommand]:
+def founding(identity: Identity, rng: Random) -> list[SingleCommand]:
     """Return the first commands of a cluster with this host."""
     ca, ca_key = authority()
     return [
-        InitCluster(cluster_id=CLUSTER_ID, ca=certificate_to_der(ca), feature_level=feature_level),
-        admission_of(identity, feature_level),
+        InitCluster(cluster_id=CLUSTER_ID, ca=certificate_to_der(ca), feature_level=FEATURE_LEVEL),
+        admission_of(identity),
         SealCaKey(node=identity.node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private), rng)),
     ]
 

@@ -18,7 +18,6 @@ from typing import Any, Literal
 import trio
 
 from node.commands import Proposal, encode_proposal
-from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import RECORD_BYTES
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
@@ -135,8 +134,8 @@ class ReleasesStory:
         ]
         hosts = [write_identity(each.folder, NodeId(each.node), each.name, each.place, self.rng) for each in seats]
         commands = [
-            *founding(hosts[0], FEATURE_LEVEL, self.rng),
-            *(admission_of(each, FEATURE_LEVEL) for each in hosts[1:]),
+            *founding(hosts[0], self.rng),
+            *(admission_of(each) for each in hosts[1:]),
         ]
         entries = [Entry(Index(1), Term(1), EntryKind.CONFIG, encode_config(make_config(nodes[:3], nodes[3:])))]
         for index, command in enumerate(commands, 2):

@@ -255,7 +255,7 @@ def _why_not_at_scale(service: Service, state: State) -> str | None:
     if service.state not in ("active", "activating", "updating-active") or _HAS_NO_PLACE.search(service.message or ""):
         return None
     rows = [row for row in state.containers.values() if row.service_id == service.id and row.removed is None]
-    if service.launch.labels == EVERYWHERE and state.feature_level >= 3:
+    if service.launch.labels == EVERYWHERE:
         return why_not_everywhere(service, rows, state)
     expected = service.scale * (1 + len(service.sidekicks))
     slots = {(row.number, row.sidekick) for row in rows}  # One that moves has two containers.

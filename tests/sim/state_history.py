@@ -21,7 +21,7 @@ class HistoryChecker:
         self, proposal: Proposal, command: SingleCommand, came: Done, before: State | None, state: State
     ) -> str | None:
         """Return what a history does not tell."""
-        if before is None or before.feature_level < 3:
+        if before is None:
             return None
         if state.last_at < before.last_at:
             self._acts.clear()  # A clock was wrong: times mean nothing.

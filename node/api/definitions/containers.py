@@ -105,7 +105,7 @@ def _create(call: Call, data: Input) -> Creation:
             uuid=call.draw_uuid(),
             environment_id=environment_for_new(call),
             name=data.get("name") or "",
-            # The command's `start` says it for a stand-alone container, also to releases without the field.
+            # The command's `start` says it for a stand-alone container.
             launch=launch_of({**data, "startOnCreate": None}),
             description=data.get("description"),
             start=data["startOnCreate"],

@@ -136,8 +136,7 @@ def _create_token(call: Call, data: Input) -> Creation:
             call.node.join_secrets.note(command.secret_hash, token.secret)
         return msgspec.structs.replace(command, secret=secret)
 
-    # Clusters below feature level 3 do not know the field.
-    return Creation(seal if call.state.feature_level >= 3 else command, _shown(call, token))
+    return Creation(seal, _shown(call, token))
 
 
 def _maker(caller: Caller) -> Maker:

@@ -155,8 +155,7 @@ CONTAINER_STREAMS = (
 
 def why_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
     """Return why the holder of a ticket may no longer use what it has opened, or None if it may."""
-    if (holder := claims.get(HOLDER)) is None:
-        return None  # A host with an earlier release gave it.
+    holder = claims[HOLDER]
     caller = still(msgspec.convert(holder["caller"], Caller), state, now_ms)
     stats = claims.get(STATS, {})
     # An environment itself is read outside of all scopes.

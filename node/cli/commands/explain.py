@@ -34,8 +34,6 @@ def explain(session: ApiSession, service: str) -> None:
     found = session.find("service", service)
     if found.row.get("type") == "dnsService":
         raise CliError(f"{found.names[0]} has no containers of its own", "it is an alias", "explain its targets")
-    if "placement" not in (found.row.get("links") or {}):
-        raise CliError("this server cannot explain places", "its release is an earlier one", "ask an upgraded host")
     placement = session.client.get(f"{session.path('service', found.id)}/placement")
     printer = session.printer
     printer.one(placement, _render(found.names[0], found.row, placement, printer.width, colour=printer.colour))

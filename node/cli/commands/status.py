@@ -78,9 +78,7 @@ def _plain_http(address: str, cluster: Json) -> str:
 
 def _features(cluster: Json) -> str:
     """Describe the feature level of the cluster, and which hosts keep it down."""
-    level, hosts = cluster.get("featureLevel"), [each for each in cluster.get("members") or [] if each.get("hostId")]
-    if level is None:
-        return "unknown to this node, whose release is an earlier one: ask an upgraded host"
+    level, hosts = cluster["featureLevel"], [each for each in cluster.get("members") or [] if each.get("hostId")]
     if unable := [each for each in hosts if (each.get("featureLevel") or level) < level]:
         return f"level {level}; not all of it is known to {_releases(unable)}: upgrade now"
     behind = [each for each in hosts if (each.get("featureLevel") or 0) <= level]

@@ -55,15 +55,6 @@ MAX_OBSERVATIONS = 128
 """Containers in one report."""
 ENDED_UNSEEN = "ended while Docker did not answer"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
-_NEW_IN_REPORTS = {
-    "paused": False,
-    "health": "",
-    "taken_address": None,
-    "finished": None,
-    "out_of_memory": False,
-    "step_failed": False,
-}
-"""What earlier releases could not read, with the values that they need not read."""
 PULL_LABEL = "io.rancher.container.pull_image"
 _FOR_ALL_HOSTS = frozenset(
     {"services", "stacks", "hosts", "registries", "registry_credentials", "secrets", "environment_keys"}
@@ -153,7 +144,7 @@ def host_steps(
     bonds = bonds_of(rows, known)
     yield
     actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
-    actions.put_first(_leftovers(state, rows, known, strays if state_is_current else ()))
+    actions.put_first(_leftovers(rows, known, strays if state_is_current else ()))
     secrets = HostSecrets(state, host)
     observations: list[Observation] = []
     failures: list[Failure] = []
@@ -172,12 +163,10 @@ def host_steps(
                     step = replace(step, spec=_with_details(spec, row, state, bond, host_search))
                 slots.note(row, actions.take(answering.delay(step, row, now)))
             seen = observe(row, there, attempt, _warning(state, row, host, attempt))
-            seen = _with_backoff(seen, row, there, attempt) if state.feature_level >= 3 else seen
+            seen = _with_backoff(seen, row, there, attempt)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
-        if state.feature_level < 3:
-            seen = msgspec.structs.replace(seen, **_NEW_IN_REPORTS)
         if row.removed is None and seen != row.seen and memory.reported.get(row.id) != seen:
             observations.append(Observation(container_id=row.id, seen=seen))
     for stray in strays if state_is_current else ():
@@ -313,15 +302,11 @@ def _sort(
     return known, strays
 
 
-def _leftovers(
-    state: State, rows: dict[str, Container], known: Collection[str], strays: Iterable[EngineContainer]
-) -> Iterator[str]:
+def _leftovers(rows: dict[str, Container], known: Collection[str], strays: Iterable[EngineContainer]) -> Iterator[str]:
     """Return the keys of containers that the cluster gave up while this host, or its Docker, was away.
 
     Others may have been given their ports, addresses, reservations and volumes since.
     """
-    if state.feature_level < 3:
-        return
     yield from (uuid for uuid in known if rows[uuid].removed is not None and rows[uuid].seen.status != "gone")
     yield from (one.external_id for one in strays)
 

@@ -9,9 +9,6 @@ from typing import Literal
 
 from protocol.claim import MAX_KNOWN, ClaimReply
 
-CLAIMS_SINCE = 3
-"""The feature level from which nodes claim their starts."""
-
 
 def judge_replies(
     replies: Iterable[ClaimReply], *, has_moved: bool, has_others: bool

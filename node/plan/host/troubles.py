@@ -1,7 +1,7 @@
 """How a host tells the others by gossip that it has a problem, and what they tell users about it.  Pure.
 
-The problem is a label of the member in gossip.  Earlier releases pass labels on without reading them.  A host without
-this label is healthy.  The label is a short word; the host that shows it to users has the text.
+The problem is a label of the member in gossip.  A host without this label is healthy.  The label is a short word; the
+host that shows it to users has the text.
 """
 
 from collections.abc import Collection, Mapping

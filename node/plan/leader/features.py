@@ -32,26 +32,6 @@ def explain_needed_level(state: State, members: Mapping[NodeId, MemberView], lev
     )
 
 
-def outdated_members(state: State, members: Mapping[NodeId, MemberView]) -> frozenset[NodeId]:
-    """Return hosts that run a release older than what the cluster uses.
-
-    They skip what they cannot read, so their state may differ: none of them may lead.
-    """
-    return frozenset(node for node, member in members.items() if 0 < member.feature_level < state.feature_level)
-
-
-def outdated_alarms(state: State, members: Mapping[NodeId, MemberView]) -> tuple[str, ...]:
-    """Return an alarm for each outdated host that is up."""
-    return tuple(
-        f"{host.name} was put back to release {members[host.node].version}, which does not know all that the cluster "
-        "uses: it may show and do what is wrong, and gets no vote to lead; upgrade it"
-        for host in state.hosts.values()
-        if host.removed is None
-        and host.node in outdated_members(state, members)
-        and members[host.node].status in ("alive", "suspect")
-    )
-
-
 def _level_of(host: Host, members: Mapping[NodeId, MemberView]) -> int:
     return members[host.node].feature_level if host.node in members else 0
 

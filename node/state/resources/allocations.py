@@ -19,8 +19,6 @@ class Allocations:
 
     def __init__(self, containers: Iterable[Container]) -> None:
         self.uuids: set[str] = set()
-        self.names: dict[tuple[int, str], int] = {}
-        """(environment, lower-case name) → how many containers have it."""
         self.addresses: dict[int, dict[str, Container]] = defaultdict(dict)
         """Host → address → container; the oldest, where an upgrade gives a new one the address of the old one."""
         self._sharing: dict[tuple[int, str], dict[int, Container]] = {}
@@ -65,8 +63,6 @@ class Allocations:
                 self.newest_address[host_id] = newest
         if container.removed is not None:
             return
-        name = (container.environment_id, container.name.lower())
-        self.names[name] = self.names.get(name, 0) + 1
         if container.service_id is not None:
             self.by_service[container.service_id][container.id] = container
         if container.sidekick:
@@ -96,10 +92,6 @@ class Allocations:
         self.uuids.discard(container.uuid)
         if container.removed is not None:
             return
-        name = (container.environment_id, container.name.lower())
-        self.names[name] -= 1
-        if not self.names[name]:
-            del self.names[name]
         if container.service_id is not None:
             self._discard_from_service(container, container.service_id)
         if container.host_id is not None:

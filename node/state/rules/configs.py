@@ -154,17 +154,6 @@ def check_launch(launch: LaunchConfig) -> None:
             raise RefusedError("MinLimitExceeded", f"{wire_name} is not negative, got {amount}", wire_name)
 
 
-def check_known_formats(launch: LaunchConfig, feature_level: int) -> None:
-    """Refuse texts that earlier releases refuse, as long as the cluster may have one."""
-    if feature_level >= 3:
-        return
-    newer = [("ports", text) for text in launch.ports if text.startswith("[")]
-    newer += [("extraHosts", text) for text in launch.extra_hosts if text.endswith(f":{HOST_GATEWAY}")]
-    for field, text in newer:
-        message = f"{text[:80]!a} in {field} needs release 0.3.0 on all hosts: see `node status`"
-        raise RefusedError("InvalidFormat", message, field)
-
-
 def check_labels(labels: Mapping[str, str]) -> None:
     """Refuse labels that request something unsupported: it would be missed later."""
     for label, value in labels.items():

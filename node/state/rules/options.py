@@ -1,6 +1,6 @@
-"""Rules for the options of Docker that launch configs have since feature level 3.
+"""Rules for the options of Docker in launch configs that are a range or a format.
 
-As in node.state.rules.engine, only what fails on every host is refused.  The defaults pass, so earlier logs do.
+As in node.state.rules.engine, only what fails on every host is refused.  The defaults pass.
 """
 
 import posixpath

@@ -41,7 +41,6 @@ from node.state.rules.configs import (
     MAX_SCALE,
     check_container_name,
     check_image_name,
-    check_known_formats,
     check_launch,
 )
 from node.state.rules.engine import check_for_engine
@@ -56,9 +55,6 @@ from node.state.tables.services import check_published, check_requested_host, li
 from node.state.txn import Txn
 from node.state.units import check_alone, part_named
 
-NAMES_ARE_FREE = 3
-"""The feature level since which containers need no name, and several may have the same one."""
-
 
 def live_container(txn: Txn, container_id: int) -> Container:
     container = txn.table(Container).get(container_id)
@@ -72,19 +68,6 @@ def service_container_name(stack: Stack, service: Service, number: int, sidekick
     return "_".join(filter(None, (stack.name, service.name, sidekick, str(number))))
 
 
-def name_holder(containers: Iterable[Container], environment_id: int, name: str) -> int:
-    """Return the first container of an environment with this name, 0 if there is none."""
-    alike = (row for row in containers if row.name.lower() == name.lower() and row.environment_id == environment_id)
-    return next((row.id for row in alike if row.removed is None), 0)
-
-
-def _check_free(txn: Txn, environment_id: int, name: str, uuid: str) -> None:
-    if txn.feature_level < NAMES_ARE_FREE and (environment_id, name.lower()) in txn.allocations.names:
-        holder = name_holder(txn.table(Container).values(), environment_id, name)
-        raise RefusedError("NotUnique", f"container 1i{holder} is already called {name}", "name")
-    _check_unused(txn, uuid)
-
-
 def _check_unused(txn: Txn, uuid: str) -> None:
     if uuid in txn.allocations.uuids:
         raise RefusedError("NotUnique", f"a container has the uuid {uuid} already: draw another", "uuid")
@@ -93,22 +76,18 @@ def _check_unused(txn: Txn, uuid: str) -> None:
 @handles(CreateContainer)
 def create_container(txn: Txn, command: CreateContainer) -> Done:
     live_environment(txn, command.environment_id)
-    if command.name or txn.feature_level < NAMES_ARE_FREE:
+    if command.name:
         check_container_name(command.name)
     check_launch(command.launch)
-    check_known_formats(command.launch, txn.feature_level)
-    if txn.feature_level >= 3:
-        check_image_name(command.launch.image, "imageUuid")
-        check_for_engine(command.launch)
-        check_published(txn, command.launch, command.environment_id)
+    check_image_name(command.launch.image, "imageUuid")
+    check_for_engine(command.launch)
+    check_published(txn, command.launch, command.environment_id)
     check_requested_host(txn, command.launch, command.environment_id)
     check_pull_login(txn, command.launch, command.environment_id)
     check_secrets(txn, command.launch, command.environment_id)
-    _check_free(txn, command.environment_id, command.name, command.uuid)
-    launch = command.launch
-    if txn.feature_level >= 3:
-        check_alone(launch)
-        launch = msgspec.structs.replace(launch, start_on_create=command.start)
+    _check_unused(txn, command.uuid)
+    check_alone(command.launch)
+    launch = msgspec.structs.replace(command.launch, start_on_create=command.start)
     row = txn.new_row(
         Container,
         command,
@@ -126,10 +105,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     predecessors = _check_slot(txn, service, command)
     stack = txn.table(Stack)[service.stack_id]
     name = service_container_name(stack, service, command.number)
-    if predecessors:
-        _check_unused(txn, command.uuid)
-    else:
-        _check_free(txn, service.environment_id, name, command.uuid)
+    _check_unused(txn, command.uuid)
     givers = address_givers(service, predecessors) if command.replaces is None else ()
     with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(givers):
         _check_placement(txn, command.placement, service.launch, service.environment_id, predecessors)
@@ -214,8 +190,7 @@ def _check_slot(txn: Txn, service: Service, command: AddContainer) -> tuple[Cont
     if not is_free:
         raise RefusedError("NotUnique", f"slot {number} of service {service.name} is not free", "number")
     others = {holder.number for holder in holders if holder.desired != "removed"} - {number}
-    is_everywhere = txn.feature_level >= 3 and is_global(service.launch.labels)
-    if len(others) >= service.scale and not is_everywhere:
+    if len(others) >= service.scale and not is_global(service.launch.labels):
         raise RefusedError("Conflict", f"service {service.name} has reached its scale of {service.scale}")
     return predecessors
 
@@ -337,7 +312,7 @@ def _with_desired(txn: Txn, row: Container, desired: Literal["running", "stopped
         # The agent starts a container only while its starts do not exceed this; else it would look finished.
         wanted = max(wanted, row.seen.starts)
     host = None if row.host_id is None else txn.table(Host)[row.host_id]
-    is_absent = host is None or (txn.feature_level >= 3 and _is_out_of_reach(row, host))
+    is_absent = host is None or _is_out_of_reach(row, host)
     ends = desired == "removed" and is_absent
     return msgspec.structs.replace(row, desired=desired, restarts_wanted=wanted, removed=txn.at if ends else None)
 
@@ -383,14 +358,14 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             _remember_volumes(txn, observed)
         if seen.starts and not row.seen.starts:
             _forget_other_copies(txn, observed)
-        if observed.removed is not None and txn.feature_level >= 3:
+        if observed.removed is not None:
             _retain_address(txn, observed)
     return Done("host", host.id)
 
 
 def _remember_volumes(txn: Txn, row: Container) -> None:
     """Note the volumes of a container that may have run, once it is gone."""
-    if row.removed is not None and row.host_id is not None and txn.feature_level >= 3 and local_volumes(row.launch):
+    if row.removed is not None and row.host_id is not None and local_volumes(row.launch):
         txn.put(with_volumes_of(txn.table(Host)[row.host_id], row))
 
 

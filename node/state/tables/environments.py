@@ -93,7 +93,7 @@ def _existing(txn: Txn, environment_id: int) -> Environment:
 
 
 def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
-    if not name and txn.feature_level >= 3:
+    if not name:
         return  # It is known by its id.
     check_free_name(name, "environment")
     for other in txn.table(Environment).values():

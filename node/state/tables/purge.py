@@ -31,8 +31,7 @@ def purge_rows(txn: Txn, command: PurgeRows) -> Done:
     for table, ids in wanted.items():
         if ids:
             dropped += _purge_table(txn, table, ids)
-    if txn.feature_level >= 3:
-        forget(txn)
+    forget(txn)
     return Done("purge", dropped)
 
 

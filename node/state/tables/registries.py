@@ -64,8 +64,7 @@ def create_registry(txn: Txn, command: CreateRegistry) -> Done:
         address = read_registry(command.address)
     except ValueError as error:
         raise RefusedError("InvalidFormat", str(error), "serverAddress") from None
-    if txn.feature_level >= 3:
-        _check_unused(txn, address, command.environment_id)
+    _check_unused(txn, address, command.environment_id)
     _check_count(txn.table(Registry).values(), command.environment_id, MAX_REGISTRIES)
     row = txn.new_row(Registry, command, address=address)
     txn.put(row)

@@ -37,12 +37,12 @@ def set_service_links(txn: Txn, command: SetServiceLinks) -> Done:
     row = changeable_service(txn, command.id)
     kept = {(link.service_id, link.name): link for link in row.links}
     given = dict.fromkeys(command.links)
-    if len(given) < len(command.links) and txn.feature_level >= 3:
+    if len(given) < len(command.links):
         raise RefusedError("NotUnique", "two links are equal: give one of them another name", "serviceLinks")
     links = []
     for wanted in given:
         link = kept.get((wanted.service_id, wanted.name))
-        if link is None or txn.feature_level < 3:
+        if link is None:
             _check_link(txn, row, wanted)
         links.append(link or _new_link(txn, wanted))
     return _put(txn, row, tuple(links))
@@ -101,14 +101,11 @@ def _check_link(txn: Txn, row: Service, wanted: WantedLink) -> None:
         raise RefusedError("InvalidReference", f"the environment has no service 1s{wanted.service_id}", "serviceId")
     if target.state == "removing":
         raise RefusedError("InvalidReference", f"service {target.name} is being removed", "serviceId")
-    if target.id == row.id and txn.feature_level < 3:
-        raise RefusedError("InvalidReference", f"service {row.name} cannot be linked to itself", "serviceId")
     if not wanted.name:
         return
     if len(wanted.name) > MAX_ALIAS:
         raise RefusedError("MaxLengthExceeded", f"a link's name has at most {MAX_ALIAS} characters", "name")
-    looked_up = lookup_name(wanted.name) if txn.feature_level >= 3 else wanted.name
-    if not all(_ALIAS.match(label) for label in looked_up.split(".")):
+    if not all(_ALIAS.match(label) for label in lookup_name(wanted.name).split(".")):
         message = f"expected a name that can be looked up, such as db or db.internal, got {wanted.name!a}"
         raise RefusedError("InvalidCharacters", message, "name")
     if wanted.name.lower() in RESERVED_CONTAINER_NAMES:

@@ -18,7 +18,6 @@ from node.state.resources.service_ports import with_public_ports
 from node.state.rules.configs import (
     MAX_LABEL,
     check_image_name,
-    check_known_formats,
     check_launch,
     check_metadata,
     check_name,
@@ -99,8 +98,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         check_unit(command.name, launch, sidekicks)
         for each in sidekicks:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
-        if txn.feature_level >= 3:
-            launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
+        launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
     elif (command.scale, command.launch, sidekicks) != (0, NO_LAUNCH, ()):
         refuse_without_containers(command.name, command.kind, "scale")
     row = txn.new_row(
@@ -146,15 +144,12 @@ def check_launches(txn: Txn, launches: Iterable[LaunchConfig], environment_id: i
     """Refuse launch configs that cannot run in the environment."""
     for launch in launches:
         check_launch(launch)
-        check_known_formats(launch, txn.feature_level)
-        if txn.feature_level >= 3:
-            check_image_name(launch.image, "imageUuid")
+        check_image_name(launch.image, "imageUuid")
         check_requested_host(txn, launch, environment_id)
         check_pull_login(txn, launch, environment_id)
         check_secrets(txn, launch, environment_id)
-        if txn.feature_level >= 3:
-            check_for_engine(launch)
-            check_published(txn, launch, environment_id)
+        check_for_engine(launch)
+        check_published(txn, launch, environment_id)
 
 
 def choose_public_ports(

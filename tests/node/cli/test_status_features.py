@@ -12,7 +12,7 @@ def shown(level: int | None, *levels: int | None) -> str:
         {"hostId": f"1h{number}", "hostName": f"h{number}", "featureLevel": each, "version": each and f"0.{each}"}
         for number, each in enumerate(levels, 1)
     ]
-    return _features({"members": members} | ({} if level is None else {"featureLevel": level}))
+    return _features({"members": members, "featureLevel": level})
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,6 @@ def shown(level: int | None, *levels: int | None) -> str:
         ((1, 1, 2, 2), "level 1; new features are off until these are upgraded: h1 (0.1)"),
         ((1, 2, None), "level 1; new features are off until these are upgraded: h2 (not heard of)"),
         ((2, 1, 2, 2), "level 2; not all of it is known to h1 (0.1): upgrade now"),
-        ((None, None, None), "unknown to this node, whose release is an earlier one: ask an upgraded host"),
     ],
 )
 def test_status_says_who_holds_the_feature_level_back(levels: tuple[int | None, ...], text: str) -> None:

@@ -9,7 +9,7 @@ import pytest
 from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, is_ended, tell_end
 from node.cli.errors import CliError, NotConverged
 from node.cli.session import ApiSession
-from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, count_running, look, progress_of, wait_for
+from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, look, progress_of, wait_for
 
 GOAL = Goal("service", "shop/web", "1s1")
 
@@ -28,7 +28,7 @@ class Node:
         running = 30 if is_there else int(self.now)
         row = {"state": "active" if is_there else "activating", "transitioning": "no" if is_there else "yes"}
         rows = [{"state": "running"}] * running
-        return {**row, "scale": 30, **({"instances": rows} if "include" in params else {})}
+        return {**row, "scale": 30, "currentScale": running, **({"instances": rows} if "include" in params else {})}
 
     def sleep(self, seconds: float) -> None:
         self.now += seconds
@@ -261,13 +261,6 @@ def test_global_service_has_no_wanted_number() -> None:
     one = {"launchConfig": labels, "currentScale": 1}
     node.get = lambda path, **params: {**answer(path, **params), **one}  # type: ignore[method-assign]
     assert look(session_of(node), GOAL).text == "active, 1 container runs"
-
-
-def test_scale_counts_containers_without_their_sidekicks() -> None:
-    label = "io.rancher.service.launch.config"
-    configs: tuple[dict[str, str], ...] = ({}, {label: "io.rancher.service.primary.launch.config"}, {label: "data"})
-    row = {"scale": 2, "instances": [{"state": "running", "labels": each} for each in configs]}
-    assert count_running(row) == 2
 
 
 @pytest.mark.parametrize(("starts", "has_crashed"), [(1, False), (2, True)])

@@ -18,6 +18,7 @@ from node.commands import (
     encode_command,
     encode_proposal,
 )
+from node.config import FEATURE_LEVEL
 from node.consensus.commit_notifier import HOLD
 from node.consensus.driver import Consensus
 from node.consensus.keepalives import DISK_TIMEOUT
@@ -27,7 +28,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, hist
 from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from node.state import encode_state, state_digest
-from node.store.errors import NewerStateError
+from node.store.errors import NewerStateError, OldDataError
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind, Submit, SubmitReply, decode_submit_reply, encode as encode_record
@@ -44,6 +45,7 @@ from protocol.raft.messages import (
     make_config,
 )
 from protocol.raft.vocabulary import DEFAULT_LIMITS, SavedState, Snapshot, Timing
+from protocol.wire import OLDEST_FEATURE_LEVEL
 from tests.fakes.consensus import (
     ME,
     OTHER,
@@ -55,7 +57,7 @@ from tests.fakes.consensus import (
     running,
     two_voters,
 )
-from tests.fakes.states import admit, node_id
+from tests.fakes.states import admit, grown, node_id
 from tests.sim.cluster_parts import SimDisk
 from tests.sim.raft_cluster import Disk
 
@@ -130,20 +132,29 @@ async def test_submit_refuses_what_fits_no_log_entry(autojump_clock: MockClock) 
         assert consensus.is_leader
 
 
-async def test_submit_refuses_what_hosts_of_earlier_releases_do_not_know(autojump_clock: MockClock) -> None:
-    async with leading_alone(founded_disk(feature_level=1)) as consensus:
-        late = msgspec.structs.replace(admit(2), feature_level=2)
+@pytest.fixture
+def late(monkeypatch: pytest.MonkeyPatch) -> CreateStack:
+    """A command that is marked as new in this release."""
+    monkeypatch.setattr(CreateStack, "SINCE", FEATURE_LEVEL)
+    return stack("shop")
+
+
+async def test_submit_refuses_what_hosts_of_earlier_releases_do_not_know(
+    late: CreateStack, autojump_clock: MockClock
+) -> None:
+    async with leading_alone(founded_disk(feature_level=OLDEST_FEATURE_LEVEL)) as consensus:
         with pytest.raises(RefusedError, match=r"h1 runs release 1: upgrade them first"):
             await consensus.submit(late)
-        await consensus.submit(RaiseFeatureLevel(level=2, hosts=tuple(consensus.state.hosts)))
-        assert (await consensus.submit(late)).kind == "host"
+        await consensus.submit(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(consensus.state.hosts)))
+        assert (await consensus.submit(late)).kind == "stack"
 
 
-async def test_who_may_not_know_the_clusters_feature_level_refuses_nothing_for_it(autojump_clock: MockClock) -> None:
+async def test_who_may_not_know_the_clusters_feature_level_refuses_nothing_for_it(
+    late: CreateStack, autojump_clock: MockClock
+) -> None:
     """A host that was away while the level rose, and a new leader that has not applied what the last one ordered."""
-    disk = founded_disk(feature_level=1)
+    disk = founded_disk(feature_level=OLDEST_FEATURE_LEVEL)
     disk.commit = disk.disk.saved.entries[-1].index
-    late = msgspec.structs.replace(admit(2), feature_level=2)
     async with running(make_consensus(disk)) as consensus:
         assert consensus.has_state
         assert not consensus.is_current
@@ -439,6 +450,19 @@ async def test_snapshot_that_this_release_cannot_read_changes_nothing_on_disk_an
         await offer(200, encode_state(before))
         assert [*consensus.alarms, consensus.trouble] == [None]
         assert follower.disk.disk.saved.snapshot is not None
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+async def test_log_or_snapshot_below_the_oldest_feature_level_is_refused_with_what_to_do(
+    has_snapshot: bool, autojump_clock: MockClock
+) -> None:
+    disk = founded_disk(feature_level=OLDEST_FEATURE_LEVEL - 1)
+    if has_snapshot:
+        state = encode_state(grown(1, feature_level=OLDEST_FEATURE_LEVEL - 1))
+        await disk.save_snapshot(Snapshot(SnapshotMeta(Index(100), Term(1), make_config([ME])), state))
+    with pytest.RaisesGroup(pytest.RaisesExc(OldDataError, match="move the data folder away"), flatten_subgroups=True):
+        async with running(make_consensus(disk)):
+            await trio.sleep(60)
 
 
 async def test_state_on_the_own_disk_that_a_later_release_wrote_ends_the_start_and_says_so(

@@ -2,24 +2,20 @@
 
 from random import Random
 
-import msgspec
 import pytest
 import trio
 from trio.testing import MockClock
 
 from node.commands import SetHostState
-from node.config import FEATURE_LEVEL
 from node.consensus.leader_loop import LeaderLoop
 from node.model import RefusedError, host_of_node
 from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from protocol.errors import DecodeError
-from protocol.ids import NodeId, Term
+from protocol.ids import NodeId
 from protocol.messages import Kind, TransferReply, decode_transfer_reply, encode as encode_record
-from protocol.raft.messages import VoteRequest
 from tests.fakes.consensus import (
     ME,
-    MYSELF,
     OTHER,
     Follower,
     Voter,
@@ -119,31 +115,6 @@ async def test_leader_waits_until_the_other_leads_or_goes_on_itself(
             with pytest.raises(Unavailable, match="still leads"):
                 await consensus.transfer_leadership()
             assert consensus.is_leader
-
-
-async def test_host_put_back_to_an_earlier_release_neither_takes_over_nor_is_elected(autojump_clock: MockClock) -> None:
-    transport = Voter()
-    transport.consensus = consensus = make_consensus(two_voters(), transport)
-    async with running(consensus):
-        with trio.fail_after(10):
-            while not consensus.leads_currently:
-                await trio.sleep(0.01)
-        other = msgspec.structs.replace(MYSELF, node=OTHER, name="h2", feature_level=1)
-        consensus._context.members = lambda: {ME: MYSELF, OTHER: other}
-        with pytest.raises(RefusedError, match="upgrade it first"):
-            await consensus.transfer_leadership(OTHER)
-        with pytest.raises(RefusedError, match="no other voter"):
-            await consensus.transfer_leadership()
-        term, last = consensus.raft.term, transport.last
-        transport.say(VoteRequest(Term(term + 1), last.index, last.term, True))
-        await trio.sleep(0.1)
-        assert consensus.is_leader
-        assert consensus.raft.term == term
-        consensus._context.members = lambda: {
-            ME: MYSELF,
-            OTHER: msgspec.structs.replace(other, feature_level=FEATURE_LEVEL),
-        }
-        assert await consensus.transfer_leadership() == OTHER
 
 
 async def test_drained_leader_without_a_replacement_still_takes_changes(

@@ -140,30 +140,8 @@ def test_leader_tries_only_so_much_in_one_step() -> None:
 async def test_change_that_the_leader_refuses_for_good_is_refused_at_once_on_the_host_that_was_asked(
     autojump_clock: MockClock,
 ) -> None:
-    """Below feature level 3 the reply to a SUBMIT has no result, so the leader is asked once more with EXECUTE."""
     refused = Refused(code="Conflict", message="the environment is full", field="name")
-
-    async def answer(kind: Kind, payload: bytes) -> bytes:
-        if kind is Kind.SUBMIT:
-            return encode_record(SubmitReply(False, None, refused.message))
-        return encode_record(ExecuteReply(encode_result(refused), None))
-
-    transport = FakeTransport(answer=answer)
-    proposals = Proposals(
-        ME, transport, lambda: OTHER, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1
-    )
-    with pytest.raises(RefusedError, match="the environment is full"):
-        await proposals.submit(stack("shop"), timeout=5)
-    assert [kind for _, kind, _ in transport.requests] == [Kind.SUBMIT, Kind.EXECUTE]
-    assert trio.current_time() < 0.1
-
-
-@pytest.mark.parametrize(("level", "kinds"), [(2, [Kind.SUBMIT, Kind.EXECUTE]), (3, [Kind.SUBMIT])])
-async def test_reply_to_a_submit_has_the_refusal_once_all_hosts_can_read_it(
-    level: int, kinds: list[Kind], autojump_clock: MockClock
-) -> None:
-    refused = Refused(code="Conflict", message="the environment is full", field="name")
-    state, raft, caller = msgspec.structs.replace(grown(1), feature_level=level), make_leader(1), PeerCaller(ME, "h2")
+    state, raft, caller = grown(1), make_leader(1), PeerCaller(ME, "h2")
 
     def part(me: NodeId, transport: FakeTransport) -> Proposals:
         return Proposals(me, transport, lambda: A, lambda: state, wake=lambda: None, rng=Random(1), retry_interval=0.1)
@@ -175,19 +153,13 @@ async def test_reply_to_a_submit_has_the_refusal_once_all_hosts_can_read_it(
     leader.judge, leader.wake = lambda commands, at: dict.fromkeys(commands, refused), propose
 
     async def answer(kind: Kind, payload: bytes) -> bytes:
-        replies = list[bytes]()
-        if kind is Kind.EXECUTE:
-            leader.execute(caller, payload, replies.append)
-        else:
-            replies.append(await leader.answer(caller, payload))
-            assert len(msgspec.msgpack.decode(replies[0])) == (4 if level >= 3 else 3), "release 0.2.0 reads three"
-        return replies[0]
+        return await leader.answer(caller, payload)
 
     transport = FakeTransport(answer=answer)
     with pytest.raises(RefusedError, match="the environment is full") as caught:
         await part(ME, transport).submit(stack("shop"), timeout=5)
     assert (caught.value.code, caught.value.field) == ("Conflict", "name")
-    assert [kind for _, kind, _ in transport.requests] == kinds
+    assert [kind for _, kind, _ in transport.requests] == [Kind.SUBMIT]
 
 
 async def test_refusal_that_cannot_be_read_ends_nothing(autojump_clock: MockClock) -> None:
@@ -212,9 +184,7 @@ async def test_change_that_may_be_in_the_log_is_not_called_refused_when_the_lead
         attempts.append(kind)
         if len(attempts) == 1:
             raise LinkDownError("it went away before it replied")
-        if kind is Kind.SUBMIT:
-            return encode_record(SubmitReply(False, None, full.message))
-        return encode_record(ExecuteReply(encode_result(full), None))
+        return encode_record(SubmitReply(False, None, full.message, encode_result(full)))
 
     proposals = Proposals(
         ME,
@@ -229,29 +199,6 @@ async def test_change_that_may_be_in_the_log_is_not_called_refused_when_the_lead
         await proposals.submit(stack("shop"), timeout=5)
     with pytest.raises(RefusedError, match="the log is full"):
         await proposals.submit(stack("shop"), timeout=5)
-
-
-async def test_proposal_keeps_its_age_once_the_leader_may_have_taken_it_while_it_was_asked_why_not(
-    autojump_clock: MockClock,
-) -> None:
-    """What EXECUTE handed in may be in the log of a leader that has stepped down since."""
-    states, told = [msgspec.structs.replace(grown(1), feature_level=2)], list[int | None]()
-
-    async def answer(kind: Kind, payload: bytes) -> bytes:
-        told.append(decode_submit(payload).since)
-        states.append(msgspec.structs.replace(states[-1], forgotten=states[-1].forgotten + 10))
-        if kind is Kind.SUBMIT:
-            return encode_record(SubmitReply(False, None, "no room"))
-        return encode_record(ExecuteReply(None, None, "this node leads no more; the change may still happen"))
-
-    transport = FakeTransport(answer=answer)
-    proposals = Proposals(
-        ME, transport, lambda: OTHER, lambda: states[-1], wake=lambda: None, rng=Random(1), retry_interval=0.1
-    )
-    with pytest.raises(Unavailable):
-        await proposals.submit(stack("shop"), timeout=0.25)
-    assert len(told) > 4
-    assert len(set(told)) == 1
 
 
 async def test_change_that_the_leader_cannot_judge_yet_is_handed_in_again(autojump_clock: MockClock) -> None:

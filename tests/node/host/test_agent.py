@@ -13,7 +13,6 @@ from trio.testing import MockClock
 from node.commands import (
     CreateService,
     CreateStack,
-    RaiseFeatureLevel,
     RemoveService,
     SetContainerDesired,
     UpdateService,
@@ -24,7 +23,7 @@ from node.engine.memory import NAME_LABEL, UUID_LABEL, MemoryEngine
 from node.host.agent import ENGINE_RETRY, STEPS_AT_ONCE, Agent
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
 from node.ports import ContainerSpec, EngineContainer, EngineError, Login
-from tests.fakes.consensus import ME, leading_alone, now_ms, raise_level
+from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch
 
 LAUNCH = launch()
@@ -240,7 +239,6 @@ async def test_new_container_whose_address_a_stranger_has_gets_another_and_the_s
     autojump_clock: MockClock,
 ) -> None:
     async with one_host() as host:
-        await raise_level(host.consensus)
         for number in (2, 3):
             stranger = ContainerSpec(name=f"stranger-{number}", launch=launch(), address=f"10.42.0.{number}")
             await host.engine.start(await host.engine.create(stranger))
@@ -259,7 +257,6 @@ async def test_new_container_whose_address_a_stranger_has_gets_another_and_the_s
 
 async def test_container_whose_address_a_stranger_took_meanwhile_gets_another(autojump_clock: MockClock) -> None:
     async with one_host() as host:
-        await raise_level(host.consensus)
         await host.create_service()
         await until(lambda: host.are_running(1))
         [row] = host.rows()
@@ -298,8 +295,6 @@ async def test_agent_stops_a_container_only_after_clients_have_forgotten_its_add
 
 async def test_agent_says_that_a_container_is_paused_and_leaves_it(autojump_clock: MockClock) -> None:
     async with one_host() as host:
-        if host.consensus.state.feature_level < 3:
-            await host.consensus.submit(RaiseFeatureLevel(level=3, hosts=tuple(host.consensus.state.hosts)))
         await host.create_service()
         await until(lambda: host.are_running(1))
         [container] = host.held()

@@ -12,7 +12,7 @@ from node.commands import AnyCommand, ReportHost
 from node.host.engine_health import ASK_EVERY, HANGS_AFTER, LISTING_TIMEOUT, RULES_EVERY, EngineHealth
 from node.model import Done, EngineTrouble, RefusedError
 from node.plan.engine_health import GRACE
-from tests.fakes.consensus import ME, raise_level
+from tests.fakes.consensus import ME
 from tests.node.host.test_agent import OneHost, one_host, until
 
 SOON = ASK_EVERY + HANGS_AFTER + 1
@@ -37,7 +37,6 @@ class Ward:
 @asynccontextmanager
 async def ward() -> AsyncIterator[Ward]:
     async with one_host() as host, trio.open_nursery() as nursery:
-        await raise_level(host.consensus)
         made = Ward(host)
         health = EngineHealth(ME, host.consensus, host.engine, host.agent, lambda: made.has_lost_rules())
         await nursery.start(health.run)

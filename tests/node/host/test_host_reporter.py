@@ -26,7 +26,7 @@ async def test_host_tells_the_cluster_what_it_is_once(tmp_path: Path, autojump_c
             "wireguard kernel",
             1420,
         )
-        assert bool(row.facts.addresses) == (consensus.state.feature_level >= 3)
+        assert row.facts.addresses
         before = consensus.consensus.applied_index
         await trio.sleep(100)
         assert consensus.consensus.applied_index == before

@@ -10,7 +10,6 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.config import FEATURE_LEVEL
 from node.engine.memory import MemoryEngine
 from node.host.image_puller import AT_ONCE, ImagePuller
 from node.model import HostPull, State
@@ -54,8 +53,8 @@ class Replica(FakeReplica):
 
 
 @asynccontextmanager
-async def one_host(feature_level: int = FEATURE_LEVEL, **engine: Any) -> AsyncIterator[tuple[Replica, SlowEngine]]:
-    replica = Replica(grown(1, feature_level=feature_level))
+async def one_host(**engine: Any) -> AsyncIterator[tuple[Replica, SlowEngine]]:
+    replica = Replica(grown(1))
     held = SlowEngine(replica.now_ms, **engine)
     image_puller = ImagePuller(node_id(1), replica, held)
     replica.listeners.append(lambda state, changes: image_puller.wakeup.set())
@@ -90,13 +89,6 @@ async def test_host_that_has_the_image_is_done_without_the_registry(autojump_clo
             ("done", "manifest for ours not found"),
             ("failed", "manifest for ours not found"),
         ]
-
-
-async def test_warning_waits_for_the_upgrade_of_the_whole_cluster(autojump_clock: MockClock) -> None:
-    async with one_host(feature_level=2, images={"ours"}) as (replica, _):
-        replica.apply(ask("ours"))
-        await trio.sleep(2 * MINUTE)
-        assert [(pull.status, pull.message) for pull in replica.ended()] == [("done", None)]
 
 
 async def test_host_reports_once_there_is_a_leader_again(autojump_clock: MockClock) -> None:

@@ -35,7 +35,7 @@ def ca_pem(name: str = "c" * 32) -> str:
 
 
 def credentials_of(
-    node: NodeId, folder: Path, *, cluster: str = "c" * 32, environment_id: str | None = None
+    node: NodeId, folder: Path, *, cluster: str = "c" * 32, environment_id: str | None = "1a5"
 ) -> TlsContexts:
     """Write a node's key and certificate into `folder` and return its TLS contexts."""
     ca, ca_key = authority(cluster)

@@ -84,10 +84,10 @@ def test_token_ends_with_what_it_rests_on(maker: tuple[str, int], change: AnyCom
 @pytest.mark.parametrize(
     "uuid", ["", "abc", "0d2a4c9c-96a6-4c9c-8a70-6f3a4bb1c9d1", "ffffffff-ffff-8fff-bfff-ffffffffffff"]
 )
-def test_token_without_a_known_maker_is_of_an_older_release_and_refused(uuid: str) -> None:
+def test_token_without_a_known_maker_is_refused(uuid: str) -> None:
     refused = refuse_token(made(uuid), PROOF, 2.0)
     assert refused is not None
-    assert "older release" in refused.message
+    assert "does not say who made it" in refused.message
 
 
 def test_who_has_not_the_secret_learns_nothing_of_the_maker() -> None:

@@ -54,30 +54,6 @@ def test_bytes_are_those_of_msgspec_without_what_is_at_its_default(make: Callabl
     )
 
 
-def spelled_out(value: object) -> object:
-    """Return a record as maps with every field, as a release before feature level 2 wrote it."""
-    match value:
-        case msgspec.Struct():
-            fields = msgspec.structs.fields(value)
-            tag = {"type": type(value).__name__} if type(value).__struct_config__.tag is not None else {}
-            return tag | {each.encode_name: spelled_out(getattr(value, each.name)) for each in fields}
-        case dict():
-            return {key: spelled_out(each) for key, each in value.items()}
-        case tuple() | list():
-            return [spelled_out(each) for each in value]
-    return value
-
-
-@pytest.mark.parametrize("make", [found, lambda: done(filled(hosts=2, scale=3), standalone()), kept])
-def test_state_that_an_earlier_release_wrote_is_the_same_and_has_the_same_digest(make: Callable[[], State]) -> None:
-    state = make()
-    plain = spelled_out(msgspec.structs.replace(state, recent=()))
-    assert isinstance(plain, dict)
-    again = decode_state(msgspec.msgpack.encode(plain | {"recent": spelled_out(join_results(state.recent))}))
-    assert again == state
-    assert state_digest(again) == state_digest(state)
-
-
 def test_row_filed_under_another_id_is_refused() -> None:
     state = with_stack(grown(1))
     mixed = msgspec.structs.replace(state, stacks={7: state.stacks[1]})

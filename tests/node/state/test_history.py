@@ -161,10 +161,6 @@ def test_removed_object_keeps_its_history_for_a_while() -> None:
     assert history_id("service", 1) not in done(state, gone, at=KEPT_REMOVED_MS + 4000).histories
 
 
-def test_clusters_with_an_earlier_release_write_no_history() -> None:
-    assert not with_service(with_stack(grown(1, feature_level=2))).histories
-
-
 def test_large_command_may_write_as_much_as_before() -> None:
     """What is noted beside a change does not count towards the limit of a change."""
     state = with_stack(grown(1))

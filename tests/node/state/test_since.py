@@ -7,12 +7,10 @@ from node.commands import (
     DeactivateService,
     MarkHostDown,
     MarkHostUp,
-    RemoveStack,
     RestartContainer,
     UpdateHost,
     UpdateService,
 )
-from node.model import State
 from tests.fakes.states import admit, carried_out, done, grown, with_service, with_stack
 from tests.node.state.tables.test_containers import filled
 
@@ -43,12 +41,3 @@ def test_container_notes_what_its_host_saw_and_what_was_asked_of_it() -> None:
     state = carried_out(filled(hosts=1, scale=1), at=2000)
     assert state.containers[1].since == 2000
     assert done(state, RestartContainer(id=1), at=3000).containers[1].since == 3000
-
-
-def test_row_of_an_older_snapshot_knows_no_time_until_its_state_changes() -> None:
-    def aged(state: State) -> State:
-        stacks = {1: msgspec.structs.replace(state.stacks[1], since=None)}
-        return msgspec.structs.replace(state, stacks=stacks)
-
-    state = aged(with_stack(grown(1)))
-    assert done(state, RemoveStack(id=1), at=7000).stacks[1].since == 7000

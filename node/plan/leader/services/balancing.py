@@ -131,7 +131,7 @@ def _is_ready(host: Host) -> bool:
 def plan_balance(plan: PlanBuilder) -> Steps[None]:
     """Begin moves to hosts that have joined or returned a while ago, for services with the label."""
     hosts = [host for host in plan.state.hosts.values() if _is_fresh(host, plan.now)]
-    if not hosts or plan.state.feature_level < 3:
+    if not hosts:
         return
     fresh, environments = {host.id for host in hosts}, {host.environment_id for host in hosts}
     services = [

@@ -79,13 +79,13 @@ def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> S
     lost = replace_unhealthy(plan, service, rows) or lost
     if plan.mark != mark:
         return "next plan"  # Their slots are free then.
-    if STAGES[service.state].runs and plan.state.feature_level >= 3:
+    if STAGES[service.state].runs:
         is_failing = yield from move_failing(plan, service, rows)
         if plan.mark != mark:
             return "next plan"
         rows, delay = yield from migrate(plan, service, rows)
         lost = lost or delay or ("next plan" if is_failing else None)
-    if is_global(service.launch.labels) and STAGES[service.state].runs and plan.state.feature_level >= 3:
+    if is_global(service.launch.labels) and STAGES[service.state].runs:
         scale, rows = keep_on_each_host(plan, service, rows)
         service = msgspec.structs.replace(service, scale=scale)
     if service.upgrade is not None and STAGES[service.state].upgrades:

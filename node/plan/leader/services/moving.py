@@ -14,7 +14,7 @@ from node.plan.leader.services.steps import Awaits, has_settled, removal, why_un
 def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits | None]:
     """Give up containers that their hosts cannot run; return when to look again if some have to wait, else None."""
     lost = [row for row in rows if row.host_id is not None and _is_away(plan, plan.state.hosts[row.host_id])]
-    if not lost or plan.state.feature_level < 3:
+    if not lost:
         return None
     awaits: Awaits | None = None
     search = plan.scheduler.search_for(service)

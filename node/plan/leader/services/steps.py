@@ -12,7 +12,7 @@ from node.plan.engine_health import GRACE, answers, is_given_up, tell_engine
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays
-from node.state.tables.containers import NAMES_ARE_FREE, name_holder, service_container_name
+from node.state.tables.containers import service_container_name
 from node.state.tables.drains import runs_nothing
 from node.state.tables.health import complaint, container_health, has_ended, service_health
 
@@ -24,7 +24,6 @@ because this one has commands for it or was full ("next plan")."""
 
 def fill(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
     """Add containers in the lowest free slots; return why some could not be added."""
-    stack = plan.state.stacks[service.stack_id]
     held = plan.allocations.numbers(service.id)
     number = 0
     search = plan.scheduler.search_for(service)
@@ -34,11 +33,6 @@ def fill(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
             plan.was_cut = True
             return None
         number = next_free(number, held)
-        name = service_container_name(stack, service, number)
-        is_taken = (service.environment_id, name.lower()) in plan.allocations.names
-        if is_taken and plan.state.feature_level < NAMES_ARE_FREE:
-            holder = name_holder(plan.state.containers.values(), service.environment_id, name)
-            return f"the name {name} is taken by container 1i{holder}: remove that or rename the service"
         placement = search.place(service.retained.get(str(number)))
         if isinstance(placement, NoPlace):
             return placement.why
@@ -143,8 +137,7 @@ def settle(
     if message is not None and len(message) > MAX_MESSAGE:
         message = f"{message[: MAX_MESSAGE - 1]}…"
     rows = plan.allocations.by_service.get(service.id, {}).values()
-    # Earlier releases do not know the field.
-    health = service_health(rows) if plan.state.feature_level >= 3 else ""
+    health = service_health(rows)
     if (service.state, service.message, service.health, service.is_stuck) != (state, message, health, is_stuck):
         plan.emit(SetServiceState(id=service.id, state=state, message=message, health=health, is_stuck=is_stuck))
 
@@ -176,7 +169,7 @@ def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
         host = plan.state.hosts.get(row.host_id or 0)
         if host is not None and runs_nothing(host):
             return f"{row.title} is on {host.name}, which is drained: `node host activate {host.name}` starts it again"
-    telling = [row for row in waiting if row.seen.message and not _was_stopped(plan, row)]
+    telling = [row for row in waiting if row.seen.message and not _was_stopped(row)]
     for row in telling:
         if row.seen.status in ("error", "exited") and is_reachable(plan, row):
             return f"{row.title}: {row.seen.message}"
@@ -187,10 +180,9 @@ def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     return next(told, None) or next(filter(None, map(_tell_health, waiting)), None)
 
 
-def _was_stopped(plan: PlanBuilder, row: Container) -> bool:
+def _was_stopped(row: Container) -> bool:
     """Whether a container only says that it has exited, and was told to start since: that is no trouble."""
-    is_due = plan.state.feature_level >= 3 and row.restarts_wanted >= row.seen.starts
-    return is_due and row.seen.has_only_exited
+    return row.restarts_wanted >= row.seen.starts and row.seen.has_only_exited
 
 
 def _tell_health(row: Container) -> str | None:

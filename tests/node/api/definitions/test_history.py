@@ -3,10 +3,8 @@
 import pytest
 
 from node.commands import AddContainer, MarkHostDown, Placement, PurgeRows, SetContainerDesired, SetServiceState
-from node.config import FEATURE_LEVEL
-from node.ports import MemberView
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import admit, node_id
+from tests.fakes.states import admit
 from tests.node.api.client import Client
 
 EVENTS = "/v1/projects/1a5/historyevents"
@@ -95,15 +93,3 @@ async def test_other_environments_do_not_see_it() -> None:
     _, client = await moved()
     other = await client.make("/v1/projects", {"name": "other"})
     assert (await client.get(f"/v1/projects/{other['id']}/historyevents?of=1s1")).data == []
-
-
-@pytest.mark.parametrize(("level", "who"), [(FEATURE_LEVEL, "root"), (2, "")])
-async def test_changes_have_no_name_while_a_host_could_not_read_it(level: int, who: str) -> None:
-    """It was put back to an earlier release: else it would not know of services whose containers it is to run."""
-    replica, client = await moved()
-    member = MemberView(
-        node=node_id(2), name="h2", address="", peer_port=1, api_port=1, status="alive", version="", feature_level=level
-    )
-    replica.known = {member.node: member}
-    await client.make("/v1/projects/1a5/environments", {"name": "other"})
-    assert getattr(replica.submitted[-1], "who", None) == who

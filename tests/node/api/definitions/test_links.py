@@ -6,8 +6,7 @@ import pytest
 
 from dns.zone import Aname, make_zone
 from node.api.definitions import links
-from node.commands import RaiseFeatureLevel, SetContainerDesired, SetServiceState
-from node.config import FEATURE_LEVEL
+from node.commands import SetContainerDesired, SetServiceState
 from node.plan.host.names import render_names
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client, make_service, make_stack
@@ -27,12 +26,6 @@ async def linked() -> tuple[FakeReplica, Client]:
     await make_service(client, other, "cache", startOnCreate=True, launchConfig={"ports": ["80"]})
     report(replica, add_container(replica, 2, host, 1, public=50001), status="running", starts=1)
     return replica, client
-
-
-def raise_level(replica: FakeReplica) -> None:
-    """Let the cluster use the rules of this release."""
-    if replica.state.feature_level < FEATURE_LEVEL:
-        replica.apply(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(replica.state.hosts)))
 
 
 async def maps(client: Client, query: str = "serviceId=1s1") -> list[Any]:
@@ -101,7 +94,6 @@ async def test_alias_is_a_name_that_only_the_linked_service_searches() -> None:
 
 async def test_service_is_linked_to_itself_and_by_a_name_with_its_stack() -> None:
     replica, client = await linked()
-    raise_level(replica)
     address = names(replica)["db.shop.rancher.internal"]
     sent = [{"serviceId": "1s1", "name": "me"}, {"serviceId": "1s1"}, {"serviceId": "1s2", "name": "shop/Stock"}]
     answer = await client.post(SET, {"serviceLinks": sent})
@@ -115,7 +107,6 @@ async def test_service_is_linked_to_itself_and_by_a_name_with_its_stack() -> Non
 
 async def test_alias_that_is_linked_to_itself_too_stands_for_the_others() -> None:
     replica, client = await linked()
-    raise_level(replica)
     front = await client.make("/v1/dnsservices", {"name": "front", "environmentId": "1e1", "startOnCreate": True})
     sent = {"serviceLinks": [{"serviceId": front["id"]}, {"serviceId": "1s2"}]}
     assert (await client.post(front["links"]["self"] + "/?action=setservicelinks", sent)).status == 200

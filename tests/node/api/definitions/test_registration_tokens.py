@@ -73,6 +73,6 @@ async def test_command_has_the_address_that_the_cluster_was_told(told: str, url:
     replica = FakeReplica()
     admit(replica)
     client = opened(replica)
-    replica.apply(SetSetting(name="api.host", value=told))  # Earlier releases stored any value.
+    replica.apply(SetSetting(name="api.host", value=told))  # The API checks the value; the state does not.
     made = await client.make(URL, {})
     assert made["command"] == f"curl -fsSL {url}/v1/scripts/{made['token']} | sudo sh"

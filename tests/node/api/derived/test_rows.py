@@ -22,12 +22,15 @@ LAUNCH = {
 
 async def running() -> tuple[FakeReplica, Client]:
     """One host with two containers of one service, both running."""
-    # Later levels give a service one public port, so that no two of its containers can be on one host.
-    replica = FakeReplica(replace(FakeReplica(open_access=True).state, feature_level=1))
+    replica = FakeReplica(open_access=True)
     client = Client(replica)
     host = admit(replica)
     await client.put("/v1/hosts/1h1", {"labels": {"zone": "a"}})
     await make_service(client, await make_stack(client), startOnCreate=True, scale=2, launchConfig=LAUNCH)
+    # Without the public port that was chosen for the service, so that both containers fit on one host.
+    service = replica.state.services[1]
+    service = replace(service, launch=replace(service.launch, ports=("80",)))
+    replica.restore(replace(replica.state, services={1: service}))
     for number in (1, 2):
         container = add_container(replica, 1, host, number, public=50000 + number)
         report(replica, container, status="running", starts=1)

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-import msgspec
 import pytest
 
 from node.api.definitions.services import SERVICE
@@ -99,7 +98,6 @@ async def test_what_the_schema_does_not_let_be_set_is_dropped_at_every_depth() -
 
 async def test_port_and_first_state_of_a_service_are_shown_as_they_will_be() -> None:
     replica = FakeReplica(open_access=True)
-    replica.restore(msgspec.structs.replace(replica.state, feature_level=3))
     client = Client(replica)
     await make_stack(client)
     config = launch(ports=["8080"], startOnCreate=False)

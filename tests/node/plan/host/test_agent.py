@@ -93,38 +93,32 @@ def test_new_container_searches_the_domains_of_its_host() -> None:
     assert " corp.example\n" in (create.spec.resolv_conf or "")
 
 
-@pytest.mark.parametrize(("level", "paused", "health"), [(2, False, ""), (3, True, "unhealthy")])
-def test_pause_and_health_are_reported_once_all_hosts_can_read_it(level: int, paused: bool, health: str) -> None:
+def test_pause_and_health_are_reported() -> None:
     state, row = one()
-    state = msgspec.structs.replace(state, feature_level=level)
     there = make(row, is_paused=True, health="unhealthy", health_output="curl: (7) refused")
     plan = plan_host(state, 1, (there,), FRESH, NOW, state_is_current=True)
     assert plan.actions == ()
     [seen] = [each.seen for each in plan.observations]
-    assert (seen.status, seen.paused, seen.health) == ("running", paused, health)
+    assert (seen.status, seen.paused, seen.health) == ("running", True, "unhealthy")
     assert seen.message == "unhealthy: curl: (7) refused"
 
 
-@pytest.mark.parametrize(("level", "finished", "out_of_memory"), [(2, None, False), (3, 77, True)])
-def test_end_is_reported_with_its_time_and_cause(level: int, finished: int | None, out_of_memory: bool) -> None:
+def test_end_is_reported_with_its_time_and_cause() -> None:
     state, row = one()
-    state = msgspec.structs.replace(state, feature_level=level)
     there = make(row, "exited", exit_code=137, finished=77, out_of_memory=True)
     [seen] = [each.seen for each in plan_host(state, 1, (there,), FRESH, NOW, state_is_current=True).observations]
-    assert (seen.exit_code, seen.finished, seen.out_of_memory) == (137, finished, out_of_memory)
+    assert (seen.exit_code, seen.finished, seen.out_of_memory) == (137, 77, True)
     assert seen.message == "exited with code 137: out of memory"
 
 
-@pytest.mark.parametrize(("level", "step_failed"), [(2, False), (3, True)])
-def test_start_that_docker_refuses_is_told_from_an_exit(level: int, step_failed: bool) -> None:
+def test_start_that_docker_refuses_is_told_from_an_exit() -> None:
     state, row = one()
-    state = msgspec.structs.replace(state, feature_level=level)
     there = make(row, "exited", exit_code=0)
     plan = planned_steps(state, there)
     assert plan.observations[0].seen.has_only_exited
     memory = note_failed(FRESH, plan.actions[0], "failed", "port is already allocated", NOW)
     [refused] = planned_steps(state, there, memory=memory).observations
-    assert (refused.seen.status, refused.seen.step_failed) == ("exited", step_failed)
+    assert (refused.seen.status, refused.seen.step_failed) == ("exited", True)
 
 
 @pytest.mark.parametrize(("code", "exit_code"), [("no-program", 127), ("invalid", None)])
@@ -311,13 +305,12 @@ def test_exit_in_the_future_of_a_clock_set_back_holds_nobody() -> None:
     assert kinds(planned_steps(state, exited(row, ago=-3_600_000), memory=memory)) == [Start]
 
 
-@pytest.mark.parametrize(("level", "more"), [(2, ""), (3, "; it keeps ending, so it waits 16 s")])
-def test_container_that_keeps_ending_says_how_long_it_waits(level: int, more: str) -> None:
+def test_container_that_keeps_ending_says_how_long_it_waits() -> None:
     state, row = one()
-    state = msgspec.structs.replace(state, feature_level=level)
     memory = note_done(FRESH, Start(key=row.uuid, external_id="docker", quick_exits=5, why="test"))
     plan = planned_steps(state, exited(row), memory=memory)
-    assert (plan.observations[0].seen.message, plan.wake_at) == (f"exited with code 1{more}", NOW + 16_000)
+    assert plan.observations[0].seen.message == "exited with code 1; it keeps ending, so it waits 16 s"
+    assert plan.wake_at == NOW + 16_000
     assert planned_steps(state, exited(row, ran=STEADY_MS), memory=memory).observations[0].seen.message == (
         "exited with code 1"
     )
@@ -631,7 +624,7 @@ def test_what_an_engine_says_is_cut_short() -> None:
 
 def upgrading(*, start_first: bool = False) -> tuple[State, Container, Container]:
     """An old container and the new one that takes its slot on the same host."""
-    state = msgspec.structs.replace(settled(shop(hosts=1, scale=1)), feature_level=3)
+    state = settled(shop(hosts=1, scale=1))
     new = launch(image_uuid="docker:nginx:1.9-alpine")
     state = planned(done(state, UpgradeService(id=1, launch=new, start_first=start_first)), Random(2))
     return state, state.containers[1], state.containers[2]
@@ -670,7 +663,7 @@ def test_old_and_new_container_never_start_at_once() -> None:
 def returned(*, is_purged: bool = False) -> tuple[State, Container]:
     """A host that has a container to start, and another one that was given up while it was down."""
     state = done(planned(shop(hosts=1, scale=2)), MarkHostDown(id=1, why="test"))
-    state = done(desired(msgspec.structs.replace(state, feature_level=3), "removed"), MarkHostUp(id=1, why="test"))
+    state = done(desired(state, "removed"), MarkHostUp(id=1, why="test"))
     left = {2: state.containers[2]} if is_purged else state.containers
     return msgspec.structs.replace(state, containers=left), state.containers[1]
 
@@ -708,5 +701,5 @@ def test_leftover_whose_stop_hangs_holds_up_its_host_for_a_minute(was_stopping: 
 
 
 def test_container_that_is_removed_while_its_host_is_there_holds_up_no_other() -> None:
-    state = desired(msgspec.structs.replace(planned(shop(hosts=1, scale=2)), feature_level=3), "removed")
+    state = desired(planned(shop(hosts=1, scale=2)), "removed")
     assert kinds(planned_steps(state, make(state.containers[1]))) == [Stop, Create]

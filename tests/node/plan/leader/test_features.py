@@ -4,7 +4,7 @@ import pytest
 
 from node.commands import AdmitHost, AnyCommand, RaiseFeatureLevel, RemoveHost
 from node.model import Refused, State
-from node.plan.leader.features import explain_needed_level, outdated_alarms, outdated_members, plan_feature_level
+from node.plan.leader.features import explain_needed_level, plan_feature_level
 from node.ports import MemberView
 from node.state import apply
 from protocol.ids import NodeId
@@ -12,7 +12,7 @@ from tests.fakes.states import done, grown, node_id
 
 
 def early(hosts: int) -> State:
-    """Return a cluster that began with the first feature level."""
+    """Return a cluster with a low feature level; the levels in this file are made up."""
     return grown(hosts, feature_level=1)
 
 
@@ -103,16 +103,3 @@ def test_refusal_names_the_hosts_to_upgrade(levels: tuple[int, ...], text: str) 
 
 def test_refusal_does_not_list_a_thousand_hosts() -> None:
     assert "h2, h3, h4, h5 and 5 more run" in explain_needed_level(early(10), heard(3, *[1] * 9), 3)
-
-
-def test_host_put_back_to_an_earlier_release_is_named() -> None:
-    state = raised(early(3), 3)
-    assert outdated_members(state, heard(3, 2, 4)) == {node_id(2)}
-    (alarm,) = outdated_alarms(state, heard(3, 2, 4))
-    assert alarm.startswith("h2 was put back to release 0.2")
-    assert "upgrade it" in alarm
-
-
-@pytest.mark.parametrize("levels", [(3, 3, 3), (3, 4, 5), (3, 3)])
-def test_no_host_is_outdated_that_knows_what_the_cluster_uses_or_says_nothing(levels: tuple[int, ...]) -> None:
-    assert outdated_alarms(raised(early(3), 3), heard(*levels)) == ()

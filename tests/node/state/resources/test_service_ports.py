@@ -15,8 +15,8 @@ from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import settled
 
 
-def shop(hosts: int = 1, *, level: int = 3) -> State:
-    return msgspec.structs.replace(with_stack(grown(hosts)), feature_level=level)
+def shop(hosts: int = 1) -> State:
+    return with_stack(grown(hosts))
 
 
 def ports_of(state: State, service_id: int) -> tuple[str, ...]:
@@ -74,10 +74,6 @@ def test_port_of_a_removed_service_is_free_again() -> None:
 def test_launch_config_without_a_port_to_choose_stays_as_it_is(changes: dict[str, Any]) -> None:
     config = launch(**{"ports": ("8080",), **changes})
     assert with_service(shop(), launch=config).services[1].launch == config
-
-
-def test_earlier_releases_still_choose_a_port_for_each_container() -> None:
-    assert ports_of(with_service(shop(level=2), launch=launch(ports=("8080",))), 1) == ("8080",)
 
 
 def test_service_is_refused_when_no_port_is_left() -> None:

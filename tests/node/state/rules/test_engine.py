@@ -1,6 +1,5 @@
 """What no engine takes is refused when it is made; tests/live/test_engine.py tries the same values on a real one."""
 
-import msgspec
 import pytest
 
 from node.commands import CreateContainer, CreateService
@@ -50,10 +49,8 @@ def test_own_resolv_conf_is_refused_only_beside_ours(mode: str) -> None:
     ],
     ids=["volume", "names"],
 )
-def test_it_is_refused_for_containers_and_services_once_all_hosts_have_this_release(
-    config: LaunchConfig, remedy: str
-) -> None:
-    state = msgspec.structs.replace(with_stack(grown(1)), feature_level=3)
+def test_it_is_refused_for_containers_and_services(config: LaunchConfig, remedy: str) -> None:
+    state = with_stack(grown(1))
     for command in (
         CreateContainer(uuid="u", environment_id=5, name="one", launch=config),
         CreateService(uuid="u", stack_id=1, name="web", launch=config),
@@ -61,7 +58,6 @@ def test_it_is_refused_for_containers_and_services_once_all_hosts_have_this_rele
         refused = apply(state, command, at=1).result
         assert isinstance(refused, Refused)
         assert remedy in refused.message
-        done(msgspec.structs.replace(state, feature_level=2), command)
 
 
 @pytest.mark.parametrize(
@@ -84,14 +80,13 @@ def test_option_that_would_do_harm_or_nothing_is_refused(given: dict[str, object
 
 
 @pytest.mark.parametrize("given", [{"ports": ("[::1]:80:80",)}, {"extra_hosts": ("host:host-gateway",)}], ids=str)
-def test_text_that_an_earlier_release_refuses_waits_for_all_hosts(given: dict[str, object]) -> None:
+def test_ipv6_address_and_host_gateway_are_accepted(given: dict[str, object]) -> None:
     state = with_stack(grown(1))
     for command in (
         CreateContainer(uuid="u", environment_id=5, name="one", launch=launch(**given)),
         CreateService(uuid="u", stack_id=1, name="web", launch=launch(**given)),
     ):
         done(state, command)
-        assert "0.3.0" in str(apply(msgspec.structs.replace(state, feature_level=2), command, at=1).result)
 
 
 def test_port_is_published_once_for_each_ip_version() -> None:

@@ -192,12 +192,6 @@ def test_service_fills_its_slot_although_a_container_has_the_slots_name() -> Non
     assert done(state, add(1)).containers[2].name == "shop_web_1"
 
 
-def test_container_has_a_name_of_its_own_below_feature_level_3() -> None:
-    state = done(grown(1, feature_level=2), standalone())
-    assert refusal(state, standalone("Tool", uuid="other")).code == "NotUnique"
-    assert refusal(state, standalone("", uuid="other")).code == "MissingRequired"
-
-
 @pytest.mark.parametrize("name", ["a.b", "a b", "_a", "x" * 64, "rancher-metadata"])
 def test_container_name_is_refused_when_it_could_not_be_resolved(name: str) -> None:
     assert refusal(grown(1), standalone(name)).field == "name"

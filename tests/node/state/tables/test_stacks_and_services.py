@@ -24,7 +24,6 @@ from node.commands import (
     UpdateService,
     UpdateStack,
 )
-from node.features import needed_level
 from node.model import Refused, State, WantedLink
 from node.state import apply
 from node.state.service_kinds import NO_LAUNCH
@@ -182,4 +181,3 @@ def test_alias_has_no_containers() -> None:
     state = done(state, create("all", **alias, scale=0, start_on_create=True))
     assert state.services[1].kind == "dnsService"
     assert "all is an alias" in refusal(state, UpdateService(id=1, scale=2)).message
-    assert needed_level(create("all", **alias)) == 2

@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from node.commands import CreateStack, StackService
-from node.features import needed_level
 from node.model import DEFAULT_ENVIRONMENT_ID, Refused
 from node.plan.leader.quotas.growth import LINK_BYTES, growths_of
 from node.state import apply
@@ -63,8 +62,3 @@ def test_stack_with_services_needs_room_for_each_and_what_comes_of_them() -> Non
 def test_links_of_a_stack_need_room_too() -> None:
     plain, linked = (growths_of(grown(1), whole(part("a"), links=links))[0] for links in ({}, {"a": (("b", "a"),)}))
     assert linked.stored >= plain.stored + LINK_BYTES
-
-
-def test_hosts_of_earlier_releases_know_stacks_without_services_only() -> None:
-    assert needed_level(whole()) == 1
-    assert needed_level(whole(part("web"))) == 2

@@ -181,7 +181,7 @@ def test_port_bound_to_an_address_leaves_that_of_another_address_free() -> None:
 
 
 def with_addresses(hosts: int, addresses: dict[int, tuple[str, ...]]) -> State:
-    state = msgspec.structs.replace(grown(hosts), feature_level=3)
+    state = grown(hosts)
     rows = {
         host.id: msgspec.structs.replace(host, facts=HostFacts(addresses=addresses.get(host.id, ())))
         for host in state.hosts.values()

@@ -3,7 +3,6 @@
 from random import Random
 from typing import Any
 
-import msgspec
 import pytest
 
 from node import commands as c
@@ -94,8 +93,3 @@ def test_requested_host_becomes_the_home() -> None:
 def test_data_that_every_host_has_ties_nothing(config: LaunchConfig) -> None:
     state = after(shop(scale=2, launch=config))
     assert (hosts(state), hosts(without_h1(state))) == ([1, 2], [2, 3])
-
-
-def test_nothing_is_remembered_while_an_earlier_release_reads_the_state() -> None:
-    state = msgspec.structs.replace(shop(scale=1, launch=DB), feature_level=2)
-    assert after(state, REPLACE).hosts[1].volumes == ()

@@ -19,7 +19,7 @@ EVERYWHERE = launch(labels={GLOBAL_LABEL: "true"})
 
 
 def joined(number: int) -> AdmitHost:
-    return msgspec.structs.replace(admit(number), feature_level=3)
+    return admit(number)
 
 
 def places(state: State) -> list[int | None]:

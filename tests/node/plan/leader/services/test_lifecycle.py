@@ -22,7 +22,6 @@ from node.commands import (
     ReportContainers,
     ReportHost,
     SetContainerDesired,
-    SetServiceState,
     UpdateService,
     UpdateStack,
 )
@@ -117,25 +116,6 @@ def test_slot_waits_for_its_old_container_to_be_gone_so_that_the_name_stays() ->
     state = planned(state)
     assert numbers(state) == [1, 2]
     assert state.services[1].state == "updating-active"
-
-
-def test_slot_of_a_container_on_a_dead_host_is_passed_over_below_feature_level_3() -> None:
-    rng = Random(1)
-    state = settled(with_service(with_stack(grown(2, feature_level=2)), scale=2), rng)
-    state = done(state, MarkHostDown(id=1, why="test"))
-    lost = next(row for row in live(state) if row.host_id == 1)
-    dead = ClusterView(dead_for={node_id(1): 100.0})
-    state = done(state, SetContainerDesired(id=lost.id, desired="removed", why="test"))
-    state = done(state, Batch(commands=plan(state, dead, NOW, rng)))
-    assert numbers(state) == [1, 2, 3]
-
-
-def test_nothing_moves_off_a_dead_host_while_an_earlier_release_is_in_the_cluster() -> None:
-    state = msgspec.structs.replace(settled(shop(hosts=2, scale=2)), feature_level=2)
-    state = done(state, MarkHostDown(id=1, why="test"))
-    (told,) = plan(state, ClusterView({node_id(1): 100.0}, frozenset({node_id(1)})), NOW, Random(1))
-    assert isinstance(told, SetServiceState)
-    assert told.state == "updating-active"
 
 
 def test_containers_of_a_removed_host_are_replaced_elsewhere() -> None:
@@ -244,15 +224,6 @@ def test_slot_is_filled_whatever_other_containers_are_called() -> None:
     assert [(row.service_id, row.name) for row in live(state)] == [(1, "shop_web_1"), (2, "shop_web_1")]
 
 
-def test_container_name_that_is_taken_is_said_and_never_planned_below_feature_level_3() -> None:
-    state = settled(with_service(with_stack(grown(1, feature_level=2)), scale=1))
-    state = done(state, UpdateService(id=1, name="old"))
-    state = planned(with_service(state, "web"))
-    assert "shop_web_1 is taken by container 1i1" in (state.services[2].message or "")
-    state = settled(done(state, RemoveService(id=1)), Random(2))
-    assert state.services[2].state == "active"
-
-
 def test_containers_keep_their_name_when_the_stack_is_renamed() -> None:
     state = settled(done(settled(shop(scale=1)), UpdateStack(id=1, name="store")))
     assert live(state)[0].name == "shop_web_1"
@@ -270,7 +241,7 @@ def test_container_of_a_service_that_is_not_to_start_stays_stopped_until_it_is_s
 
 @pytest.mark.parametrize(("retain_ip", "hosts"), [(True, 3), (False, 1)])
 def test_replacement_has_the_address_of_its_slot_only_if_the_service_retains_it(retain_ip: bool, hosts: int) -> None:
-    state = msgspec.structs.replace(shop(hosts=hosts, scale=3, retain_ip=retain_ip), feature_level=3)
+    state = shop(hosts=hosts, scale=3, retain_ip=retain_ip)
     rng = Random(1)
     state = settled(state, rng)
     before = {row.number: row.address for row in live(state)}
@@ -284,7 +255,7 @@ def test_replacement_has_the_address_of_its_slot_only_if_the_service_retains_it(
 
 
 def test_replacement_goes_elsewhere_if_the_host_of_its_address_is_gone() -> None:
-    state = msgspec.structs.replace(shop(hosts=2, scale=1, retain_ip=True), feature_level=3)
+    state = shop(hosts=2, scale=1, retain_ip=True)
     rng = Random(1)
     state = settled(state, rng)
     first = live(state)[0]

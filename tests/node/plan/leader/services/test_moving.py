@@ -33,7 +33,7 @@ def without_h1(state: State, *, rounds: int = 20) -> State:
 
 
 def modern(**fields: Any) -> State:
-    return settled(msgspec.structs.replace(shop(**fields), feature_level=3))
+    return settled(shop(**fields))
 
 
 def test_containers_of_a_dead_host_run_elsewhere_with_their_names() -> None:

@@ -167,13 +167,11 @@ def test_unhealthy_sidekick_is_replaced_with_its_unit() -> None:
     assert not before & {row.id for row in live(state)}
 
 
-def test_health_of_a_service_is_not_told_while_an_earlier_release_is_in_the_cluster() -> None:
-    once = launch(labels={START_ONCE: "true"})
-    for level, health in ((2, ""), (3, "started-once")):
-        state = planned(with_service(with_stack(grown(1, feature_level=level)), scale=1, launch=once))
-        ended = ContainerStatus(status="exited", exit_code=0, starts=1)
-        state = planned(services.report(state, state.containers[1], ended))
-        assert (state.services[1].state, state.services[1].health) == ("active", health)
+def test_service_whose_container_was_started_once_says_so_in_its_health() -> None:
+    state = planned(with_service(with_stack(grown(1)), scale=1, launch=launch(labels={START_ONCE: "true"})))
+    ended = ContainerStatus(status="exited", exit_code=0, starts=1)
+    state = planned(services.report(state, state.containers[1], ended))
+    assert (state.services[1].state, state.services[1].health) == ("active", "started-once")
 
 
 @pytest.mark.parametrize("labels", [{}, {"corral.move": "no"}])

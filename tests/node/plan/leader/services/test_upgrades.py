@@ -50,7 +50,7 @@ class Cluster:
     """A service that is upgraded, in steps: the leader plans, then the hosts do it."""
 
     def __init__(self, **fields: Any) -> None:
-        self.state = settled(msgspec.structs.replace(shop(**fields), feature_level=3))
+        self.state = settled(shop(**fields))
         self.now = 100_000
         self.rng = Random(2)
         self.fewest = self.most = self.serving
@@ -535,7 +535,7 @@ def test_upgrade_ends_well_whatever_happens_in_between(
 
 def broken_world(*, start_first: bool) -> ServiceWorld:
     """A service that has never run, in an upgrade that does no better."""
-    world = ServiceWorld(msgspec.structs.replace(shop(scale=3), feature_level=3))
+    world = ServiceWorld(shop(scale=3))
     world.broken = set(world.state.hosts)
     for command in (None, UpgradeService(id=1, launch=NEW, batch_size=2, start_first=start_first)):
         assert command is None or world.try_(command)
@@ -564,7 +564,7 @@ def pass_time(world: ServiceWorld, steps: int = 40) -> str:
 
 def upgraded_world(*, start_first: bool, hosts: int = 3, **options: Any) -> ServiceWorld:
     state = shop(hosts=hosts, scale=3, launch=launch(**options))
-    world = ServiceWorld(settled(msgspec.structs.replace(state, feature_level=3)))
+    world = ServiceWorld(settled(state))
     new = msgspec.structs.replace(NEW, **options)
     assert world.try_(UpgradeService(id=1, launch=new, batch_size=1, interval_ms=0, start_first=start_first))
     assert pass_time(world) == "upgraded"
@@ -624,7 +624,7 @@ def test_rollback_goes_on_with_the_others_while_an_old_container_of_a_dead_host_
 
 
 def test_rollback_from_another_service_says_what_to_do_and_ends_with_an_upgrade_in_place() -> None:
-    state = with_service(msgspec.structs.replace(shop(scale=2), feature_level=3), "v2", launch=NEW, scale=0)
+    state = with_service(shop(scale=2), "v2", launch=NEW, scale=0)
     world, replace = ServiceWorld(settled(state)), UpgradeToService(id=1, to_id=2, final_scale=2, interval_ms=0)
     assert world.try_(replace)
     assert pass_time(world) == "upgraded"
