@@ -1,10 +1,10 @@
-"""Stops a crash loop: keeps this release from applying an entry that killed the daemon, or that needs a later release.
+"""Stops a crash loop: keeps this release from applying an entry that killed the daemon, or that it cannot read.
 
 An exception in a command's handler is harmless (node.state.apply).  This is about a process that dies: the interpreter
 crashes, or the kernel kills it for its memory.  The same entry would come back at each start.  So a record in shared
 memory, which outlives the process, says what is being applied.  A start that finds a record applies those entries one
-by one, so that the next crash names a single entry.  After MAX_ENDS crashes this release skips that entry and all later
-ones.  The record costs two small copies per piece and no I/O; a damaged one is ignored.
+by one, so that the next crash names a single entry.  After MAX_ENDS crashes this release stops before that
+entry.  The record costs two small copies per piece and no I/O; a damaged one is ignored.
 """
 
 import struct
@@ -27,16 +27,14 @@ NOTHING = bytes(RECORD_BYTES)
 
 
 class CrashLoopError(Exception):
-    """This host has no state from before the entry that ended earlier runs."""
+    """This host has no state from before the entry that this release does not apply."""
 
 
-class TooNew(NamedTuple):
-    """An entry that raised the cluster's feature level above this release's."""
+class LastEntry(NamedTuple):
+    """The last entry that this release can apply, and why it cannot go on."""
 
-    entry: Index
-    needed: int
-    known: int
-    """Feature levels: that of the cluster from this entry on, and that of this release."""
+    last: Index
+    why: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,11 +94,11 @@ class CrashLoopGuard:
         self._release, self._release_crc, self._where = release, crc32(release.encode()), where
         self._suspect = find_suspect(bytes(self._memory), release)
         self._at_rest = NOTHING if self._suspect is None else encode_suspect(self._suspect, release)
-        self._too_new: TooNew | None = None
+        self._stop: LastEntry | None = None
 
-    def bar_later_release(self, entry: Index, needed: int, known: int) -> None:
-        """Apply nothing after `entry` for as long as this release runs."""
-        self._too_new = TooNew(entry, needed, known)
+    def stop_after(self, last: Index, why: str) -> None:
+        """Apply nothing after the entry `last` for as long as this release runs."""
+        self._stop = LastEntry(last, why)
 
     @property
     def barred(self) -> CrashSuspect | None:
@@ -109,20 +107,19 @@ class CrashLoopGuard:
 
     def bars(self) -> bool:
         """Return whether there is an entry or snapshot that this release does not apply."""
-        return self._too_new is not None or self.barred is not None
+        return self._stop is not None or self.barred is not None
 
     @property
     def detail(self) -> str:
         """What happened, for people; empty if nothing is barred."""
-        if self._too_new is not None:
-            entry, needed, known = self._too_new
-            return f"from entry {entry} on, the cluster uses feature level {needed}; this release knows {known}"
+        if self._stop is not None:
+            return self._stop.why
         return f"the daemon ended {MAX_ENDS} times while it applied {self.barred}" if self.barred else ""
 
     @property
     def advice(self) -> str:
         """What a person can do about it."""
-        if self._too_new is not None:
+        if self._stop is not None:
             return "upgrade this host to the release that the others run"
         return (
             "report it with this host's log and upgrade this host: another release tries again by itself; if the host "
@@ -139,8 +136,8 @@ class CrashLoopGuard:
 
     def cut(self, entries: Sequence[Entry]) -> Sequence[Entry]:
         """Return the part of a piece that may be applied now; it ends before a barred entry."""
-        if self._too_new is not None:
-            entries = [entry for entry in entries if entry.index <= self._too_new.entry]
+        if self._stop is not None:
+            entries = [entry for entry in entries if entry.index <= self._stop.last]
         suspect = self._suspect
         if suspect is None or suspect.is_snapshot or not entries or entries[-1].index < suspect.first:
             return entries

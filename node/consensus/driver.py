@@ -304,7 +304,7 @@ class Consensus(LocalReplica):
         self._step_aside(raft, str(error))
 
     def _stay_read_only(self, raft: Raft) -> None:
-        """Serve the state from before the entry that ended earlier runs; CrashLoopError if there is none."""
+        """Serve the state from before the entry that this release does not apply; CrashLoopError if there is none."""
         guard = self.crash_loop
         if not self.has_state:
             raise CrashLoopError(f"{guard.detail}, and there is no state from before it; {guard.advice}")

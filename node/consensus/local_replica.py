@@ -49,10 +49,6 @@ class LocalReplica:
         return self._machine.index
 
     @property
-    def skipped_entries(self) -> int:
-        return self._machine.skipped_entries
-
-    @property
     def is_leader(self) -> bool:
         return self._context.raft is not None and self._context.raft.role is Role.LEADER
 

@@ -5,6 +5,7 @@ Which node may submit which command is decided in `node.plan.authorization`.
 """
 
 import itertools
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -13,14 +14,14 @@ from random import Random
 import msgspec
 import trio
 
-from node.commands import AnyCommand, Proposal, decode_command, encode_command, encode_proposal
+from node.commands import AnyCommand, Proposal, decode_command, decode_proposal, encode_command, encode_proposal
 from node.consensus.ports import Transport
 from node.logs import tell_error
 from node.model import Done, Refused, RefusedError, Result, State
 from node.peers.link import LinkDownError, PeerCaller, Reply, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.ports import Unavailable
-from node.state import TOO_OLD, count_results, find_result
+from node.state import FAULTY, TOO_OLD, count_results, find_result
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import (
@@ -50,6 +51,7 @@ SUBMIT_TIMEOUT = 2.0
 UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 """The errors of decoding bytes that are no command, such as broken text or too deep nesting."""
 
+log = logging.getLogger("corral.consensus")
 
 _encode = msgspec.msgpack.Encoder().encode
 _results: msgspec.msgpack.Decoder[Result] = msgspec.msgpack.Decoder(Result)
@@ -230,9 +232,8 @@ class Proposals:
         fitting: list[tuple[Offered, bytes]] = []
         for each in self._judged(offered, at):
             entry = encode_proposal(Proposal(id=each.proposal, at=at, command=each.command, since=each.since))
-            if len(entry) > MAX_ENTRY_BYTES:
-                each.refusal = DecodeError(f"the change is {len(entry)} bytes, more than a log entry holds")
-            else:
+            each.refusal = _why_no_entry(entry)
+            if each.refusal is None:
                 fitting.append((each, entry))
         try:
             if fitting:
@@ -369,6 +370,18 @@ class Proposals:
 
     def _not_executed(self, why: str) -> bytes:
         return encode_record(ExecuteReply(None, self.leader(), why))
+
+
+def _why_no_entry(entry: bytes) -> ProtocolError | None:
+    """Return why these bytes may not enter the log.  An entry that no replica can read would stop them all."""
+    if len(entry) > MAX_ENTRY_BYTES:
+        return DecodeError(f"the change is {len(entry)} bytes, more than a log entry holds")
+    try:
+        decode_proposal(entry)
+    except UNREADABLE as error:
+        log.error("a change is not proposed: this release cannot read it again: %s", tell_error(error))
+        return ChangeRefusedError(FAULTY)
+    return None
 
 
 def _executed(result: Result) -> bytes:

@@ -1,6 +1,7 @@
 """This node's copy of the state: applies committed entries in order, and tells callers and listeners.
 
-node.state defines what a command does.  A command that this release cannot read is skipped with an error in the log.
+node.state defines what a command does.  No entry is ever skipped: at one that this release cannot read, or that raises
+the feature level above its own, it stops applying, and the driver makes the node read-only.
 """
 
 import logging
@@ -47,8 +48,6 @@ class StateMachine:
         self._guard = guard
         self.state: State | None = None
         self.index = Index(0)
-        self.skipped_entries = 0
-        """Committed entries that this release could not read."""
         self.applied_bytes = 0
         """Size of all entries applied since the start."""
         self._last_fault = ""
@@ -126,7 +125,7 @@ class StateMachine:
         self._on_progress()
 
     async def apply(self, entries: Sequence[Entry]) -> None:
-        """Apply committed entries in bounded pieces; stop before an entry that ended earlier runs."""
+        """Apply committed entries in bounded pieces; stop before an entry that the guard bars."""
         # After a start the leader commits entries again that were applied from the disk: skip those.
         left = [entry for entry in entries if entry.index > self.index]
         while left and (piece := self._guard.cut(self._cut(cut_piece(left)))):
@@ -139,26 +138,40 @@ class StateMachine:
             if left:
                 await trio.lowlevel.checkpoint()
 
-    def _apply_piece(self, entries: Sequence[Entry]) -> None:
-        """Apply entries, but none after one that raises the feature level above this release's."""
+    def _read_piece(self, entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[tuple[Index, Proposal]]]:
+        """Return the entries that may be applied now, and the proposals in them."""
         read: list[tuple[Index, Proposal]] = []
-        for entry in entries:
-            if entry.kind is not EntryKind.COMMAND or (proposal := self._read_proposal(entry)) is None:
+        for place, entry in enumerate(entries):
+            if entry.kind is not EntryKind.COMMAND:
                 continue
+            try:
+                proposal = decode_proposal(entry.data)
+            except UNREADABLE as error:
+                why = f"this release cannot read entry {entry.index} of the log ({tell_error(error)})"
+                self._guard.stop_after(Index(entry.index - 1), why)
+                return entries[:place], read
             if self.state is None and not read and isinstance(proposal.command, InitCluster):
                 _check_age(proposal.command.feature_level)
+            self._last_at = next_time(self._last_at, proposal.at)
             read.append((entry.index, proposal))
             if _raised_level(proposal.command) > FEATURE_LEVEL:
                 # Later entries may mean something else to the others, or be unreadable for this release.
-                entries = [each for each in entries if each.index <= entry.index]
-                break
+                return entries[: place + 1], read
+        return entries, read
+
+    def _apply_piece(self, piece: Sequence[Entry]) -> None:
+        """Apply entries, but none that this release cannot read, and none at a feature level above its own."""
+        entries, read = self._read_piece(piece)
+        if not entries:
+            return
         proposals = [proposal for _, proposal in read]
         applied = apply_proposals(self.state, proposals, self._indexes)
         for fault in applied.faults:
             self._note_fault(fault, next(index for index, proposal in read if proposal.id == fault.proposal))
         self.index = entries[-1].index
         if applied.state is not None and applied.state.feature_level > FEATURE_LEVEL:
-            self._guard.bar_later_release(self.index, applied.state.feature_level, FEATURE_LEVEL)
+            why = f"from entry {self.index} on, the cluster uses feature level {applied.state.feature_level}"
+            self._guard.stop_after(self.index, f"{why}; this release knows {FEATURE_LEVEL}")
         self.applied_bytes += sum(len(entry.data) for entry in entries)
         is_new = self._replace(applied.state)
         # The callers that wait for results come first, and the listeners after them.
@@ -171,24 +184,13 @@ class StateMachine:
     @property
     def alarms(self) -> tuple[str, ...]:
         """Problems with applied entries, each with what to do."""
-        skipped = f"{self.skipped_entries} committed changes were skipped: this release cannot read them; upgrade it"
         failed = f"{self._last_fault} met a fault in Corral and changed nothing: report it with this host's log"
-        return (*([skipped] if self.skipped_entries else ()), *([failed] if self._last_fault else ()))
+        return (failed,) if self._last_fault else ()
 
     def _note_fault(self, fault: Fault, index: Index) -> None:
         """Log a command that changed nothing because its handler failed."""
         self._last_fault = f"{type(fault.command).__name__} in entry {index}"
         log.error("%s changed nothing, here and on every host: %s", self._last_fault, trace_error(fault.error))
-
-    def _read_proposal(self, entry: Entry) -> Proposal | None:
-        try:
-            proposal = decode_proposal(entry.data)
-        except UNREADABLE as error:
-            self.skipped_entries += 1
-            log.error("entry %d is skipped, this release cannot read it: %s", entry.index, tell_error(error))
-            return None
-        self._last_at = next_time(self._last_at, proposal.at)
-        return proposal
 
     def _replace(self, state: State | None) -> bool:
         """Set the state; return whether it is a new one."""

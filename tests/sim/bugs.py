@@ -776,6 +776,20 @@ BUGS: tuple[Bug, ...] = (
         RELEASES,
     ),
     Bug(
+        "entry that cannot be read is skipped",
+        "node.consensus.state_machine",
+        "self._guard.stop_after(Index(entry.index - 1), why)\n                return entries[:place], read",
+        "continue",
+        RELEASES,
+    ),
+    Bug(
+        "leader proposes what it cannot read",
+        "node.consensus.proposals",
+        "        decode_proposal(entry)\n",
+        "        pass\n",
+        RELEASES,
+    ),
+    Bug(
         "defaults written into commands",
         "node.commands.command",
         "omit_defaults=True",

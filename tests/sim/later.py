@@ -1,8 +1,8 @@
 """The release after this one, made up for the tests and loaded beside this one as the packages `later.node` and so on.
 
 Its source is that of this release, with a planted bug if there is one, and with something new of each kind: a field of
-a command and of a row, a command, a part with a kind of frame, and a rule that changes.  Each release has classes of
-its own, so that the two can only meet in bytes.
+a command and of a row, a command, a part with a kind of frame, and a rule that changes.  By mistake, one more field has
+no mark.  Each release has classes of its own, so that the two can only meet in bytes.
 """
 
 import importlib.abc
@@ -25,7 +25,10 @@ VERSION = "99.0.0"
 _OWN_IMPORTS = re.compile(r"^(\s*)(from|import) (node|protocol|dns|tests.sim.nodes)(?=[. ])", re.MULTILINE)
 
 MEMBERS = {
-    ("node.commands.services", "CreateStack"): f'colour: Annotated[str, Since({LEVEL})] = ""',
+    (
+        "node.commands.services",
+        "CreateStack",
+    ): f'colour: Annotated[str, Since({LEVEL})] = ""\n    unmarked: bool = False',
     ("node.model.rows", "Stack"): 'colour: str = ""',
     ("protocol.messages", "Kind"): "GREET = 99",
 }

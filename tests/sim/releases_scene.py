@@ -81,6 +81,8 @@ class ReleasesStory:
         self._stacks: dict[str, Stack] = {}
         self._refused: set[str] = set()
         self._names, self._is_writing = count(1), True
+        self._may_stop: Run | None = None
+        """The run that is sent an entry which it cannot read."""
         self._failure: AssertionError | None = None
         later: type[Run] = load_later("tests.sim.release_host").Run
         self._runs: Mapping[Release, type[Run]] = {"this": Run, "later": later}
@@ -221,6 +223,8 @@ class ReleasesStory:
         """Upgrade the others, the last one perhaps while another is down."""
         left = [host for host in self.rng.sample(self._hosts, len(self._hosts)) if host.release == "this"]
         for host in left:
+            if host is left[-1]:
+                await self._write_what_cannot_be_read(host)
             if host is left[-1] and self.rng.random() < 0.5:
                 await self._end(self._other(host))
             await self._restart(host, "later")
@@ -233,6 +237,27 @@ class ReleasesStory:
                     self._start(host, "later")
             await self._wait(PATIENCE, lambda: self.raised_at is not None)
         self._require(self.raised_at is not None, "the level stayed where it was after the last upgrade")
+
+    async def _write_what_cannot_be_read(self, old: Host) -> None:
+        """What no host can read stays out of the log.  At what only `old` cannot read, it stops and says why."""
+        leading = [(host, run) for host, run in self._running() if run.is_leader and host is not old]
+        if not leading or (behind := old.run) is None:
+            return
+        host, run = leading[0]
+        answer = await run.change("CreateStack", uuid=7, environment_id=5, name="ill-typed")
+        self._note(host, "ill-typed stack", *answer)
+        self._check_run(host, run)
+        self._may_stop = behind
+        answer = await run.change("CreateStack", uuid="unmarked", environment_id=5, name="unmarked", unmarked=True)
+        self._note(host, "stack with an unmarked field", *answer)
+        if answer[0] != "done":
+            return
+        index = run.index
+        # A snapshot may take it past the entry; `_saw` then compares the states.
+        await self._wait(PATIENCE, lambda: _has_stopped(behind) or behind.index >= index)
+        self._require(_has_stopped(behind) or behind.index >= index, f"{old} stays behind and says nothing")
+        self._require(not (_has_stopped(behind) and behind.is_leader), f"{old} leads although it has stopped")
+        self._note(old, behind.alarms)
 
     async def _wait(self, patience: float, holds: Callable[[], bool]) -> None:
         with trio.move_on_after(patience):
@@ -355,8 +380,10 @@ class ReleasesStory:
         self._require(is_raised or not any("colour" in each for each in stacks), "a colour before its time")
 
     def _check_run(self, host: Host, run: Run) -> None:
-        wrong = [alarm for alarm in run.alarms if "skipped" in alarm or "fault" in alarm or "differs" in alarm]
+        wrong = [alarm for alarm in run.alarms if "fault" in alarm or "differs" in alarm]
         self._require(not wrong, f"{host}: {wrong}")
+        may_stop = run is self._may_stop or (self.raised_at is not None and host.release == "this")
+        self._require(may_stop or not _has_stopped(run), f"{host} has stopped: {run.alarms}")
         self._require(not self._wires.cut, f"connections were cut: {self._wires.cut}")
 
     async def _check_all(self) -> None:
@@ -375,6 +402,10 @@ class ReleasesStory:
             self._check_run(host, run)
 
 
+def _has_stopped(run: Run) -> bool:
+    return any("READ-ONLY: this release cannot read entry" in alarm for alarm in run.alarms)
+
+
 def _says_why(run: Run) -> bool:
     told = run.why_refused or " ".join(run.alarms)
-    return "feature level" in told and "release" in told
+    return ("feature level" in told and "release" in told) or _has_stopped(run)

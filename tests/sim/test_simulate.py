@@ -87,7 +87,7 @@ def test_anything_can_be_asked_for_and_said(scene: str, seed: int) -> None:
     assert played(short(seed, scene=scene)).failure is None
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(4))
 def test_hosts_of_two_releases_work_together_until_all_are_upgraded(seed: int) -> None:
     assert played(short(seed, scene="releases")).failure is None
 

@@ -35,7 +35,7 @@ _WORDS: Mapping[str, tuple[str, str]] = {
         "make room on that disk or repair it; the host goes on by itself",
     ),
     "release": (
-        "is READ-ONLY: its release is too old to read what the leader sends",
+        "is READ-ONLY: its release cannot read what the leader sends",
         "upgrade that host to the release that the leader runs",
     ),
     "room": (

@@ -1,7 +1,8 @@
 """An entry that kills the daemon does so three times at most; then the state before it is still served."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
+import msgspec
 import pytest
 import trio
 from hypothesis import given, strategies as st
@@ -20,12 +21,14 @@ from node.consensus.crash_loop import (
     find_suspect,
 )
 from node.consensus.driver import Consensus
-from node.model import DEFAULT_ENVIRONMENT_ID, Change, State
+from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State
 from node.ports import Unavailable
 from protocol.ids import Index, Term
 from protocol.raft.messages import Entry, EntryKind, VoteRequest, encode_message
+from protocol.raft.vocabulary import SavedState
 from tests.fakes.consensus import OTHER, FakeTransport, founded_disk, leading_alone, make_consensus, running
 from tests.sim.cluster_parts import SimDisk
+from tests.sim.raft_cluster import Disk
 
 OURS, NEXT = "1.0", "1.1"
 
@@ -265,3 +268,42 @@ async def test_running_member_stops_where_a_later_release_begins(autojump_clock:
             await consensus.submit(stack("new"))
         assert names(consensus) == ["before"]
         assert "THIS HOST IS READ-ONLY" in consensus.alarms[0]
+
+
+def with_unknown_field(entry: Entry) -> Entry:
+    """Return the entry as a build of the same feature level writes it whose command has one more field."""
+    proposal = msgspec.msgpack.decode(entry.data)
+    proposal["command"]["is_stuck"] = True
+    return Entry(entry.index, entry.term, entry.kind, msgspec.msgpack.encode(proposal))
+
+
+@pytest.mark.parametrize("is_known_committed", [False, True])
+@pytest.mark.parametrize(
+    "spoil", [with_unknown_field, lambda entry: Entry(entry.index, entry.term, entry.kind, b"junk")]
+)
+async def test_member_stops_before_a_committed_entry_that_it_cannot_read(
+    spoil: Callable[[Entry], Entry], is_known_committed: bool, autojump_clock: MockClock
+) -> None:
+    disk = founded_disk(stack("before"), stack("unreadable"), stack("after"))
+    *first, unreadable, last = disk.disk.saved.entries
+    disk.disk = Disk(SavedState(disk.disk.saved.hard, None, (*first, spoil(unreadable), last)))
+    if is_known_committed:
+        disk.commit = last.index
+    async with running(make_consensus(disk)) as consensus:
+        await trio.sleep(60)
+        assert (names(consensus), consensus.applied_index) == (["before"], unreadable.index - 1)
+        assert not consensus.is_leader
+        assert f"READ-ONLY: this release cannot read entry {unreadable.index} of the log" in consensus.alarms[0]
+        assert consensus.trouble == "release"
+        with pytest.raises(Unavailable, match="upgrade this host"):
+            await consensus.submit(stack("new"))
+
+
+async def test_leader_does_not_propose_what_it_cannot_read(autojump_clock: MockClock) -> None:
+    async with leading_alone() as consensus:
+        last = consensus.raft.last_index
+        with pytest.raises(RefusedError, match="a fault in Corral"):
+            await consensus.submit(msgspec.structs.replace(stack("ill-typed"), uuid=7))
+        assert consensus.raft.last_index == last
+        await consensus.submit(stack("shop"))
+        assert (names(consensus), consensus.alarms) == (["shop"], ())

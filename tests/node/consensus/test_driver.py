@@ -1,4 +1,4 @@
-"""The consensus driver on one host: changes are submitted, saved, skipped and answered."""
+"""The consensus driver on one host: changes are submitted, saved and answered."""
 
 from itertools import pairwise
 from typing import Any
@@ -44,7 +44,7 @@ from protocol.raft.messages import (
     encode_message,
     make_config,
 )
-from protocol.raft.vocabulary import DEFAULT_LIMITS, SavedState, Snapshot, Timing
+from protocol.raft.vocabulary import DEFAULT_LIMITS, Snapshot, Timing
 from protocol.wire import OLDEST_FEATURE_LEVEL
 from tests.fakes.consensus import (
     ME,
@@ -59,7 +59,6 @@ from tests.fakes.consensus import (
 )
 from tests.fakes.states import admit, grown, node_id
 from tests.sim.cluster_parts import SimDisk
-from tests.sim.raft_cluster import Disk
 
 MEGABYTE = 10**6
 
@@ -221,17 +220,6 @@ async def test_command_that_this_release_cannot_read_is_no_submit(autojump_clock
             await consensus.handlers[Kind.SUBMIT](
                 PeerCaller(OTHER, ""), encode_record(Submit("f" * 32, b"\x81\xa4type\xa1X"))
             )
-
-
-async def test_committed_entry_that_cannot_be_read_is_skipped_and_counted(autojump_clock: MockClock) -> None:
-    disk = founded_disk()
-    entries = disk.disk.saved.entries
-    junk = Entry(Index(entries[-1].index + 1), Term(1), EntryKind.COMMAND, b"from a later release")
-    disk.disk = Disk(SavedState(disk.disk.saved.hard, None, (*entries, junk)))
-    async with leading_alone(disk) as consensus:
-        assert consensus.skipped_entries == 1
-        assert "1 committed changes were skipped" in " ".join(consensus.alarms)
-        await consensus.submit(stack("shop"))
 
 
 async def test_state_is_there_again_after_a_restart(autojump_clock: MockClock) -> None:
