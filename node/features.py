@@ -47,6 +47,23 @@ def needed_level(record: msgspec.Struct) -> int:
     return level
 
 
+def without_new_fields(value: Any, level: int) -> Any:
+    """Return a record, or a collection of records, with the default in each field that `level` does not know."""
+    if isinstance(value, dict):
+        return {key: without_new_fields(each, level) for key, each in value.items()}
+    if isinstance(value, tuple):
+        return tuple(without_new_fields(each, level) for each in value)
+    if not isinstance(value, msgspec.Struct):
+        return value
+    known = {
+        field.name: field.default
+        if field.since is not None and field.since.level > level and not field.since.values
+        else without_new_fields(getattr(value, field.name), level)
+        for field in _fields_to_look_at(type(value))
+    }
+    return msgspec.structs.replace(value, **known)
+
+
 def _structs_in(value: object) -> Iterator[msgspec.Struct]:
     if isinstance(value, msgspec.Struct):
         yield value

@@ -15,7 +15,7 @@ from random import Random
 
 import trio
 
-from node.commands import AnyCommand
+from node.commands import AnyCommand, Command
 from node.consensus.caught_up import CaughtUp
 from node.consensus.clocks import Clocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -35,7 +35,7 @@ from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
 from node.error_groups import first_error
 from node.failpoints import failpoint
-from node.features import needed_level
+from node.features import needed_level, without_new_fields
 from node.logs import tell_error
 from node.model import Done, Refused, RefusedError, State
 from node.parts import Part
@@ -349,6 +349,9 @@ class Consensus(LocalReplica):
         await self._group.leadership.step_down(to)
 
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
+        if isinstance(command, Command) and command.BY == "host" and self._why_not_yet(command) is not None:
+            # A host's report cannot wait for the upgrade of the others.
+            command = without_new_fields(command, self.state.feature_level)
         # The leader checks this too.  But one of an earlier release cannot read the command, nor name hosts to upgrade.
         if (refused := self._why_not_yet(command)) is not None:
             if not self.is_current:

@@ -1,13 +1,15 @@
 """New fields and commands are marked with their feature level; earlier releases can read everything else."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal, get_args, get_type_hints
 
 import msgspec
 import pytest
 
+import node
 from node.commands import Batch, Proposal, RemoveHost
-from node.features import Since, needed_level
+from node.features import Since, needed_level, without_new_fields
 from node.model import State
 
 
@@ -52,6 +54,21 @@ class Wrapped(msgspec.Struct, frozen=True, tag=True):
 )
 def test_command_needs_the_level_of_the_newest_thing_in_it(record: msgspec.Struct, level: int) -> None:
     assert needed_level(record) == level
+
+
+def test_fields_above_a_level_are_left_out_at_any_depth() -> None:
+    def make(launch: Launch) -> Wrapped:
+        return Wrapped(commands=(Make(launch=launch, sidekicks=(launch,), by_name={"a": launch}),))
+
+    whole = Launch(image="redis", shm_size=64, sysctls={"a": "b"}, kind="balancer")
+    assert without_new_fields(make(whole), 3) == make(Launch(image="redis", shm_size=64, kind="balancer"))
+
+
+def test_planners_and_hosts_do_not_ask_for_the_feature_level() -> None:
+    root = Path(node.__file__).parent
+    sources = [path for folder in ("plan", "host") for path in (root / folder).rglob("*.py")]
+    asking = {path.relative_to(root).as_posix() for path in sources if "feature_level" in path.read_text()}
+    assert asking == {"plan/facts.py", "plan/leader/features.py"}, "mark what is new where it is declared"
 
 
 def structs_in(hint: Any, seen: set[type[msgspec.Struct]]) -> Iterator[type[msgspec.Struct]]:
