@@ -187,6 +187,9 @@ def _check_slot(txn: Txn, service: Service, command: AddContainer) -> tuple[Cont
     predecessors = tuple(holder for holder in holders if holder.number == number)
     alike = [holder for holder in predecessors if not _may_replace(service, holder)]
     is_free = not alike if command.replaces is None else may_take_place(txn, command, alike)
+    if command.replaces is not None and txn.feature_level >= 4:
+        # An upgrade that began during a move hides the first replacement from `alike`.
+        is_free &= not any(each.replaces == command.replaces and each.desired != "removed" for each in predecessors)
     if not is_free:
         raise RefusedError("NotUnique", f"slot {number} of service {service.name} is not free", "number")
     others = {holder.number for holder in holders if holder.desired != "removed"} - {number}

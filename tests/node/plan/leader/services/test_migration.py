@@ -146,6 +146,9 @@ def test_slot_is_shared_only_with_a_container_that_leaves_its_host() -> None:
     assert cluster.try_(add)
     again = apply(cluster.state, add, at=1).results[0]
     assert "not free" in str(again)
+    assert cluster.try_(UpgradeService(id=1, launch=launch(image_uuid="docker:nginx:2")))
+    outdated = apply(cluster.state, add, at=1).results[0]
+    assert "not free" in str(outdated), "a container has one replacement, also once an upgrade has begun"
 
 
 Event = tuple[str, int, int]
