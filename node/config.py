@@ -11,7 +11,7 @@ from typing import Literal
 
 VERSION = "0.4.0.dev0"
 FEATURE_LEVEL = 4
-"""The feature level of this release; all that is new since the last release has it: see node/features.py."""
+"""The feature level of this release; all that is new since the last release has it: see node/model/features.py."""
 
 API_PORT = 8080
 PEER_PORT = 8090

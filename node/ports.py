@@ -331,7 +331,7 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True):
     status: Literal["alive", "suspect", "dead", "left"]
     version: str
     feature_level: int = 0
-    """The feature level of its release: see node/features.py."""
+    """The feature level of its release: see node/model/features.py."""
     trouble: str = ""
     """A problem that the node reports, as a word of node.plan.host.troubles; empty without one."""
 

@@ -48,7 +48,6 @@ def sources(*places: str) -> list[Path]:
 PURE_NODE = (
     "node/model",
     "node/ports.py",
-    "node/images.py",
     "node/sealing.py",
     "node/commands",
     "node/config.py",

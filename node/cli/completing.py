@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from node.cli.options import settings_of
+from node.cli.settings import settings_of
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

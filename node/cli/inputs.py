@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.errors import CliError
-from node.images import find_fault, typed_image
+from node.model.images import find_fault, typed_image
 
 F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]

@@ -4,60 +4,21 @@ They may come before or after the name of the command; the later one counts.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
+
+from node.cli.settings import META_KEY, WAIT_TIMEOUT
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 F = TypeVar("F", bound=Callable[..., Any])
-Progress = Literal["auto", "plain", "none"]
-
-_KEY = "node.cli.options"
-WAIT_TIMEOUT = 120.0
-
-
-@dataclass(frozen=True, slots=True)
-class Settings:
-    """The shared options with their defaults."""
-
-    url: str | None = None
-    access_key: str | None = None
-    secret_key: str | None = None
-    authority: str | None = None
-    context: str | None = None
-    environment: str | None = None
-    socket: str | None = None
-    color: bool | None = None
-    """None: only on a terminal."""
-    json: bool = False
-    yaml: bool = False
-    quiet: bool = False
-    template: str | None = None
-    filters: tuple[str, ...] = ()
-    no_trunc: bool = False
-    wide: bool = False
-    wait: bool = True
-    wait_timeout: float = WAIT_TIMEOUT
-    steady: float | None = None
-    progress: Progress = "auto"
-
-
-def settings() -> Settings:
-    """Return the shared options of the command that runs."""
-    return settings_of(click.get_current_context())
-
-
-def settings_of(ctx: click.Context) -> Settings:
-    """Return the shared options of a command's context."""
-    return Settings(**ctx.meta.get(_KEY, {}))
 
 
 def _note(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
     if value is not None and value != () and param.name is not None:
-        ctx.meta.setdefault(_KEY, {})[param.name] = value
+        ctx.meta.setdefault(META_KEY, {})[param.name] = value
     return value
 
 
@@ -66,7 +27,7 @@ def _flag(*names: str, help: str, **means: Any) -> Callable[[F], F]:
 
     def note(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
         if value:
-            ctx.meta.setdefault(_KEY, {}).update(means)
+            ctx.meta.setdefault(META_KEY, {}).update(means)
         return value
 
     return click.option(*names, is_flag=True, expose_value=False, callback=note, help=help)
@@ -74,7 +35,7 @@ def _flag(*names: str, help: str, **means: Any) -> Callable[[F], F]:
 
 def _note_output(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
     if value is not None:
-        ctx.meta.setdefault(_KEY, {})[value] = True
+        ctx.meta.setdefault(META_KEY, {})[value] = True
     return value
 
 
@@ -82,7 +43,7 @@ def _note_template(ctx: click.Context, param: click.Parameter, value: str | None
     """Check a template before anything is sent; `json`, `yaml` and `table` are names of formats, as in Docker."""
     from node.cli.fields import check_template
 
-    noted = ctx.meta.setdefault(_KEY, {})
+    noted = ctx.meta.setdefault(META_KEY, {})
     if value == "json":
         noted["template"] = "{{json .}}"
     elif value == "yaml":

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from node.cli.contexts import Context, Saved
 from node.cli.errors import CliError
-from node.cli.options import Settings
+from node.cli.settings import Settings
 from node.config import API_PORT, RUN_DIR
 
 SOCKET = str(RUN_DIR / "api.sock")

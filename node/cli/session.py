@@ -17,10 +17,10 @@ from node.cli import contexts
 from node.cli.errors import CliError, say
 from node.cli.fields import parse_filters
 from node.cli.names import GONE, Ambiguous, NamedRow, NoSuch, candidates_of, pick, service_candidates
-from node.cli.options import Settings, settings
 from node.cli.output import clean
 from node.cli.printer import Printer
 from node.cli.reach import Target, pick_target
+from node.cli.settings import Settings, settings
 
 if TYPE_CHECKING:
     from node.cli.client import Client

@@ -5,7 +5,7 @@ from typing import Literal
 from node.commands.command import Command
 from node.commands.services import StackLinks, StackService, UpdateService
 from node.model import LaunchConfig, Sidekick, StackFiles
-from node.model.upgrade import UpgradePace
+from node.model.upgrades import UpgradePace
 
 UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupgrade"]
 """What can be done with an upgrade, named as the API's actions."""

@@ -35,9 +35,9 @@ from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
 from node.error_groups import first_error
 from node.failpoints import failpoint
-from node.features import needed_level, without_new_fields
 from node.logs import tell_error
 from node.model import Done, Refused, RefusedError, State
+from node.model.features import needed_level, without_new_fields
 from node.parts import Part
 from node.peers.link import Handler, Taker
 from node.plan.host.troubles import Trouble

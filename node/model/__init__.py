@@ -1,12 +1,19 @@
-"""The environment state that every host holds, as rows; `node.model.rows` has the state itself."""
+"""The environment state that every host holds, as rows; `node.model.state` has the state itself."""
 
+from node.model.accounts import *
+from node.model.audit import *
+from node.model.cluster import *
+from node.model.containers import *
 from node.model.drain import *
+from node.model.environments import *
 from node.model.health import *
 from node.model.history import *
+from node.model.hosts import *
 from node.model.launch import *
 from node.model.pull_tasks import *
 from node.model.results import *
 from node.model.row import *
-from node.model.rows import *
 from node.model.secrets import *
-from node.model.upgrade import *
+from node.model.services import *
+from node.model.state import *
+from node.model.upgrades import *

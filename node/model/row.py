@@ -44,3 +44,10 @@ class Row(
     created: int
     removed: int | None = None
     """When the row became `removed`; it stays visible for a while and is dropped later."""
+
+
+class StatefulRow(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A row with a life cycle: `since` tells how long it has been in its state."""
+
+    since: int | None = None
+    """When the row entered its present state, set by `node.state.txn`."""

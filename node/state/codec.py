@@ -3,7 +3,7 @@
 A snapshot is one msgpack map, as msgspec writes a struct.  It is written and read in pieces: a call of msgspec blocks
 all other threads, and a large state would block the whole node.
 
-Defaults are left out, so that a release that does not know a field yet can read the rest (node.features).
+Defaults are left out, so that a release that does not know a field yet can read the rest (node.model.features).
 """
 
 import hashlib

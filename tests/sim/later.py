@@ -29,12 +29,12 @@ MEMBERS = {
         "node.commands.services",
         "CreateStack",
     ): f'colour: Annotated[str, Since({LEVEL})] = ""\n    unmarked: bool = False',
-    ("node.model.rows", "Stack"): 'colour: str = ""',
+    ("node.model.services", "Stack"): 'colour: str = ""',
     ("protocol.messages", "Kind"): "GREET = 99",
 }
 """(Module, class) → what is new in it."""
 
-BEFORE = {"node.commands.services": "from typing import Annotated\nfrom node.features import Since\n"}
+BEFORE = {"node.commands.services": "from typing import Annotated\nfrom node.model.features import Since\n"}
 """Module → what it needs for that, after its docstring."""
 
 AFTER = {

@@ -32,8 +32,8 @@ from node.commands import (
     UpdateRegistry,
     UpdateRegistryCredential,
 )
-from node.images import registry_of
 from node.model import Registry, RegistryCredential
+from node.model.images import registry_of
 from node.sealing import password_purpose
 
 State = Literal["active", "inactive", "removed"]

@@ -25,7 +25,7 @@ def command() -> None:
 
 def _read_host(text: str) -> str:
     """Return the registry's address as the cluster knows it."""
-    from node.images import is_registry, read_registry
+    from node.model.images import is_registry, read_registry
 
     try:
         address = read_registry(text)

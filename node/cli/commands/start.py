@@ -33,8 +33,8 @@ from node.cli.hosting import (
 )
 from node.cli.inputs import read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
-from node.cli.options import Settings
 from node.cli.session import is_coloured
+from node.cli.settings import Settings
 from node.cli.welcome import ClusterWelcome, render_welcome
 from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, VERSION, api_url, sends_keys_in_clear
 

@@ -7,8 +7,8 @@ from shlex import quote
 
 import msgspec
 
-from node.images import registry_of
 from node.model import Container, Host, RegistryCredential, SealedSecret, State
+from node.model.images import registry_of
 from node.state.secrets import keys_of
 
 CANNOT_READ = "this host cannot read the password"

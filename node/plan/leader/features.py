@@ -1,4 +1,4 @@
-"""When the cluster may use what later releases add, and which hosts prevent it.  See node/features.py."""
+"""When the cluster may use what later releases add, and which hosts prevent it.  See node/model/features.py."""
 
 from collections.abc import Iterable, Mapping
 

@@ -10,8 +10,8 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from node.images import find_fault
 from node.model import LaunchConfig, RefusedError
+from node.model.images import find_fault
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.health_checks import check_health_check
 from node.state.rules.options import RANGES

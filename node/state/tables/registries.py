@@ -15,8 +15,8 @@ from node.commands import (
     UpdateRegistry,
     UpdateRegistryCredential,
 )
-from node.images import read_registry, registry_of
 from node.model import Certificate, Done, LaunchConfig, RefusedError, Registry, RegistryCredential
+from node.model.images import read_registry, registry_of
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
 from node.state.secrets import check_secret, drop_unused_keys

@@ -15,8 +15,8 @@ from node.cli.compose.jobs import Job, run_jobs
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import Interrupted
-from node.cli.options import Settings
 from node.cli.session import ApiSession
+from node.cli.settings import Settings
 from node.model import Service
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire

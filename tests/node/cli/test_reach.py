@@ -4,8 +4,8 @@ import pytest
 
 from node.cli.contexts import Context, Saved
 from node.cli.errors import CliError
-from node.cli.options import Settings
 from node.cli.reach import SOCKET, ApiUrl, parse_url, pick_target
+from node.cli.settings import Settings
 
 SAVED = Saved((Context("lab", "http://lab:8080", "CA", "CS", "dev"), Context("other", "h9")), current="lab")
 

@@ -10,8 +10,8 @@ import pytest
 from node.cli.client import Client, fetch_join_info
 from node.cli.contexts import Context, Saved
 from node.cli.errors import CliError
-from node.cli.options import Settings
 from node.cli.reach import Target, pick_target
+from node.cli.settings import Settings
 from node.cli.sockets import connect
 from node.cli.trust import PEM, read_authority
 from tests.node.cli.conftest import Typed

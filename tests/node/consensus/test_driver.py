@@ -25,8 +25,8 @@ from node.consensus.driver import Consensus
 from node.consensus.keepalives import DISK_TIMEOUT
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.consensus.snapshots import EVERY_BYTES
-from node.features import Since
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, HostFacts, RefusedError, State, history_id
+from node.model.features import Since
 from node.peers.link import PeerCaller
 from node.ports import Unavailable
 from node.state import encode_state, state_digest

@@ -14,8 +14,8 @@ import msgspec
 
 from node.commands import Command, Proposal, encode_proposal
 from node.config import FEATURE_LEVEL
-from node.features import Since
 from node.model import State
+from node.model.features import Since
 from node.state import apply_proposals, encode_state
 from protocol.messages import SINCE, Kind
 from tests.sim.state_scene import StateStory

@@ -1,6 +1,6 @@
 /** Names that are proposed, and what images are called.  Pure. */
 
-/** The official image `docker` with one of its tags; as in node/images.py. */
+/** The official image `docker` with one of its tags; as in node/model/images.py. */
 const OF_DOCKER = /^docker:(\d+|cli|dind|git|latest|rc|stable)([.-][^:/@]*)?(@.*)?$/;
 
 /** Return the image in what was pasted: registries show `docker pull nginx:1.8`, and the API `docker:nginx:1.8`. */

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.images import find_fault, read_registry, registry_of
+from node.model.images import find_fault, read_registry, registry_of
 
 
 @pytest.mark.parametrize(

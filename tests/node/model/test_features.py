@@ -9,8 +9,8 @@ import pytest
 
 import node
 from node.commands import Batch, Proposal, RemoveHost
-from node.features import Since, needed_level, without_new_fields
 from node.model import State
+from node.model.features import Since, needed_level, without_new_fields
 
 
 class Launch(msgspec.Struct, frozen=True, omit_defaults=True):

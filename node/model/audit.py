@@ -1,0 +1,45 @@
+"""Entries of the audit log."""
+
+from typing import ClassVar, Literal
+
+import msgspec
+
+AuthType = Literal["AdminAuth", "BasicAuth", "RegistrationToken", "TokenAccount", "TokenAuth"]
+"""How a caller authenticated, in the words of the v1 API's audit logs."""
+
+
+class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """One request or attempt, as the host that received it reports it; contains no secrets."""
+
+    created: int
+    """By that host's clock; no two entries of a host have the same time."""
+    event: str
+    """For example `api.service.create`; types have the names that clients use."""
+    who: str = ""
+    """For readers: a login, the name of a key, or root on a host."""
+    account_id: int | None = None
+    """The account whose rights the caller had; None for an unknown caller."""
+    auth_type: AuthType | None = None
+    client: str = ""
+    environment_id: int | None = None
+    """The environment whose members see the entry; None: only administrators and the caller."""
+    resource_type: str | None = None
+    resource_id: str | None = None
+    code: int = 200
+    """The HTTP status of the answer."""
+    request: str = ""
+    """JSON."""
+    response: str = ""
+    before: str = ""
+    """The changed resource as it was before; JSON."""
+    times: int = 1
+    """How many equal refusals this entry stands for."""
+
+
+class AuditRow(AuditEntry, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """An entry of the audit log; never changed, only dropped when it is too old or the log is full."""
+
+    COUNTER: ClassVar[str] = "audit_log"
+    id: int
+    host_id: int | None = None
+    """The host that received the request: no host can report for another."""

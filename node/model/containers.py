@@ -1,0 +1,102 @@
+"""Rows of containers: what is wanted of them, and what their hosts have seen."""
+
+from typing import Literal
+
+import msgspec
+
+from node.model.health import EngineHealth, Health
+from node.model.launch import LaunchConfig
+from node.model.row import StatefulRow
+
+
+class PortBinding(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A published port after its public side was chosen."""
+
+    public: int
+    private: int
+    protocol: Literal["tcp", "udp"] = "tcp"
+    bind: str = ""
+    """Host address to bind; empty means every address."""
+
+
+ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "error", "gone"]
+
+
+class ContainerStatus(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """What its host's agent last reported of a container."""
+
+    status: ContainerPhase = "none"
+    external_id: str | None = None
+    """Docker's id."""
+    exit_code: int | None = None
+    message: str | None = None
+    started: int | None = None
+    starts: int = 0
+    paused: bool = False
+    """`docker pause`: it exists, and does not answer."""
+    health: EngineHealth = ""
+    """What Docker finds with the HEALTHCHECK of the image."""
+    taken_address: str | None = None
+    """Its address, if a container that is not the cluster's has it: then `apply` gives this one another."""
+    finished: int | None = None
+    """When it last ended, in milliseconds since the epoch."""
+    out_of_memory: bool = False
+    """Whether the kernel has ended it because it used too much memory."""
+    secrets_version: int = 0
+    """That of the files with which it has started: `secrets_version` in node.state.tables.secret_files."""
+    step_failed: bool = False
+    """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
+
+    @property
+    def has_only_exited(self) -> bool:
+        """Whether it has exited, and its host knows nothing that keeps it from starting again."""
+        return self.status == "exited" and not self.step_failed
+
+
+class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The fields of a stand-alone container that a client sets: the row and the command have them."""
+
+    environment_id: int
+    name: str
+    """Empty: it has none.  Several containers may have the same."""
+    launch: LaunchConfig
+    description: str | None = None
+
+
+class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One container: wanted by a service or a user, and placed on one host for life."""
+
+    service_id: int | None = None
+    stack_id: int | None = None
+    number: int | None = None
+    """Its slot in the service, from 1; None for a stand-alone container."""
+    create_index: int = 0
+    deployment_unit: str = ""
+    """The uuid of the unit's primary: a service's container and its sidekicks are one unit."""
+    sidekick: str = ""
+    """Its name in the service's `sidekicks`; empty for the primary."""
+    network_of: int | None = None
+    """The container of the unit whose network it shares."""
+    replaces: int | None = None
+    """The container of the same slot that moves here: it goes once this one has settled."""
+    moves_to: int | None = None
+    """The host to which it is to move."""
+    host_id: int | None = None
+    address: str | None = None
+    """In the host's overlay subnet; None unless network mode is managed."""
+    ports: tuple[PortBinding, ...] = ()
+    desired: Literal["running", "stopped", "removed"] = "running"
+    restarts_wanted: int = 0
+    """Raised by a restart request; the agent restarts the container until its starts exceed this."""
+    message: str | None = None
+    """Why it could not be placed, or cannot leave a host that is drained."""
+    seen: ContainerStatus = ContainerStatus()
+    health: Health | None = None
+    """None: no host has told of a health check yet."""
+
+    @property
+    def title(self) -> str:
+        """What messages call it: its name, or its id in the API if it has none."""
+        return self.name or f"1i{self.id}"

@@ -1,0 +1,74 @@
+"""Rows of environments, their members, join tokens and API keys."""
+
+from typing import ClassVar, Literal
+
+import msgspec
+
+from node.model.row import Row
+from node.model.secrets import SealedSecret
+
+DEFAULT_ENVIRONMENT_ID = 5
+"""Rancher's `1a5`, the environment that exists from the first start; ids below it are reserved accounts."""
+
+MemberRole = Literal["owner", "member", "restricted", "readonly"]
+
+
+class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """An isolated set of hosts, stacks and names (the API's project)."""
+
+    name: str
+    """Unique if it is not empty."""
+    description: str | None = None
+    state: Literal["active", "inactive", "removed"] = "active"
+    """Inactive: containers keep running, nothing inside can be changed, and members do not see it."""
+
+
+class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The role of an account in an environment; the account is a `rancher_id` such as `1a7`."""
+
+    environment_id: int
+    external_id: str
+    external_id_type: str = "rancher_id"
+    role: MemberRole = "member"
+    name: str | None = None
+    state: Literal["active", "removed"] = "active"
+
+
+class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Access to one environment, or with the rights of one account."""
+
+    COUNTER: ClassVar[str] = "credentials"
+    environment_id: int | None
+    """None: an account's key, or an administrator's."""
+    account_id: int | None = None
+    """The owner; None for an environment's key, and for an administrator's key without an account."""
+    name: str | None = None
+    description: str | None = None
+    public: str
+    secret_hash: bytes
+    """Made by node.auth.keys; the secret itself is never stored."""
+    state: Literal["active", "inactive", "removed"] = "active"
+    role: MemberRole | None = None
+    """The member role that the key has in its environment; None: all rights there."""
+
+
+class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The fields of a join token that its command sets: the row and the command have them."""
+
+    environment_id: int
+    token_id: str
+    secret_hash: bytes
+    """What tokens are checked against."""
+    expires: int | None = None
+    secret: SealedSecret | None = None
+    """For administrators, who may see the token again; None: it was shown once."""
+
+
+class JoinToken(Row, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Lets hosts join one environment (the API's registrationToken).
+
+    node.plan.tokens says whether it is valid, and who made it.
+    """
+
+    COUNTER: ClassVar[str] = "credentials"
+    state: Literal["active", "inactive", "removed"] = "active"

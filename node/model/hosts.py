@@ -1,0 +1,104 @@
+"""Rows of hosts, and what they report about themselves."""
+
+from typing import Literal
+
+import msgspec
+
+from node.model.drain import Drain
+from node.model.row import StatefulRow
+from protocol.ids import NodeId
+
+DOCKER_LABEL = "io.rancher.host.docker_version"
+KERNEL_LABEL = "io.rancher.host.linux_kernel_version"
+KVM_LABEL = "io.rancher.host.kvm"
+FACT_LABELS = frozenset({DOCKER_LABEL, KERNEL_LABEL, KVM_LABEL})
+"""Labels of a host that no one sets: they follow from its facts."""
+
+
+class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What a host reports about itself, at its start and after changes."""
+
+    docker_version: str = ""
+    docker_api: str = ""
+    kernel: str = ""
+    os: str = ""
+    cpus: int = 0
+    cpu_model: str = ""
+    cpu_mhz: int = 0
+    memory_bytes: int = 0
+    has_kvm: bool = False
+    file_systems: dict[str, int] = {}
+    """Bytes of each file system on a local disk, by device."""
+    docker_build: str = ""
+    storage_driver: str = ""
+    """Docker's."""
+    node_version: str = ""
+    overlay_kind: str = ""
+    """`wireguard kernel`, `wireguard-go` or `vxlan`, as in use."""
+    mtu: int = 0
+    addresses: tuple[str, ...] = ()
+    """Its IPv4 addresses without loopback; empty: unknown."""
+
+
+EngineTrouble = Literal["", "down", "hangs", "no-rules"]
+"""What keeps a host's Docker from running containers; node.plan.engine_health has the texts."""
+SILENT_ENGINE: frozenset[EngineTrouble] = frozenset({"down", "hangs"})
+"""Troubles with which Docker starts and stops nothing; containers that run may go on."""
+
+
+class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One Docker host with its daemon, a member of exactly one environment."""
+
+    environment_id: int
+    node: NodeId
+    name: str
+    description: str | None = None
+    state: Literal["active", "inactive", "removed"] = "active"
+    up: bool = True
+    """Whether the leader considers the host alive, from gossip; False is the agentState `reconnecting` in the API."""
+    address: str = ""
+    """The address at which other hosts reach it."""
+    peer_port: int = 8090
+    api_port: int = 8080
+    overlay_port: int = 51820
+    overlay_key: bytes = b""
+    """WireGuard public key, 32 bytes."""
+    seal_key: bytes = b""
+    """X25519 public key for sealed boxes, 32 bytes."""
+    subnet: str = ""
+    """Its part of the overlay, e.g. `10.42.1.0/24`; freed with the host."""
+    labels: dict[str, str] = {}
+    """Labels that users set."""
+    facts: HostFacts = HostFacts()
+    engine_trouble: EngineTrouble = ""
+    engine_silent_since: int | None = None
+    """When its Docker ceased to answer; None while it does."""
+    start: str = ""
+    """The last start of its node that the cluster has granted: see node.plan.host.claims."""
+    place: str = ""
+    """Where that was."""
+    drain: Drain | None = None
+    """Set while the host is drained; its state is inactive then."""
+    volumes: tuple[tuple[str, int], ...] = ()
+    """Named volumes that containers have left there, oldest first, each with the last one's service (0: none)."""
+
+    @property
+    def all_labels(self) -> dict[str, str]:
+        """The labels that users set, and those that follow from the facts, under Rancher's names."""
+        facts = self.facts
+        follow = {
+            DOCKER_LABEL: ".".join(facts.docker_version.split(".")[:2]),
+            KERNEL_LABEL: ".".join(facts.kernel.split(".")[:2]),
+            KVM_LABEL: "true" if facts.has_kvm else "",
+        }
+        return {**self.labels, **{name: value for name, value in follow.items() if value}}
+
+    @property
+    def zone(self) -> str:
+        """Its label `zone`: hosts with the same one may fail together.  Without one (empty) it is a zone of its own."""
+        return self.labels.get("zone", "")
+
+    @property
+    def seal_name(self) -> str:
+        """The seal_key in hex; copies of keys for this host are stored under it."""
+        return self.seal_key.hex()

@@ -1,0 +1,140 @@
+"""Rows of stacks and their services, and links between services."""
+
+from typing import Any, ClassVar, Literal
+
+import msgspec
+
+from node.model.health import ServiceHealth
+from node.model.launch import LaunchConfig, Sidekick
+from node.model.row import StatefulRow
+from node.model.upgrades import LaunchVersion, RollingRestart, Succession, Upgrade
+
+
+class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What a stack was made from, if the API has read its compose files."""
+
+    external_id: str | None = None
+    variables: dict[str, str] = {}
+    """The API's `environment` map, used by compose files."""
+    docker_compose: str | None = None
+    rancher_compose: str | None = None
+    warnings: tuple[str, ...] = ()
+    """What the files say that has no effect, or another one than it seems."""
+
+
+class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The fields of a stack that a client sets: the row and the command have them."""
+
+    environment_id: int
+    name: str
+    description: str | None = None
+
+
+class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A named group of services (the API's environment)."""
+
+    state: Literal["active", "removing", "removed"] = "active"
+    previous: StackFiles | None = None
+    """Its files before an upgrade that is neither finished nor rolled back."""
+
+
+ServiceState = Literal[
+    "inactive",
+    "activating",
+    "active",
+    "updating-active",
+    "updating-inactive",
+    "deactivating",
+    "removing",
+    "removed",
+    "upgrading",
+    "upgraded",
+    "canceling-upgrade",
+    "canceled-upgrade",
+    "rolling-back",
+    "finishing-upgrade",
+    "restarting",
+]
+
+
+class ServiceLink(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A link: a service's containers find another service under an alias (the API's serviceConsumeMap)."""
+
+    COUNTER: ClassVar[str] = "service_links"
+    id: int
+    service_id: int
+    """The service that the link leads to."""
+    name: str = ""
+    """The alias; empty: the name of the other service."""
+    created: int = 0
+
+
+class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A requested link to a service; without a name, the other service's name is the alias."""
+
+    service_id: int
+    name: str = ""
+
+
+ServiceKind = Literal["service", "dnsService"]
+"""`service` has containers; `dnsService` is a name for other services, those that it is linked to."""
+
+DependencyCondition = Literal["started", "healthy", "completed"]
+"""What an activating service waits for in a service that it depends on."""
+
+
+class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The fields of a service that can be changed later; None leaves a field as it is."""
+
+    name: str | None = None
+    description: str | None = None
+    scale: int | None = None
+    metadata: dict[str, Any] | None = None
+    depends_on: dict[str, DependencyCondition] | None = None
+
+
+class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The fields of a service that a client sets when it creates one: the row and the commands have them."""
+
+    kind: ServiceKind = "service"
+    """Chosen when it is made; node.state.service_kinds says what follows."""
+    name: str
+    scale: int = 1
+    launch: LaunchConfig
+    sidekicks: tuple[Sidekick, ...] = ()
+    metadata: dict[str, Any] = {}
+    external_id: str | None = None
+    start_on_create: bool = False
+    retain_ip: bool = False
+    depends_on: dict[str, DependencyCondition] = {}
+    """By the name of a service in the same stack, which need not exist yet."""
+
+
+class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A wanted number of equal containers under one name."""
+
+    environment_id: int
+    stack_id: int
+    state: ServiceState = "inactive"
+    message: str | None = None
+    """Why it is not ready, for users."""
+    health: ServiceHealth = ""
+    is_stuck: bool = False
+    """Whether its rollback may wait for ever, so that an upgrade may end it."""
+    create_index: int = 0
+    """How many containers it has ever created."""
+    retained: dict[str, str] = {}
+    """Slot → the address of its last container, for the next one; only with `retain_ip`."""
+    links: tuple[ServiceLink, ...] = ()
+    launch_number: int = 1
+    """Which version of its launch config the service has now."""
+    launch_history: tuple[LaunchVersion, ...] = ()
+    """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
+    upgrade: Upgrade | None = None
+    """The upgrade that is neither finished nor rolled back."""
+    upgrade_failure: str = ""
+    """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
+    succession: Succession | None = None
+    """The same for an upgrade to another service."""
+    restart: RollingRestart | None = None
+    """The restart in progress."""

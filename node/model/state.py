@@ -1,0 +1,127 @@
+"""The environment state that every host holds: the tables of all rows.
+
+Rows are frozen; `node.state` alone makes new ones.  Ids are small integers per table as in Rancher
+(the API adds the prefix: host 5 is `1h5`).  Times are milliseconds since the epoch, stamped by the leader.
+API names differ: an Environment is the API's `project`, a Stack is its `environment`.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from node.model.accounts import Account, EndedSession, Password
+from node.model.audit import AuditRow
+from node.model.cluster import Cluster
+from node.model.containers import Container
+from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
+from node.model.history import History
+from node.model.hosts import Host
+from node.model.pull_tasks import PullTask
+from node.model.results import Result
+from node.model.row import Row
+from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential, Secret
+from node.model.services import Service, Stack
+from protocol.ids import NodeId
+
+AnyRow = Row | AuditRow | History
+AnyRowT = TypeVar("AnyRowT", bound=AnyRow)
+
+
+class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True):
+    """The whole state as one value.  Tables are read-only by convention: `node.state` copies a table before it
+    writes."""
+
+    version: int = 1
+    feature_level: int = 1
+    """The feature level that all hosts know: node/model/features.py."""
+    cluster: Cluster
+    next_ids: dict[str, int] = {}
+    environments: dict[int, Environment] = {}
+    hosts: dict[int, Host] = {}
+    stacks: dict[int, Stack] = {}
+    services: dict[int, Service] = {}
+    containers: dict[int, Container] = {}
+    api_keys: dict[int, ApiKey] = {}
+    tokens: dict[int, JoinToken] = {}
+    accounts: dict[int, Account] = {}
+    """Accounts that were created or changed; `node.state.tables.accounts` also knows the fixed ones."""
+    passwords: dict[int, Password] = {}
+    members: dict[int, ProjectMember] = {}
+    pull_tasks: dict[int, PullTask] = {}
+    registries: dict[int, Registry] = {}
+    registry_credentials: dict[int, RegistryCredential] = {}
+    certificates: dict[int, Certificate] = {}
+    secrets: dict[int, Secret] = {}
+    environment_keys: dict[int, EnvironmentKey] = {}
+    settings: dict[str, str] = {}
+    """Settings that were changed, by name; the API has the defaults."""
+    ended_sessions: dict[str, EndedSession] = {}
+    """By session id, limited per account: see node/state/tables/accounts.py."""
+    audit_log: dict[int, AuditRow] = {}
+    """In the order of ids."""
+    histories: dict[int, History] = {}
+    """What happened to hosts, stacks, services and containers."""
+    sealed_ca_keys: dict[NodeId, bytes] = {}
+    """The CA's private key, sealed to each voter's seal_key."""
+    removed_nodes: dict[NodeId, int] = {}
+    """Nodes whose hosts were removed, and when: kept until their certificates have expired."""
+    last_at: int = 0
+    """The time of the latest entry: time does not run backwards from one entry to the next."""
+    recent: tuple[dict[str, Result], ...] = ()
+    """Results of the latest proposals by id, oldest first, in the pieces of node.state.recent."""
+    forgotten: int = 0
+    """How many results were dropped from `recent` since the cluster began."""
+
+    def table(self, kind: type[AnyRowT]) -> Mapping[int, AnyRowT]:
+        """Return the rows of a type by their id."""
+        rows: Mapping[int, AnyRowT] = getattr(self, TABLE_OF[kind])
+        return rows
+
+
+Table = Literal[
+    "environments",
+    "hosts",
+    "stacks",
+    "services",
+    "containers",
+    "api_keys",
+    "tokens",
+    "accounts",
+    "passwords",
+    "members",
+    "audit_log",
+    "histories",
+    "pull_tasks",
+    "registries",
+    "registry_credentials",
+    "certificates",
+    "secrets",
+    "environment_keys",
+]
+
+
+"""The fields of State that hold rows by their id."""
+
+
+def _tables() -> Mapping[Table, type[AnyRow]]:
+    hints = ((name, hint) for name, hint in get_type_hints(State).items() if get_origin(hint) is dict)
+    rows: dict[Any, Any] = {name: get_args(hint)[1] for name, hint in hints if get_args(hint)[0] is int}
+    return rows
+
+
+TABLES: Mapping[Table, type[AnyRow]] = _tables()
+"""The type of each table's rows, as State declares it."""
+TABLE_OF: Mapping[type[msgspec.Struct], Table] = {kind: table for table, kind in TABLES.items()}
+
+
+class Change(msgspec.Struct, frozen=True, gc=False):
+    """A row that a command changed."""
+
+    table: Table
+    id: int
+
+
+def host_of_node(state: State, node: NodeId) -> Host | None:
+    """Return the host row of a node, unless it was removed."""
+    return next((host for host in state.hosts.values() if host.node == node and host.state != "removed"), None)
