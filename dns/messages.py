@@ -92,7 +92,7 @@ class StatusReply:
     listening: tuple[str, ...]
     """`address:port` of each bound address."""
 
-    trouble: str
+    problem: str
     """Why an address is not bound yet, or empty."""
 
 
@@ -178,7 +178,7 @@ def _fields_of(message: Message) -> list[Any]:
             return [why]
         case StatusReply():
             counts, listening = dict(message.counts), list(message.listening)
-            return [message.serial, message.pid, message.version, message.queries, counts, listening, message.trouble]
+            return [message.serial, message.pid, message.version, message.queries, counts, listening, message.problem]
         case Status() | StopServer():
             return []
 
@@ -237,8 +237,8 @@ def _read_change(fields: list[Any]) -> ZoneChange:
 
 
 def _read_status_reply(fields: list[Any]) -> StatusReply:
-    serial, pid, version, queries, counts, listening, trouble = fields
-    return StatusReply(serial, pid, version, queries, counts, tuple(listening), trouble)
+    serial, pid, version, queries, counts, listening, problem = fields
+    return StatusReply(serial, pid, version, queries, counts, tuple(listening), problem)
 
 
 _READERS: dict[str, Callable[[list[Any]], Message]] = {

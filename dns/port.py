@@ -180,7 +180,7 @@ class ControlPort:
             queries=sum(counts[kind] for kind in ("ready", "answered", "forwarded", "refused", "unanswerable")),
             counts=dict(counts),
             listening=tuple(label for label, why in bound.items() if not why),
-            trouble="; ".join(waiting),
+            problem="; ".join(waiting),
         )
 
 

@@ -56,7 +56,7 @@ from node.peers.link import LinkHooks
 from node.peers.reachability import HostReachability
 from node.peers.streams import Streams
 from node.plan.api_names import api_names
-from node.plan.host.troubles import TroubleNotice
+from node.plan.host.problems import ProblemNotice
 from node.plan.host.waking import changed_topics
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
@@ -151,7 +151,7 @@ class Node:
 
     def _make_base(self, identity: Identity, folder: DataFolder) -> None:
         """Create what talks to other nodes."""
-        adapters, notice = self._adapters, TroubleNotice()
+        adapters, notice = self._adapters, ProblemNotice()
         self._invalid_inputs = InvalidInputLog()
         self._credentials = TlsContexts(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
         self._overlay_port = identity.overlay_port if adapters.overlay else None
@@ -168,7 +168,7 @@ class Node:
             invalid_inputs=self._invalid_inputs,
             is_host=lambda node: not self.consensus.has_state or self.consensus.is_host(node),
             watched=lambda: self.consensus.last_heard(),
-            labels=lambda now: notice.labels(self.parts.trouble(), now),
+            labels=lambda now: notice.labels(self.parts.problem(), now),
         )
         self.link = adapters.make_link(self._credentials, self._link_hooks(), self._invalid_inputs)
         # Indexes in another cluster, whose data folder this may have been, mean other entries.

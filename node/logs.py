@@ -41,7 +41,7 @@ def name_error(error: BaseException) -> str:
     return name
 
 
-def tell_error(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return an error's text if it cannot contain secrets, else the result of `name_error`."""
     home = type(error).__module__.partition(".")[0]
     is_told = home in _TOLD and (home != "builtins" or isinstance(error, OSError))
@@ -71,7 +71,7 @@ def _trace(error: BaseException) -> Iterator[str]:
 
 def _message_of(record: logging.LogRecord) -> str:
     if isinstance(record.args, tuple) and record.args:
-        told = (tell_error(each) if isinstance(each, BaseException) else each for each in record.args)
+        told = (describe_error(each) if isinstance(each, BaseException) else each for each in record.args)
         return str(record.msg) % tuple(told)
     return record.getMessage()
 

@@ -26,7 +26,7 @@ from protocol.join import Finding
 
 TRANSFER_TIMEOUT = 30.0
 SECRETS_TIMEOUT = 5.0
-TELL_TIMEOUT = 5.0
+AUDIT_TIMEOUT = 5.0
 SETTLE = 1.0
 """How long a removed follower waits: the leader stops sending to it, so it cannot see when its removal is applied."""
 
@@ -101,7 +101,7 @@ class NodeOperations:
                 await self._leave_secrets(host)
                 await consensus.step_down()
                 self.wants_to_leave = True
-                await self._tell_of_leaving(host)
+                await self._audit_leaving(host)
                 await consensus.submit(RemoveHost(id=host.id, who=f"root on {host.name}"))
                 await self._transfer_leadership()
             except (Unavailable, ApiError):
@@ -122,7 +122,7 @@ class NodeOperations:
             while would_lose_secrets(consensus.state, host):
                 await trio.sleep(0.05)
 
-    async def _tell_of_leaving(self, host: Host) -> None:
+    async def _audit_leaving(self, host: Host) -> None:
         """Write an audit entry while this host is still a member.  Only root on this host can ask it to leave."""
         self.audit_writer.note(
             AuditEntry(
@@ -137,7 +137,7 @@ class NodeOperations:
                 resource_id=f"1h{host.id}",
             )
         )
-        with trio.move_on_after(TELL_TIMEOUT):
+        with trio.move_on_after(AUDIT_TIMEOUT):
             await self.audit_writer.flush()
 
     def _check_majority(self) -> None:

@@ -11,7 +11,7 @@ from functools import partial
 import trio
 
 from node.peers.link import Handler
-from node.plan.host.troubles import Trouble
+from node.plan.host.problems import Problem
 from node.plan.host.waking import Topic
 from node.tasks.supervisor import Supervisor
 from protocol.messages import Kind
@@ -33,7 +33,7 @@ class Part:
     """Answer the requests of other nodes, by the kind of their frames."""
     alarms: Callable[[], Sequence[str]] = tuple
     """Returns what a person has to know now, each with what to do; `node status` shows it."""
-    trouble: Callable[[], Trouble | None] = lambda: None
+    problem: Callable[[], Problem | None] = lambda: None
     """Returns what gossip tells the other hosts about this one."""
     is_base: bool = False
     """Whether it keeps this node in touch with the others: such parts start first and end last."""
@@ -73,6 +73,6 @@ class Parts:
         """Return the alarms of all parts, and those about parts that fail."""
         return (*(alarm for part in self.all for alarm in part.alarms()), *self._supervisor.alarms)
 
-    def trouble(self) -> Trouble | None:
-        """Return the trouble of the first part that has one."""
-        return next(filter(None, (part.trouble() for part in self.all)), None)
+    def problem(self) -> Problem | None:
+        """Return the problem of the first part that has one."""
+        return next(filter(None, (part.problem() for part in self.all)), None)

@@ -151,7 +151,7 @@ class EngineError(Exception):
         self.code: EngineErrorCode = code
 
 
-def tell_holder(address: str, name: str) -> str:
+def describe_holder(address: str, name: str) -> str:
     """Return the message for an address that another container has."""
     return f"the container {name} has the address {address} already"
 
@@ -332,8 +332,8 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     feature_level: int = 0
     """The feature level of its release: see node/model/features.py."""
-    trouble: str = ""
-    """A problem that the node reports, as a word of node.plan.host.troubles; empty without one."""
+    problem: str = ""
+    """A problem that the node reports, as a word of node.plan.host.problems; empty without one."""
 
 
 class Unavailable(Exception):

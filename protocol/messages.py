@@ -149,7 +149,7 @@ def decode_transfer_reply(data: bytes) -> TransferReply:
     try:
         return _transfer_reply.decode(data)
     except _UNREADABLE as error:
-        raise DecodeError(f"not a reply to a wish to hand over: {error}") from None
+        raise DecodeError(f"not a reply to a request for a transfer: {error}") from None
 
 
 def encode_index(index: Index) -> bytes:

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import trio
 
-from node.api.audit.entries import Asked, entry_of, name_caller
+from node.api.audit.entries import AuditedRequest, entry_of, name_caller
 from node.api.calls import browser
 from node.api.calls.call import (
     Call,
@@ -71,7 +71,7 @@ class _Exchange:
     is_html: bool = False
     call: Call | None = None
     """The call whose state the answer shows."""
-    asked: Asked | None = None
+    audited: AuditedRequest | None = None
     """For the audit log; only set for requests that may change something."""
 
 
@@ -126,8 +126,8 @@ class Api:
             response = ApiError(refused.code, str(refused), field=refused.field).response()
         except Unavailable as missing:
             response = ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after).response()
-        if exchange.asked is not None:
-            self._tell(exchange.asked, response)
+        if exchange.audited is not None:
+            self._audit(exchange.audited, response)
         if exchange.call is not None:
             headers["X-Corral-Index"] = str(exchange.call.log_index)
         if (stale_since := self._replica.stale_since) is not None:
@@ -149,11 +149,11 @@ class Api:
             del results[-FREED_AT_ONCE:]
             await trio.lowlevel.checkpoint()
 
-    def _tell(self, asked: Asked, response: Response) -> None:
+    def _audit(self, audited: AuditedRequest, response: Response) -> None:
         """Write an audit entry."""
         state = self._replica.state
         host = host_of_node(state, self._replica.consensus.node)
-        entry = entry_of(asked, response, state, host, self._node.now_ms())
+        entry = entry_of(audited, response, state, host, self._node.now_ms())
         if entry is not None:
             self._node.audit(entry)
 
@@ -179,18 +179,18 @@ class Api:
         path = parse_path(request.path)
         method = method_of(request, params)
         browser.check_intent(request, method, urls)
-        asked = Asked(request, method, path, params)
-        exchange.asked = None if method == "GET" else asked
+        audited = AuditedRequest(request, method, path, params)
+        exchange.audited = None if method == "GET" else audited
         answer_stranger = _OPEN_TO_STRANGERS.get((path.type or "").lower())
-        if answer_stranger is not None and (answer := await answer_stranger(self, asked, urls)) is not None:
+        if answer_stranger is not None and (answer := await answer_stranger(self, audited, urls)) is not None:
             exchange.is_html = exchange.is_html and ("Content-Type", JSON) in answer.headers
             return answer
-        caller = asked.caller = self._caller(request, query)
+        caller = audited.caller = self._caller(request, query)
         if await self._waits_for_latest(request, query):
             caller = self._caller(request, query)
         is_project = _is_project(path)
         call = exchange.call = self._scoped(request, caller, path.scope, query, base=urls, is_unscoped=is_project)
-        asked.call = call
+        audited.call = call
         if exchange.is_html:
             # HTML forms also send empty inputs, and need all fields.
             params = [(name, value) for name, value in params if value and name != "fields"]
@@ -203,37 +203,37 @@ class Api:
         may_be_large = "data" in body or "include" in query
         return _json(status, await encode_in_pieces(body) if may_be_large else msgspec.json.encode(body))
 
-    async def _answer_join(self, asked: Asked, urls: Urls) -> Response | None:
+    async def _answer_join(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return what a joining host must know about the cluster."""
-        if asked.method != "GET" or (asked.path.scope, asked.path.id) != (None, None):
+        if audited.method != "GET" or (audited.path.scope, audited.path.id) != (None, None):
             return None
         return _json(200, self._node.join_info())
 
-    async def _answer_token(self, asked: Asked, urls: Urls) -> Response | None:
+    async def _answer_token(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Log in or out."""
-        if (asked.path.scope, asked.path.id) != (None, None):
+        if (audited.path.scope, audited.path.id) != (None, None):
             return None
-        asked.caller = self._caller_or_stranger(asked.request, dict(asked.params))
-        status, body, headers = await answer_token(asked, urls, self._replica.state, self._node.access)
+        audited.caller = self._caller_or_stranger(audited.request, dict(audited.params))
+        status, body, headers = await answer_token(audited, urls, self._replica.state, self._node.access)
         return _json(status, msgspec.json.encode(body), headers)
 
-    async def _answer_script(self, asked: Asked, urls: Urls) -> Response | None:
+    async def _answer_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the join script or its package; the join token replaces other credentials."""
-        path = asked.path
-        if asked.method != "GET" or path.link not in (None, wheel.NAME):
+        path = audited.path
+        if audited.method != "GET" or path.link not in (None, wheel.NAME):
             return None
         token = path.id or ""
         if not script.is_welcome(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
         if path.link is not None:
             return await send_package()
-        text = script.render_script(urls.base, token, asked.request.client)
+        text = script.render_script(urls.base, token, audited.request.client)
         headers = (("Content-Type", "text/x-sh; charset=utf-8"), ("Cache-Control", "no-store"))
         return Response(200, text.encode(), headers)
 
-    async def _answer_package(self, asked: Asked, urls: Urls) -> Response | None:
+    async def _answer_package(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the package to callers with a ticket for it."""
-        return await send_package() if has_ticket(asked, self._node.keys, self._node.now_ms()) else None
+        return await send_package() if has_ticket(audited, self._node.keys, self._node.now_ms()) else None
 
     def _caller_or_stranger(self, request: Request, query: Mapping[str, str]) -> Caller:
         return caller_of(request, query, self._replica.state, self._node.access.keys, self._node.now_ms())
@@ -258,8 +258,8 @@ class Api:
     ) -> Call:
         """Return the call in the requested environment; with `is_unscoped`, only the path can name one."""
         state = self._replica.state
-        asked = None if is_unscoped else request.header("x-api-project-id") or query.get("projectId") or None
-        scope = scope_of(path_scope, asked, caller, state)
+        audited = None if is_unscoped else request.header("x-api-project-id") or query.get("projectId") or None
+        scope = scope_of(path_scope, audited, caller, state)
         role = role_of(caller, scope, query.get("_role"), state)
         urls = Urls((base or urls_of(request, scope)).base, scope.prefix)
         return self._call(caller, scope, urls, role, query=query, client=request.client)
@@ -267,10 +267,12 @@ class Api:
     async def _waits_for_latest(self, request: Request, query: Mapping[str, str]) -> bool:
         """Wait until this node has applied everything confirmed before the request, if it is a linearizable read or a
         change that depends on what it replaces."""
-        wish = "linearizable" if request.header("if-match") or IF_PLAN in query else request.header("x-corral-read")
-        if wish in (None, "local"):
+        consistency = (
+            "linearizable" if request.header("if-match") or IF_PLAN in query else request.header("x-corral-read")
+        )
+        if consistency in (None, "local"):
             return False
-        if wish != "linearizable":
+        if consistency != "linearizable":
             raise ApiError("InvalidOption", "X-Corral-Read is `local` or `linearizable`", field="X-Corral-Read")
         if self._node.linearizable_read is not None:
             await self._node.linearizable_read(READ_TIMEOUT)
@@ -358,7 +360,7 @@ class Api:
         return change.status, methods.render_changed(after, change, done.id)
 
 
-_OPEN_TO_STRANGERS: Mapping[str, Callable[[Api, Asked, Urls], Awaitable[Response | None]]] = {
+_OPEN_TO_STRANGERS: Mapping[str, Callable[[Api, AuditedRequest, Urls], Awaitable[Response | None]]] = {
     "commandline": Api._answer_package,
     "join": Api._answer_join,
     "scripts": Api._answer_script,

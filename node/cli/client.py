@@ -172,7 +172,7 @@ class Client:
         give_up_at = self._clock() + (RETRY_SECONDS if is_patient else 0)
         while True:
             answer = self._send(method, path, content, params, timeout)
-            self._tell_stale(answer)
+            self._warn_if_stale(answer)
             pause = _retry_after(answer)
             if pause is None or self._clock() + pause > give_up_at:
                 return answer
@@ -191,7 +191,7 @@ class Client:
         except httpx.HTTPError as error:
             raise unreachable(error, self.target) from None
 
-    def _tell_stale(self, answer: httpx.Response) -> None:
+    def _warn_if_stale(self, answer: httpx.Response) -> None:
         since = answer.headers.get(STALE_SINCE)
         if since is None or answer.status_code >= 400 or not self.tells_stale:
             return

@@ -102,7 +102,7 @@ def _run_of(row: Json) -> tuple[str, int]:
     return str(row.get("id")), int(row.get("startCount") or 0)
 
 
-def tell_end(row: Json) -> str:
+def describe_end(row: Json) -> str:
     """Return how a container has ended, such as `web_nginx_1 exited with code 3, after 4 starts`."""
     if cannot_run(row):
         return clean(f"{row.get('name')}: {row['transitioningMessage']}")

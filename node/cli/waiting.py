@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 import click
 
-from node.cli.crashes import CrashWatch, cannot_run, is_completed, is_ended, last_lines, tell_end
+from node.cli.crashes import CrashWatch, cannot_run, describe_end, is_completed, is_ended, last_lines
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, LEAVING, is_sidekick
 from node.cli.output import clean, fold
@@ -313,10 +313,10 @@ def _raise_crashes(
         if watch.crashed is not None and not goal.undoes_itself and (is_over or watch.has_crashed(now)):
             if cannot_run(watch.crashed):
                 try_ = f"name a program that the image has{each.undo}"
-                raise CliError(f"{goal.noun} {goal.name} cannot start", tell_end(watch.crashed), try_)
+                raise CliError(f"{goal.noun} {goal.name} cannot start", describe_end(watch.crashed), try_)
             what = f"{goal.noun} {goal.name} does not keep running"
             try_ = f"see `node logs {goal.name}`{each.undo}{_hint_for_jobs(goal, watch.crashed)}"
-            raise CliError(what, tell_end(watch.crashed), try_, log=last_lines(session, watch.crashed))
+            raise CliError(what, describe_end(watch.crashed), try_, log=last_lines(session, watch.crashed))
 
 
 def _hint_for_jobs(goal: Goal, row: Json) -> str:

@@ -3,7 +3,7 @@
 from typing import Literal
 
 from node.commands.command import Command
-from node.model import EngineTrouble, HostFacts
+from node.model import EngineProblem, HostFacts
 from protocol.ids import NodeId
 
 
@@ -39,7 +39,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     api_port: int | None = None
     overlay_port: int | None = None
     facts: HostFacts | None = None
-    engine_trouble: EngineTrouble | None = None
+    engine_trouble: EngineProblem | None = None
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

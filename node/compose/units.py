@@ -93,8 +93,8 @@ class Units:
 
     def _groups(self, entries: Sequence[ServiceEntry]) -> Iterable[tuple[ServiceEntry, ...]]:
         groups: dict[ServiceEntry, tuple[ServiceEntry, ...]] = {each: (each,) for each in entries}
-        bonds = [(primary, each) for each, primary in self._declared.items()]
-        for one, other in (*bonds, *((each, used) for each in entries for used in self._uses[each])):
+        pairs = [(primary, each) for each, primary in self._declared.items()]
+        for one, other in (*pairs, *((each, used) for each in entries for used in self._uses[each])):
             if other not in groups[one]:
                 group = groups[one] + groups[other]
                 if len(group) > 1 + MAX_SIDEKICKS:

@@ -35,12 +35,12 @@ from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
 from node.error_groups import first_error
 from node.failpoints import failpoint
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, State
 from node.model.features import needed_level, without_new_fields
 from node.parts import Part
 from node.peers.link import Handler, Taker
-from node.plan.host.troubles import Trouble
+from node.plan.host.problems import Problem
 from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
 from node.tasks.alarm import Alarm
@@ -152,7 +152,7 @@ class Consensus(LocalReplica):
             self.run,
             handlers=self.handlers,
             alarms=lambda: self.alarms,
-            trouble=lambda: self.trouble,
+            problem=lambda: self.problem,
             is_base=True,
             is_supervised=False,
         )
@@ -170,11 +170,11 @@ class Consensus(LocalReplica):
         return self._disk.reason
 
     @property
-    def trouble(self) -> Trouble | None:
+    def problem(self) -> Problem | None:
         """Why this node is no full member of the group; gossip tells the others."""
         if self.crash_loop.bars():
             return "release" if self.crash_loop.barred is None else "log-entry"
-        return "disk" if self._disk.reason is not None else self._snapshots.trouble
+        return "disk" if self._disk.reason is not None else self._snapshots.problem
 
     def time_ms(self) -> int:
         """The cluster's time while this node leads, else that of its own clock."""
@@ -443,7 +443,7 @@ class Consensus(LocalReplica):
             raise
         except Exception as error:
             self._core.note_message(sender, now)
-            self._on_unreadable(sender, f"a message that broke the core: {tell_error(error)}")
+            self._on_unreadable(sender, f"a message that broke the core: {describe_error(error)}")
             raise BrokenCoreError(f"the core failed at a message of node {sender[:8]}") from error
 
     def _run_timer(self, raft: Raft, now: float) -> None:

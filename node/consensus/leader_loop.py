@@ -16,7 +16,7 @@ from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import RefusedError, State
 from node.parts import Part
-from node.plan.host.troubles import read_only_nodes, troubled_nodes
+from node.plan.host.problems import nodes_with_problems, read_only_nodes
 from node.plan.leader.builder import Failure
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.hosts import next_down_in
@@ -161,7 +161,7 @@ class LeaderLoop:
         """Whether all members keep up, and no change of the group or of its leader waits for a time."""
         raft = self._consensus.raft
         waits = self._read_only_since or now < self._transfer_at
-        is_settled = raft.is_config_committed and not waits and self._consensus.trouble is None
+        is_settled = raft.is_config_committed and not waits and self._consensus.problem is None
         return is_settled and all(peer.is_caught_up for peer in raft.peers(now).values())
 
     async def _raise_feature_level(self, state: State) -> bool:
@@ -238,12 +238,14 @@ class LeaderLoop:
         drained = drained_nodes(state)
         useless = dead_since.keys() | self._read_only_since.keys()
         transferees = [v for v in raft.config.voters if v in peers.keys() - drained - useless]
-        is_in_trouble = self._consensus.trouble is not None
-        if is_in_trouble:
+        has_problem = self._consensus.problem is not None
+        if has_problem:
             transferees = [
-                transferee for transferee in transferees if transferee not in troubled_nodes(self._consensus.members)
+                transferee
+                for transferee in transferees
+                if transferee not in nodes_with_problems(self._consensus.members)
             ]
-        if (self._me in drained or is_in_trouble) and transferees and now >= self._transfer_at:
+        if (self._me in drained or has_problem) and transferees and now >= self._transfer_at:
             # 3.10: a drained leader lets another voter lead, which then takes its vote.  A leader without room for
             # snapshots does so too, before its log is full and it has to refuse changes.
             self._transfer_at = now + TRANSFER_AGAIN

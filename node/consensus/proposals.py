@@ -16,7 +16,7 @@ import trio
 
 from node.commands import AnyCommand, Proposal, decode_command, decode_proposal, encode_command, encode_proposal
 from node.consensus.ports import Transport
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, Result, State
 from node.peers.link import LinkDownError, PeerCaller, Reply, RequestFailedError
 from node.plan.authorization import authorize_command
@@ -71,7 +71,7 @@ def _decode_refusal(data: bytes) -> Refused:
     try:
         return msgspec.msgpack.decode(data, type=Refused)
     except UNREADABLE as error:
-        raise DecodeError(f"not a refusal: {tell_error(error)}") from None
+        raise DecodeError(f"not a refusal: {describe_error(error)}") from None
 
 
 Verdicts = Mapping[str, AnyCommand | Refused | None]
@@ -210,7 +210,7 @@ class Proposals:
             command = decode_command(submit.command)
         except UNREADABLE as error:
             what = f"node {sender[:8]} sent a command this release cannot read"
-            raise DecodeError(f"{what}: {tell_error(error)}") from None
+            raise DecodeError(f"{what}: {describe_error(error)}") from None
         if (why := authorize_command(command, sender, self.state())) is not None:
             raise AuthenticityError(why)
         return submit, command
@@ -379,7 +379,7 @@ def _why_no_entry(entry: bytes) -> ProtocolError | None:
     try:
         decode_proposal(entry)
     except UNREADABLE as error:
-        log.error("a change is not proposed: this release cannot read it again: %s", tell_error(error))
+        log.error("a change is not proposed: this release cannot read it again: %s", describe_error(error))
         return ChangeRefusedError(FAULTY)
     return None
 

@@ -19,9 +19,9 @@ from node.commands import AnyCommand
 from node.consensus.context import ConsensusContext
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.ports import NoRoomError, Storage, StoreFailedError
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import Refused, State
-from node.plan.host.troubles import Trouble
+from node.plan.host.problems import Problem
 from node.plan.leader.quotas.log_limit import ENTRY_BYTES, LogLimit
 from node.ports import Offload
 from node.state import decode_state, encode_state
@@ -100,7 +100,7 @@ class Snapshots:
         return {each: why for each, why in found.items() if why is not None}
 
     @property
-    def trouble(self) -> Trouble | None:
+    def problem(self) -> Problem | None:
         """Why snapshots keep this node from being a full member of the group."""
         if self._is_stuck:
             return "release"
@@ -121,8 +121,8 @@ class Snapshots:
             applied = self.context.machine.index
             alarm = (
                 f"the leader's snapshot at entry {snapshot.meta.index} cannot be read by this release "
-                f"({tell_error(error)}): give this host the release that the leader runs; until then it stays at entry "
-                f"{applied} and answers with that, and nothing of what it has is lost"
+                f"({describe_error(error)}): give this host the release that the leader runs; until then it stays at "
+                f"entry {applied} and answers with that, and nothing of what it has is lost"
             )
             self._unreadable = Unreadable(snapshot.meta, len(snapshot.state), snapshot.checksum, applied, alarm)
             raise UnreadableSnapshotError(alarm) from None
@@ -140,7 +140,7 @@ class Snapshots:
         except msgspec.MsgspecError as error:
             raise NewerStateError(
                 f"the state on this host's disk, as of entry {snapshot.meta.index}, cannot be read by this release "
-                f"({tell_error(error)}): start the release that wrote it, or a later one; nothing on the disk was "
+                f"({describe_error(error)}): start the release that wrote it, or a later one; nothing on the disk was "
                 "changed"
             ) from None
 

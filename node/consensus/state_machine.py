@@ -17,7 +17,7 @@ from node.consensus.ports import Applied
 from node.consensus.proposals import UNREADABLE
 from node.consensus.quota_watch import QuotaWatch
 from node.failpoints import failpoint
-from node.logs import tell_error, trace_error
+from node.logs import describe_error, trace_error
 from node.model import Change, Refused, Result, State
 from node.plan.leader.quotas.limits import why_over
 from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, rehearse
@@ -121,7 +121,7 @@ class StateMachine:
         self._last_at = state.last_at
         self._indexes = Indexes()
         if self._replace(state):
-            self._tell(())
+            self._notify(())
         self._on_progress()
 
     async def apply(self, entries: Sequence[Entry]) -> None:
@@ -147,7 +147,7 @@ class StateMachine:
             try:
                 proposal = decode_proposal(entry.data)
             except UNREADABLE as error:
-                why = f"this release cannot read entry {entry.index} of the log ({tell_error(error)})"
+                why = f"this release cannot read entry {entry.index} of the log ({describe_error(error)})"
                 self._guard.stop_after(Index(entry.index - 1), why)
                 return entries[:place], read
             if self.state is None and not read and isinstance(proposal.command, InitCluster):
@@ -178,7 +178,7 @@ class StateMachine:
         for proposal, result in zip(proposals, applied.results, strict=True):
             self._on_result(proposal.id, result)
         if is_new:
-            self._tell(applied.changes)
+            self._notify(applied.changes)
         self._on_progress()
 
     @property
@@ -201,7 +201,7 @@ class StateMachine:
         self._changed = trio.Event()
         return True
 
-    def _tell(self, changes: Sequence[Change]) -> None:
+    def _notify(self, changes: Sequence[Change]) -> None:
         if self.state is not None:
             notify(self._listeners, self.state, changes)
 

@@ -42,7 +42,7 @@ from node.ports import (
     LogLine,
     NetworkSpec,
     SecretFiles,
-    tell_holder,
+    describe_holder,
 )
 from node.store.files import write_private
 
@@ -476,7 +476,7 @@ def _find_address_holder(client: docker.APIClient, external_id: str) -> str | No
         address = (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
         for holder in (client.inspect_network(name).get("Containers") or {}).values() if address else ():
             if str(holder["IPv4Address"]).partition("/")[0] == address:
-                return tell_holder(address, str(holder["Name"]))
+                return describe_holder(address, str(holder["Name"]))
     return None
 
 

@@ -11,7 +11,7 @@ import docker.errors
 import requests.exceptions
 import urllib3.exceptions
 
-from node.logs import tell_error
+from node.logs import describe_error
 from node.ports import EngineError, EngineErrorCode
 
 MAX_TEXT = 2000
@@ -88,7 +88,7 @@ def engine_error(error: Exception) -> EngineError:
         return EngineError(
             "unavailable", f"Docker does not answer ({_cause(error)}): is it running? `systemctl status docker`"
         )
-    return EngineError("failed", f"Docker's client failed: {tell_error(error)}"[:1000])
+    return EngineError("failed", f"Docker's client failed: {describe_error(error)}"[:1000])
 
 
 def pull_error(text: str) -> EngineError:

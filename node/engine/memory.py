@@ -31,7 +31,7 @@ from node.ports import (
     LogLine,
     NetworkSpec,
     SecretFiles,
-    tell_holder,
+    describe_holder,
 )
 
 UUID_LABEL = "io.rancher.container.uuid"
@@ -304,7 +304,7 @@ class MemoryEngine:
             if held is wanted or held.seen.status != "running":
                 continue
             if wanted.spec.address is not None and held.spec.address == wanted.spec.address:
-                raise EngineError("address-taken", tell_holder(wanted.spec.address, held.spec.name))
+                raise EngineError("address-taken", describe_holder(wanted.spec.address, held.spec.name))
             taken = {(port.public, port.protocol) for port in held.spec.ports}
             for port in wanted.spec.ports:
                 if (port.public, port.protocol) in taken:

@@ -187,10 +187,10 @@ class DockerExec:
         with suppress(EngineError):
             if self._has_ended or (pid := await self._process()) is None:
                 return
-            _tell(pid, signal.SIGHUP)
+            _send_signal(pid, signal.SIGHUP)
             await trio.sleep(HANG_UP_GRACE)
             if await self._process() == pid:
-                _tell(pid, signal.SIGKILL)
+                _send_signal(pid, signal.SIGKILL)
 
     async def _process(self) -> int | None:
         """Return the process's number on this host, or None if it has ended or cannot be found."""
@@ -228,6 +228,6 @@ def find_process(pid: int, external_id: str, proc: Path = Path("/proc")) -> int 
     return by_last
 
 
-def _tell(pid: int, number: signal.Signals) -> None:
+def _send_signal(pid: int, number: signal.Signals) -> None:
     with suppress(OSError):
         os.kill(pid, number)

@@ -14,7 +14,7 @@ import trio
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import Host, RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids
@@ -108,7 +108,7 @@ class Agent:
         self.wakeup = Wakeup()
         self.bridge_addresses: Mapping[str, str] = {}
         """The addresses of containers on Docker's own bridge, by uuid, for the DNS server."""
-        self._trouble: str | None = None
+        self._problem: str | None = None
         """Why the engine cannot be used; logged once."""
         self._listing_since: float | None = None
 
@@ -141,11 +141,11 @@ class Agent:
             wait = AT_LEAST_EVERY
             try:
                 wait = await self._look(nursery)
-                self._trouble = None
+                self._problem = None
             except EngineError as error:
-                if self._trouble is None:
+                if self._problem is None:
                     log.warning("the engine cannot be used: %s", error)
-                self._trouble = str(error)
+                self._problem = str(error)
                 wait = ENGINE_RETRY
             await self.wakeup.wait(at_most=wait, settle=SETTLE, apart=APART)
 
@@ -303,7 +303,7 @@ class Agent:
             except Exception as error:
                 # For example a full disk: this container has to wait, and the daemon goes on.
                 log.exception("%s; %s failed", action.why, type(action).__name__.lower())
-                self._memory = note_failed(self._memory, action, "failed", tell_error(error), self._now_ms())
+                self._memory = note_failed(self._memory, action, "failed", describe_error(error), self._now_ms())
             else:
                 self._memory = note_done(self._memory, action, without_login=warning is not None)
             finally:

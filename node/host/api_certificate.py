@@ -77,14 +77,14 @@ class Shown:
 
     context: ssl.SSLContext | None = None
     certificate: Certificate | None = None
-    trouble: str = ""
+    problem: str = ""
     """Why a newer certificate is missing."""
     _is_there: trio.Event = field(default_factory=trio.Event)
     _warn_again_at: float = 0.0
 
     def show(self, context: ssl.SSLContext, certificate: Certificate) -> None:
         """Use a certificate for new connections."""
-        self.context, self.certificate, self.trouble = context, certificate, ""
+        self.context, self.certificate, self.problem = context, certificate, ""
         self._is_there.set()
 
     async def current(self) -> ssl.SSLContext:
@@ -96,7 +96,7 @@ class Shown:
     def check(self, now: float) -> Finding:
         """Return a finding on whether clients can trust the certificate."""
         what, advice = "API certificate", "see this node's log, and docs/operations on TLS for the API"
-        why = f"; {self.trouble}"[:500] if self.trouble else ""
+        why = f"; {self.problem}"[:500] if self.problem else ""
         if self.certificate is None:
             return Finding(what, "fail", f"there is none, and https does not work here{why}", advice)
         until, days = self.certificate.not_valid_after_utc, self._days_left(now)
@@ -159,18 +159,18 @@ class SignedByCluster:
         try:
             await self._renew()
         except (LinkDownError, Unavailable) as error:
-            self._note_trouble(str(error))
+            self._note_problem(str(error))
             # A moment without a leader is normal; try again soon if there is no certificate at all.
             return RETRY if self.shown.certificate else FIRST_RETRY
         except (ProtocolError, RequestFailedError, OSError) as error:
-            self._note_trouble(str(error))
+            self._note_problem(str(error))
         return RETRY if self.is_due else CHECK_EVERY
 
-    def _note_trouble(self, why: str) -> None:
+    def _note_problem(self, why: str) -> None:
         """Log each problem once; do not warn while the first certificate is only delayed."""
-        level = logging.WARNING if self.shown.certificate and why != self.shown.trouble else logging.DEBUG
+        level = logging.WARNING if self.shown.certificate and why != self.shown.problem else logging.DEBUG
         log.log(level, "the API needs a new certificate and could not get one: %s", why)
-        self.shown.trouble = why
+        self.shown.problem = why
 
     async def _renew(self) -> None:
         key = new_key()
@@ -236,7 +236,7 @@ class OwnFiles:
         try:
             context, certificate = await trio.to_thread.run_sync(load_files, self.certificate, self.key)
         except UnusableError as error:
-            self.shown.trouble = str(error)
+            self.shown.problem = str(error)
             log.error("the API's certificate cannot be used: %s; %s", error, error.try_)
         else:
             self.shown.show(context, certificate)

@@ -22,7 +22,7 @@ from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.peers.link import PeerCaller
 from node.plan.host.claims import explain_copy, judge_replies, remember
-from node.plan.host.troubles import Trouble
+from node.plan.host.problems import Problem
 from node.ports import Unavailable
 from node.state.tables.hosts import may_follow
 from node.store.files import CorruptFileError, read_checked, write_checked
@@ -126,7 +126,7 @@ class Claims:
             wake=self.wakeup.set,
             handlers={Kind.CLAIM: self.answer},
             alarms=lambda: self.alarms,
-            trouble=lambda: self.trouble,
+            problem=lambda: self.problem,
         )
 
     @property
@@ -144,7 +144,7 @@ class Claims:
         return tuple(f"{each.detail}: {each.try_}" for each in self.findings)
 
     @property
-    def trouble(self) -> Trouble | None:
+    def problem(self) -> Problem | None:
         """What gossip tells the other hosts."""
         return "copy" if self.alarms else None
 

@@ -15,12 +15,12 @@ from node.consensus.driver import Consensus, Transport
 from node.host.overlay_loop import OverlayLoop
 from node.joining.preflight import ProbeTarget, ask_docker, check_certificate, merge_ways, probe_pair
 from node.joining.probes import ProbeService
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import Host, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.engine_health import explain_engine, hosts_without_engine
-from node.plan.host.troubles import troubled_hosts
+from node.plan.host.problems import host_problems
 from node.ports import Engine
 from node.store.identity import Identity
 from protocol.errors import DecodeError, ProtocolError
@@ -106,7 +106,7 @@ class Doctor:
             request = _requests.decode(payload)
             key = self._key(request.nonce)
         except (msgspec.MsgspecError, ValueError) as error:
-            raise DecodeError(f"expected a probe request: {tell_error(error)}") from None
+            raise DecodeError(f"expected a probe request: {describe_error(error)}") from None
         self.probes.expect(key, PROBE_SECONDS)
         report = await probe_pair(self.identity().name, self._target(host), key)
         return msgspec.msgpack.encode(ProbeReply(report.findings, self.now()))
@@ -131,11 +131,11 @@ class Doctor:
     def _examine_others(self) -> list[Finding]:
         """Return a finding for each host that reports a problem."""
         view, me = self.consensus.consensus, self.identity().node
-        troubled = troubled_hosts(self.consensus.state, self.consensus.members, view.voters, me)
-        return [Finding(f"{each.host.name}: {each.part}", "fail", each.detail, each.advice) for each in troubled]
+        failing = host_problems(self.consensus.state, self.consensus.members, view.voters, me)
+        return [Finding(f"{each.host.name}: {each.part}", "fail", each.detail, each.advice) for each in failing]
 
     def _examine_engines(self, *, is_own_known: bool) -> list[Finding]:
-        """Return a finding for each host that reports trouble with Docker, this one only if it has no finding yet."""
+        """Return a finding for each host that reports a problem with Docker, this one only if it has no finding yet."""
         me, findings = self.identity().node, []
         for host in hosts_without_engine(self.consensus.state):
             said = explain_engine(host)
@@ -161,7 +161,7 @@ class Doctor:
     async def _examine_overlay(self, overlay_loop: OverlayLoop) -> list[Finding]:
         report = await overlay_loop.overlay.inspect()
         if report.kind is None or report.failures:
-            detail = overlay_loop.trouble or "; ".join(report.failures) or "there is no tunnel yet"
+            detail = overlay_loop.problem or "; ".join(report.failures) or "there is no tunnel yet"
             return [Finding("overlay", "fail", detail[:1000], "see the daemon's log")]
         findings = [Finding("overlay", "ok", f"{report.kind}, MTU {report.mtu}")]
         if report.kind == "vxlan":
@@ -193,7 +193,7 @@ class Doctor:
         except (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError) as error:
             advice = f"is its daemon running, and TCP {host.peer_port} open between both?"
             mine = await probe_pair(self.identity().name, self._target(host), key)
-            down = Finding(f"peer link to {host.name}", "fail", tell_error(error)[:1000], advice)
+            down = Finding(f"peer link to {host.name}", "fail", describe_error(error)[:1000], advice)
             return (down, *_named(host, mine.findings))
         mine = await probe_pair(self.identity().name, self._target(host), key)
         skew = abs(reply.clock - self.now())

@@ -14,7 +14,7 @@ import trio
 from node.commands import ReportHost
 from node.consensus.driver import Consensus
 from node.host.agent import Agent
-from node.model import SILENT_ENGINE, EngineTrouble, RefusedError, host_of_node
+from node.model import SILENT_ENGINE, EngineProblem, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.engine_health import WORDS
 from node.ports import Engine, EngineError, Unavailable
@@ -33,9 +33,9 @@ RULES_AGAIN = 2.0
 log = logging.getLogger("corral.engine")
 
 
-def _tell(trouble: EngineTrouble) -> None:
-    if trouble:
-        log.warning("%s: %s", *WORDS[trouble])
+def _log_problem(problem: EngineProblem) -> None:
+    if problem:
+        log.warning("%s: %s", *WORDS[problem])
     else:
         log.info("Docker works again")
 
@@ -55,7 +55,7 @@ class EngineHealth:
     agent: Agent
     has_lost_rules: Callable[[], Awaitable[bool]] = _never
     """Whether Docker's firewall rules are gone."""
-    trouble: EngineTrouble = ""
+    problem: EngineProblem = ""
     _rules_due: float = field(default=0.0)
 
     @property
@@ -68,9 +68,9 @@ class EngineHealth:
         await self.consensus.wait_state()
         while True:
             found = await self._examine()
-            if found != self.trouble:
-                _tell(found)
-            self.trouble = found
+            if found != self.problem:
+                _log_problem(found)
+            self.problem = found
             try:
                 if found in SILENT_ENGINE:
                     await self.agent.report_ended()
@@ -79,7 +79,7 @@ class EngineHealth:
                 log.debug("the state of Docker is not reported yet: %s", error)
             await trio.sleep(ASK_EVERY)
 
-    async def _examine(self) -> EngineTrouble:
+    async def _examine(self) -> EngineProblem:
         try:
             with trio.move_on_after(HANGS_AFTER) as asking:
                 await self.engine.ping()
@@ -89,7 +89,7 @@ class EngineHealth:
             return "hangs"
         if trio.current_time() >= self._rules_due:
             is_gone = await self.has_lost_rules()
-            if is_gone and self.trouble != "no-rules":
+            if is_gone and self.problem != "no-rules":
                 await trio.sleep(RULES_AGAIN)
                 is_gone = await self.has_lost_rules()
             # While they are gone, look each time: people wait for the end of the message.
@@ -99,5 +99,5 @@ class EngineHealth:
 
     async def _report(self) -> None:
         host = host_of_node(self.consensus.state, self.me)
-        if host is not None and host.engine_trouble != self.trouble:
-            await self.consensus.submit(ReportHost(node=self.me, engine_trouble=self.trouble))
+        if host is not None and host.engine_trouble != self.problem:
+            await self.consensus.submit(ReportHost(node=self.me, engine_trouble=self.problem))

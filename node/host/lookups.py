@@ -18,7 +18,7 @@ from dns.foreign import is_answer_to
 from dns.upstream import Address, parse_server
 from dns.zone import NAMESERVER_ADDRESS
 from node.host.resolvers import parse_resolv_conf
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import Container, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
@@ -78,7 +78,7 @@ class Lookups:
         try:
             return decode_lookup(await self.link.request(host.node, Kind.LOOKUP, payload, timeout=LOOKUP_TIMEOUT))
         except (LinkDownError, RequestFailedError, DecodeError) as error:
-            raise LookupFailed(f"host {host.name}: {tell_error(error)}") from None
+            raise LookupFailed(f"host {host.name}: {describe_error(error)}") from None
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.LOOKUP."""
@@ -121,7 +121,7 @@ async def _try(pid: int, server: str, where: str, query: bytes) -> Try:
             sock = await trio.to_thread.run_sync(open_socket_in, pid, address)
             answer, error = await _ask(trio.socket.from_stdlib_socket(sock), query), ""
         except (OSError, ValueError) as failed:
-            error = tell_error(failed)
+            error = describe_error(failed)
     return Try(server, trio.current_time() - began, answer, error)
 
 

@@ -55,7 +55,7 @@ class ZoneServer(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class NameTrouble:
+class NameProblems:
     """Problems with this host's names, and the time until the next attempt."""
 
     why: str = ""
@@ -123,7 +123,7 @@ class Names:
     """When the server's status was last requested."""
     _zone: Zone | None = None
     _renderer: NameRenderer | None = None
-    _trouble: NameTrouble = field(default_factory=NameTrouble)
+    _problem: NameProblems = field(default_factory=NameProblems)
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
     _ended: trio.Event = field(default_factory=trio.Event)
@@ -136,18 +136,18 @@ class Names:
             wakes_on=("containers", "services", "stacks", "hosts", "gossip"),
             wake=self.wakeup.set,
             alarms=lambda: self.alarms,
-            trouble=lambda: self.trouble,
+            problem=lambda: self.problem,
         )
 
     @property
     def alarms(self) -> tuple[str, ...]:
         """The current problems with names on this host, each with advice."""
-        return self._trouble.alarms(trio.current_time())
+        return self._problem.alarms(trio.current_time())
 
     @property
-    def trouble(self) -> Literal["names"] | None:
-        """What other hosts are told about the names of this host: node.plan.host.troubles."""
-        return "names" if self._trouble.is_serious(trio.current_time()) else None
+    def problem(self) -> Literal["names"] | None:
+        """What other hosts are told about the names of this host: node.plan.host.problems."""
+        return "names" if self._problem.is_serious(trio.current_time()) else None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Publish zones until cancelled, or until `stop_server` is called; when cancelled, leave the server running."""
@@ -170,13 +170,13 @@ class Names:
                 log.warning("the DNS server does not accept the newest names: %s", error)
                 await self._fail(str(error))
                 continue
-            self._trouble.note_mended()
+            self._problem.note_mended()
             at_most = REACHABILITY_EVERY if self._doubtful else AT_LEAST_EVERY
             await self.wakeup.wait(at_most=at_most, settle=SETTLE, apart=APART)
 
     async def _fail(self, why: str) -> None:
         """Close the connection to the server, and wait until the next attempt."""
-        wait = self._trouble.note_failed(why, trio.current_time())
+        wait = self._problem.note_failed(why, trio.current_time())
         await self._close()
         await trio.sleep(wait)
 
@@ -202,10 +202,10 @@ class Names:
             self._zone = zone
         if trio.current_time() >= self._asked_at + ASK_EVERY:
             # Check that the server still runs and listens.
-            said = (await self._client.status()).trouble
-            if said and said != self._trouble.server:
+            said = (await self._client.status()).problem
+            if said and said != self._problem.server:
                 log.warning("the DNS server does not listen everywhere: %s", said)
-            self._trouble.server, self._asked_at = said, trio.current_time()
+            self._problem.server, self._asked_at = said, trio.current_time()
 
     async def _find_lost(self) -> frozenset[NodeId]:
         dead = self.dead() - {self.me}
@@ -226,8 +226,8 @@ class Names:
         for _ in renderer.follow(state, lost):
             await trio.lowlevel.checkpoint()
         self._renderer = renderer
-        self._trouble.unserved_links = renderer.services.unserved_links
-        _tell_left_out(renderer)
+        self._problem.unserved_links = renderer.services.unserved_links
+        _log_left_out(renderer)
         previous, (scopes, resolvers) = self._zone, bridge_clients(state, host.id, self.bridge_addresses())
         # The serial must grow over restarts of the daemon, since the server outlives them.
         zone = Zone(
@@ -248,7 +248,7 @@ class Names:
             self._client = None
 
 
-def _tell_left_out(renderer: NameRenderer) -> None:
+def _log_left_out(renderer: NameRenderer) -> None:
     if renderer.left_out:
         some = ", ".join(f"{each!r:.80}" for each in renderer.left_out[:MAX_TOLD])
         log.info("%d names are not valid in DNS and are left out: %s", len(renderer.left_out), some)

@@ -14,7 +14,7 @@ from dns.foreign import is_answer_to, question_for, rcode_of
 from dns.upstream import parse_server
 from dns.wire import AA, HEADER, NOERROR, RD, SERVFAIL, A
 from dns.zone import NAMESERVER_ADDRESS, Zone
-from node.logs import tell_error
+from node.logs import describe_error
 from protocol.join import Finding
 
 ANSWER_TIMEOUT = 2.0
@@ -43,7 +43,7 @@ async def _ask(text: str, timeout: float) -> Finding | None:
         advice = "a DNS server that hangs is replaced within a minute; its log is dns.log in the data folder"
         return Finding("names", "fail", f"{text} does not answer within {timeout:.0f} s", advice)
     except OSError as error:
-        return Finding("names", "fail", f"{text} cannot be asked: {tell_error(error)}", "see the daemon's log")
+        return Finding("names", "fail", f"{text} cannot be asked: {describe_error(error)}", "see the daemon's log")
     return None if _is_ours(received) else _judge_other(text, received)
 
 

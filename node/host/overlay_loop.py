@@ -50,7 +50,7 @@ class OverlayLoop:
     wakeup: Wakeup = field(default_factory=Wakeup)
     ready: trio.Event = field(default_factory=trio.Event)
     report: OverlayReport | None = None
-    trouble: str | None = None
+    problem: str | None = None
     """Why the overlay is incomplete, for `node status` and `node doctor`."""
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
@@ -94,7 +94,7 @@ class OverlayLoop:
             await trio.sleep(RETRY_AFTER)
         await self.overlay.apply(None)
         if left == REMOVE_ROUNDS:
-            what = f"the Docker network {NETWORK_NAME} is still here: {self.trouble}"
+            what = f"the Docker network {NETWORK_NAME} is still here: {self.problem}"
             raise EngineError("failed", f"{what}; `docker network rm {NETWORK_NAME}`")
 
     async def cut(self) -> None:
@@ -125,13 +125,13 @@ class OverlayLoop:
             await trio.sleep(RETRY_AFTER)
 
     async def _attempt(self, step: Callable[[], Awaitable[None]]) -> bool:
-        """Carry out `step`; keep an error of the host or the engine as `trouble`, and return whether it worked."""
+        """Carry out `step`; keep an error of the host or the engine as `problem`, and return whether it worked."""
         try:
             await step()
         except (EngineError, OSError, ValueError, RuntimeError) as error:
-            if str(error) != self.trouble:
+            if str(error) != self.problem:
                 log.warning("the overlay is not complete: %s", error)
-            self.trouble = str(error)
+            self.problem = str(error)
             return False
         return True
 
@@ -153,7 +153,7 @@ class OverlayLoop:
             self.on_news()
         if report.failures:
             raise RuntimeError("; ".join(report.failures))
-        self.trouble = None
+        self.problem = None
         self.ready.set()
 
 

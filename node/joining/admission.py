@@ -17,7 +17,7 @@ from node.config import VERSION
 from node.consensus.driver import Consensus, Transport
 from node.joining.preflight import PairReport, ProbeTarget, probe_pair, target_of
 from node.joining.probes import ProbeService
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import AuditEntry, HostFacts, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
@@ -85,7 +85,7 @@ def decode_renewal(payload: bytes) -> Renewal:
     try:
         return _renewals.decode(payload)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise DecodeError(f"expected a renewal request: {tell_error(error)}") from None
+        raise DecodeError(f"expected a renewal request: {describe_error(error)}") from None
 
 
 def encode_renewal(renewal: Renewal) -> bytes:

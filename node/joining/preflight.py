@@ -20,7 +20,7 @@ from dns.control import ControlClient, ControlError
 from dns.listen import bind_socket
 from dns.upstream import parse_server
 from node.joining.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
-from node.logs import tell_error
+from node.logs import describe_error
 from node.ports import EngineVersion
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
 from protocol.join import Finding, JoinFacts, KernelFeatures
@@ -105,7 +105,7 @@ async def ask_docker(ask_version: AskVersion) -> tuple[Finding, EngineVersion | 
         why = f"Docker did not answer within {DOCKER_TIMEOUT:.0f} s"
     except Exception as error:
         # Any error of the engine gives the same finding.
-        why = f"Docker did not answer: {tell_error(error)}"
+        why = f"Docker did not answer: {describe_error(error)}"
     else:
         return check_docker(version.api, version.version), version
     return Finding(

@@ -40,10 +40,10 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     """Its IPv4 addresses without loopback; empty: unknown."""
 
 
-EngineTrouble = Literal["", "down", "hangs", "no-rules"]
+EngineProblem = Literal["", "down", "hangs", "no-rules"]
 """What keeps a host's Docker from running containers; node.plan.engine_health has the texts."""
-SILENT_ENGINE: frozenset[EngineTrouble] = frozenset({"down", "hangs"})
-"""Troubles with which Docker starts and stops nothing; containers that run may go on."""
+SILENT_ENGINE: frozenset[EngineProblem] = frozenset({"down", "hangs"})
+"""Problems with which Docker starts and stops nothing; containers that run may go on."""
 
 
 class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -70,7 +70,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     labels: dict[str, str] = {}
     """Labels that users set."""
     facts: HostFacts = HostFacts()
-    engine_trouble: EngineTrouble = ""
+    engine_trouble: EngineProblem = ""
     engine_silent_since: int | None = None
     """When its Docker ceased to answer; None while it does."""
     start: str = ""

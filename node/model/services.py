@@ -7,7 +7,7 @@ import msgspec
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.row import StatefulRow
-from node.model.upgrades import LaunchVersion, RollingRestart, Succession, Upgrade
+from node.model.upgrades import LaunchVersion, RollingRestart, ToServiceUpgrade, Upgrade
 
 
 class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -134,7 +134,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """The upgrade that is neither finished nor rolled back."""
     upgrade_failure: str = ""
     """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
-    succession: Succession | None = None
+    succession: ToServiceUpgrade | None = None
     """The same for an upgrade to another service."""
     restart: RollingRestart | None = None
     """The restart in progress."""

@@ -47,7 +47,7 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
         return create_index > self.after and (self.until is None or create_index <= self.until)
 
 
-class Succession(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ToServiceUpgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The upgrade of a service to another one, which takes over container by container."""
 
     service_id: int

@@ -12,10 +12,10 @@ from random import Random
 import msgspec
 import trio
 
-from node.logs import tell_error
+from node.logs import describe_error
 from node.peers.datagrams import Datagrams
 from node.peers.invalid_input import InvalidInput, InvalidInputLog
-from node.plan.host.troubles import LABEL
+from node.plan.host.problems import LABEL
 from node.ports import MemberView
 from node.tasks.notify import notify
 from protocol.errors import ProtocolError
@@ -134,7 +134,7 @@ class Gossip:
             waiting = self._waiting = trio.CancelScope()
             output = await self._next_output()
             for event in output.events:
-                self._tell(event)
+                self._notify(event)
             for datagram in output.send:
                 await sock.send(seal_datagram(self._keyring, datagram.data, os.urandom(NONCE_BYTES)), datagram.to)
             waiting.deadline = output.wake_at
@@ -182,10 +182,10 @@ class Gossip:
             # If the core is in a wrong state now, the next timer fails and replaces it.
             log.debug("a datagram made the gossip core fail", exc_info=error)
             self._invalid_inputs.note(
-                InvalidInput.DATAGRAM, source.ip, f"a datagram that made the core fail: {tell_error(error)}", now
+                InvalidInput.DATAGRAM, source.ip, f"a datagram that made the core fail: {describe_error(error)}", now
             )
 
-    def _tell(self, event: Event) -> None:
+    def _notify(self, event: Event) -> None:
         self._views = None
         member = event.member
         if member.node != self._me and not isinstance(event, MemberForgotten):
@@ -204,5 +204,5 @@ def _view(member: GossipMember) -> MemberView:
         status=_STATUS[member.state],  # type: ignore[arg-type]
         version=meta.version,
         feature_level=meta.feature_level,
-        trouble=meta.labels.get(LABEL, ""),
+        problem=meta.labels.get(LABEL, ""),
     )

@@ -12,7 +12,7 @@ from typing import Protocol
 
 import trio
 
-from node.logs import tell_error
+from node.logs import describe_error
 from node.peers.channel import Channel
 from node.peers.link import LinkDownError, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
@@ -184,5 +184,5 @@ async def request_stream(channel: Channel, request: StreamRequest) -> tuple[Fram
                     raise RequestFailedError(frames[0].payload.decode("utf-8", "replace"))
                 return reader, frames[1:]
         except (ProtocolError, *NETWORK_ERRORS) as error:
-            raise LinkDownError(f"the host broke off: {tell_error(error)}") from None
+            raise LinkDownError(f"the host broke off: {describe_error(error)}") from None
     raise LinkDownError("the host did not begin to answer")

@@ -6,7 +6,7 @@ Sizes are checked before anything is decoded.
 
 import msgspec
 
-from node.logs import tell_error
+from node.logs import describe_error
 from node.ports import LogLine
 from protocol.errors import DecodeError
 
@@ -133,7 +133,7 @@ def decode_stream_request(data: bytes) -> StreamRequest:
     try:
         request: StreamRequest = _requests.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise DecodeError(f"not the beginning of a stream: {tell_error(error)}") from None
+        raise DecodeError(f"not the beginning of a stream: {describe_error(error)}") from None
     match request:
         case RunCommand(command=command) if not 0 < len(command) <= MAX_COMMAND:
             raise DecodeError(f"a command has 1 to {MAX_COMMAND} words, not {len(command)}")
@@ -151,7 +151,7 @@ def decode_stream_message(data: bytes) -> _AnyMessage:
     try:
         message: _AnyMessage = _messages.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise DecodeError(f"not a message of a stream: {tell_error(error)}") from None
+        raise DecodeError(f"not a message of a stream: {describe_error(error)}") from None
     return message
 
 

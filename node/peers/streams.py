@@ -99,7 +99,7 @@ class Streams:
                     await channel.close()
                 raise
         except (LinkDownError, RequestFailedError) as error:
-            raise StreamFailed(_tell(host, error)) from None
+            raise StreamFailed(_describe(host, error)) from None
         async with run_stream_end(channel, reader, early) as stream:
             yield stream
 
@@ -262,7 +262,7 @@ class Streams:
         return host_row(stat, memory, net, disks, _now())
 
 
-def _tell(host: Host, error: Exception) -> str:
+def _describe(host: Host, error: Exception) -> str:
     """Explain a failure on the way to a host, which the link knows by its node."""
     text, node = str(error), f"node {host.node[:8]}"
     return text.replace(node, f"host {host.name}") if text.startswith(node) else f"host {host.name}: {text}"

@@ -14,7 +14,7 @@ from node.plan.host.secret_keys import key_holders
 from node.state.secrets import keys_of
 from protocol.ids import NodeId
 
-OwnWord = Callable[[Any, Host, State], str | None]
+HostCheck = Callable[[Any, Host, State], str | None]
 """Checks a host's own command against that host and the leader's state: returns why it is refused, or None."""
 
 
@@ -38,7 +38,7 @@ def _refusal(command: c.SingleCommand, sender: NodeId, state: State | None) -> s
     host = None if state is None else host_of_node(state, sender)
     if state is None or host is None:
         return f"{name} can only come from a host, and node {sender[:8]} is not one"
-    return OWN_WORDS[type(command)](command, host, state)
+    return HOST_CHECKS[type(command)](command, host, state)
 
 
 def _of_itself(command: Any, sender: Host, state: State) -> str | None:
@@ -91,7 +91,7 @@ def _key_holder_reseals(command: c.ResealSecrets, sender: Host, state: State) ->
     return None
 
 
-OWN_WORDS: Mapping[type[c.Command], OwnWord] = {
+HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.SealCaKey: _holder_gives,
     c.RecordAudit: _of_itself,
     c.ReportHost: _of_itself,

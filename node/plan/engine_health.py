@@ -2,13 +2,13 @@
 
 from collections.abc import Mapping
 
-from node.model import SILENT_ENGINE, EngineTrouble, Host, State
+from node.model import SILENT_ENGINE, EngineProblem, Host, State
 
 GRACE = 120.0
 """Seconds for which Docker may be silent before the containers that have ended there start on other hosts.  A restart
 of Docker takes less, and so does an upgrade."""
 
-WORDS: Mapping[EngineTrouble, tuple[str, str]] = {
+WORDS: Mapping[EngineProblem, tuple[str, str]] = {
     "down": ("Docker does not run", "start it there with `systemctl start docker`"),
     "hangs": ("Docker hangs", "restart it there with `systemctl restart docker`"),
     "no-rules": (
@@ -34,12 +34,12 @@ def explain_engine(host: Host) -> tuple[str, str] | None:
     return WORDS.get(host.engine_trouble) if host.up else None
 
 
-def tell_engine(host: Host) -> str | None:
+def describe_engine(host: Host) -> str | None:
     """Return the same as one text."""
     said = explain_engine(host)
     return None if said is None else ": ".join(said)
 
 
 def hosts_without_engine(state: State) -> list[Host]:
-    """Return the hosts that report trouble with Docker."""
+    """Return the hosts that report a problem with Docker."""
     return [host for host in state.hosts.values() if host.removed is None and explain_engine(host) is not None]

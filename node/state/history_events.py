@@ -127,7 +127,7 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
     has_moved = old.state != new.state
     if not has_moved and not notes.who:
         if new.message and new.message != old.message:
-            _note_trouble(notes, new, new.message)
+            _note_problem(notes, new, new.message)
         return
     is_changed = notes.who or old.launch != new.launch
     said = ", ".join((*_changes(old.launch, new.launch), *_changes(old, new))) if is_changed else ""
@@ -140,10 +140,10 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
         if what is not None:
             notes.add(of, what, detail=said, why=why or new.message or "", lasts=has_moved)
         elif new.message:
-            _note_trouble(notes, new, new.message)
+            _note_problem(notes, new, new.message)
 
 
-def _note_trouble(notes: Notes, service: Service, message: str) -> None:
+def _note_problem(notes: Notes, service: Service, message: str) -> None:
     """Note why a service is not ready: with what someone has changed, or by itself."""
     of = _open_service(notes, service)
     if not notes.wait(of, message):

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from node.config import ApiTls
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import OverlayMode
 from node.store.files import CorruptFileError, read_checked, write_checked, write_private
 from protocol.ids import NodeId
@@ -140,7 +140,7 @@ class DataFolder:
             return msgspec.json.decode(content, type=Identity)
         except msgspec.MsgspecError as error:
             raise CorruptFileError(
-                f"{self.identity_file} was not written by this version: {tell_error(error)}"
+                f"{self.identity_file} was not written by this version: {describe_error(error)}"
             ) from None
 
     def save(self, identity: Identity) -> None:

@@ -45,7 +45,7 @@ FATAL = (*CANNOT_RUN, StoreFailedError, MemoryError)
 
 
 @dataclass(slots=True, eq=False)
-class Trouble:
+class Failures:
     """The failures of one part in a row."""
 
     failures: int = 0
@@ -77,13 +77,13 @@ class Trouble:
 class Supervisor:
     """The parts of one daemon and their failures."""
 
-    _troubles: dict[str, Trouble] = field(default_factory=dict)
+    _failures: dict[str, Failures] = field(default_factory=dict)
 
     @property
     def alarms(self) -> tuple[str, ...]:
         """What a person has to know of parts that fail."""
         now = trio.current_time()
-        found = (trouble.alarm(name, now) for name, trouble in self._troubles.items())
+        found = (failures.alarm(name, now) for name, failures in self._failures.items())
         return tuple(alarm for alarm in found if alarm is not None)
 
     async def run(
@@ -94,11 +94,11 @@ class Supervisor:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Run a part until it returns; `part` takes a `task_status`."""
-        start, trouble = _Start(task_status), self._troubles.setdefault(name, Trouble())
+        start, failures = _Start(task_status), self._failures.setdefault(name, Failures())
         while (error := await _attempt(name, part, start)) is not None:
             if (fatal := error if not start.is_done else _fatal_of(error)) is not None:
                 raise fatal
-            wait = trouble.note_failed(error, trio.current_time())
+            wait = failures.note_failed(error, trio.current_time())
             log.error("%s failed and restarts in %.0f s: please report this", name, wait, exc_info=error)
             await trio.sleep(wait)
 

@@ -152,14 +152,14 @@ class Leadership:
             return transferee  # Already under way; asking again must not block proposals for longer.
         self.transferee, self._transfer_until, self._is_transferee_told = transferee, now + timeout, False
         self._replicate_to(transferee, self._progress[transferee], now)
-        self._tell_transferee()
+        self._send_timeout_now()
         return transferee
 
     def wake_at(self, now: float) -> float:
         """Return when heartbeats are due, or the end of a transfer if that comes first."""
         return min(now + self._timing.heartbeat_interval, self._transfer_until)
 
-    def _tell_transferee(self) -> None:
+    def _send_timeout_now(self) -> None:
         if self.transferee is None or self.transferee not in self._progress or self._is_transferee_told:
             return
         # 3.10: with the whole log it can win, and it has everything that was proposed here.
@@ -172,7 +172,7 @@ class Leadership:
         self._is_transferee_told = False
         if now >= self._transfer_until:
             self.transferee, self._transfer_until = None, inf
-        self._tell_transferee()
+        self._send_timeout_now()
 
     # Sending.
 
@@ -264,7 +264,7 @@ class Leadership:
                 self._note_loss(peer, progress, found)
             progress.become_probe(min(Index(found + 1), reply.index), self._seq + 1)
         self._replicate_to(peer, progress, now)
-        self._tell_transferee()
+        self._send_timeout_now()
 
     def _is_wiped_voter(self, peer: NodeId, reply: AppendReply) -> bool:
         """4.2.1: whether a voter has no log.  It had one as a learner, so its disk was wiped."""

@@ -218,15 +218,15 @@ class Membership:
         self._set(fresh)
         match row.state:
             case MemberState.SUSPECT:
-                self._tell(MemberCleared(fresh))
+                self._emit(MemberCleared(fresh))
             case MemberState.DEAD:
-                self._tell(MemberRevived(fresh))
+                self._emit(MemberRevived(fresh))
             case MemberState.LEFT:
-                self._tell(MemberJoined(fresh))
+                self._emit(MemberJoined(fresh))
             case MemberState.ALIVE:
                 pass
         if row.meta != claim.meta and not row.is_gone:
-            self._tell(MemberUpdated(fresh))
+            self._emit(MemberUpdated(fresh))
 
     def _admit(self, member: GossipMember) -> None:
         if not self._has_place(member.node):
@@ -237,7 +237,7 @@ class Membership:
                 return
             self._forget(longest_gone)
         self._set(member)
-        self._tell(MemberJoined(member))
+        self._emit(MemberJoined(member))
 
     def _has_place(self, node: NodeId) -> bool:
         """Whether to admit a member: a known host always, another only while there are few."""
@@ -264,7 +264,7 @@ class Membership:
             self._set(fresh, claim)
             self.suspicions[claim.node] = Suspicion(claim.incarnation, claim.accuser, now, hastened=hastened)
             if row.state is MemberState.ALIVE:
-                self._tell(MemberSuspected(fresh))
+                self._emit(MemberSuspected(fresh))
 
     def _handle_dead(self, claim: Dead, now: float) -> None:
         row = self.table.rows.get(claim.node)
@@ -285,7 +285,7 @@ class Membership:
         )
         self._set(fresh, claim)
         if not row.is_gone:
-            self._tell(MemberDied(fresh))
+            self._emit(MemberDied(fresh))
 
     def _handle_left(self, claim: Left, now: float) -> None:
         row = self.table.rows.get(claim.node)
@@ -294,7 +294,7 @@ class Membership:
         fresh = GossipMember(row.node, row.meta, MemberState.LEFT, claim.incarnation, now)
         self._set(fresh, claim)
         if row.state is not MemberState.LEFT:
-            self._tell(MemberLeft(fresh))
+            self._emit(MemberLeft(fresh))
 
     def _set(self, member: GossipMember, claim: Claim | None = None) -> None:
         self.table.put(member)
@@ -312,9 +312,9 @@ class Membership:
     def _forget(self, row: GossipMember) -> None:
         self.table.forget(row.node)
         self.queue.drop(row.node)
-        self._tell(MemberForgotten(row))
+        self._emit(MemberForgotten(row))
 
-    def _tell(self, event: Event) -> None:
+    def _emit(self, event: Event) -> None:
         if len(self._events) >= MAX_EVENTS:
             del self._events[: MAX_EVENTS // 2]
         self._events.append(event)

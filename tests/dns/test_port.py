@@ -163,7 +163,7 @@ async def test_status_tells_what_listens_and_what_does_not(tmp_path: Path) -> No
     async with control_port(tmp_path / "s"), await ControlClient.connect(tmp_path / "s") as client:
         status = await client.status()
         assert (status.version, status.listening) == ("1.0", ("udp 127.0.0.1:53",))
-        assert status.trouble == "tcp 127.0.0.1:53: taken"
+        assert status.problem == "tcp 127.0.0.1:53: taken"
 
 
 async def test_stop_is_acknowledged_before_it_happens(tmp_path: Path) -> None:

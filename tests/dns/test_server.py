@@ -268,7 +268,7 @@ async def test_address_in_use_is_said_in_the_status_and_taken_when_free(options:
         holder.close()
         try:
             with trio.fail_after(30):
-                while status.trouble or len(status.listening) < 2:
+                while status.problem or len(status.listening) < 2:
                     await trio.sleep(0.05)
                     status = await client.status()
         finally:

@@ -10,7 +10,7 @@ from random import Random
 import msgspec
 
 from node.commands import AnyCommand, Batch, Observation, ReportContainers, ReportHost
-from node.model import Container, ContainerStatus, Done, EngineTrouble, Host, Service, State
+from node.model import Container, ContainerStatus, Done, EngineProblem, Host, Service, State
 from node.plan.engine_health import GRACE, answers
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply
@@ -50,7 +50,7 @@ class ServiceWorld:
         self.state = applied.state
         return all(isinstance(result, Done) for result in applied.results)
 
-    def report_engine(self, host_id: int, trouble: EngineTrouble) -> None:
+    def report_engine(self, host_id: int, trouble: EngineProblem) -> None:
         self.try_(ReportHost(node=self.state.hosts[host_id].node, engine_trouble=trouble))
 
     def stop_engine(self, host_id: int) -> None:

@@ -94,11 +94,11 @@ async def test_parts_start_in_order_and_each_when_the_one_before_has_started() -
     assert "".join(steps) == "bBaAcC"
 
 
-async def test_node_has_the_alarms_of_all_parts_and_the_trouble_of_the_first() -> None:
-    disk = Part("disk", alarms=lambda: ("full",), trouble=lambda: "disk")
-    names = Part("names", alarms=lambda: ("old", "deaf"), trouble=lambda: "names")
+async def test_node_has_the_alarms_of_all_parts_and_the_problem_of_the_first() -> None:
+    disk = Part("disk", alarms=lambda: ("full",), problem=lambda: "disk")
+    names = Part("names", alarms=lambda: ("old", "deaf"), problem=lambda: "names")
     parts = Parts([Part("well"), disk, names], Supervisor())
-    assert (parts.alarms(), parts.trouble()) == (("full", "old", "deaf"), "disk")
+    assert (parts.alarms(), parts.problem()) == (("full", "old", "deaf"), "disk")
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from typing import Literal
 import msgspec
 import pytest
 
-from node.logs import MAX_ERRORS, JsonFormatter, TextFormatter, set_up, tell_error, trace_error
+from node.logs import MAX_ERRORS, JsonFormatter, TextFormatter, describe_error, set_up, trace_error
 from node.ports import EngineError
 
 SECRET = "hunter2"
@@ -126,10 +126,10 @@ def test_cause_and_context_and_all_of_a_group_are_traced() -> None:
 
 
 def test_what_is_written_for_people_is_told() -> None:
-    assert tell_error(EngineError("failed", "no such image")) == "no such image"
-    assert "No space left" in tell_error(OSError(28, "No space left on device", "/var/lib"))
-    assert tell_error(caught(raise_validation_error)) == "ValidationError at $.mode"
-    assert tell_error(EngineError("failed", "")) == "EngineError"
+    assert describe_error(EngineError("failed", "no such image")) == "no such image"
+    assert "No space left" in describe_error(OSError(28, "No space left on device", "/var/lib"))
+    assert describe_error(caught(raise_validation_error)) == "ValidationError at $.mode"
+    assert describe_error(EngineError("failed", "")) == "EngineError"
 
 
 class Finalized:
@@ -166,7 +166,7 @@ def test_secret_in_an_error_that_nobody_caught_is_not_logged(
 ROOT = Path(__file__).resolve().parents[2] / "node"
 BROAD = {"Exception", "BaseException", "MsgspecError", "ValidationError", "UNREADABLE", "_UNREADABLE"}
 """Exceptions that may come from any library."""
-SAFE = {"tell_error", "name_error", "trace_error", "type"}
+SAFE = {"describe_error", "name_error", "trace_error", "type"}
 
 
 def texts_in(handler: ast.ExceptHandler) -> Iterator[int]:

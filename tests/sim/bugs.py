@@ -940,14 +940,14 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "service shrinks before its successor serves",
-        "node.plan.leader.services.successions",
+        "node.plan.leader.services.to_service_upgrades",
         "if not is_ready or _shrinks(plan, going):",
         "if _shrinks(plan, going):",
         SERVICES,
     ),
     Bug(
         "successor grows before the old service has shrunk",
-        "node.plan.leader.services.successions",
+        "node.plan.leader.services.to_service_upgrades",
         "if new < final and old + new <= final:",
         "if new < final:",
         SERVICES,
@@ -1141,7 +1141,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "container made before the one whose volumes it has",
-        "node.plan.host.bonds",
+        "node.plan.host.shared_namespaces",
         "is_complete=len(there) == len(others)",
         "is_complete=True",
         STATE,

@@ -84,7 +84,7 @@ class Seat:
     has_state: bool = True
     is_current: bool = True
     is_config_committed: bool = True
-    trouble: None = None
+    problem: None = None
     quotas: QuotaWatch = field(default_factory=QuotaWatch)
     """Counts nothing: what is played here needs no room."""
 

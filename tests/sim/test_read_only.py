@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from node.commands import SetSetting
-from node.plan.host.troubles import WELL_AFTER
+from node.plan.host.problems import WELL_AFTER
 from node.plan.leader.quotas.log_limit import LAST_RETRY
 from protocol.ids import NodeId
 from protocol.raft.voters import REPLACE_AFTER
@@ -103,11 +103,11 @@ async def lack_room_for_snapshots(cluster: Cluster, host: SimHost) -> None:
     first.disk.free = 0
     await trio.sleep(30)
     assert cluster.leader() not in (None, first)
-    assert first.life.consensus.trouble == "room"
+    assert first.life.consensus.problem == "room"
     assert voters(cluster) == before
     first.disk.free = None
     await trio.sleep(LAST_RETRY + 1)
-    assert first.life.consensus.trouble is None
+    assert first.life.consensus.problem is None
 
 
 @pytest.mark.parametrize("seed", variants([1], [2]))

@@ -38,7 +38,7 @@ _ID = re.compile(r"[\w.:!-]{1,100}\Z")
 
 
 @dataclass(slots=True)
-class Asked:
+class AuditedRequest:
     """What is known of a request other than GET."""
 
     request: Request
@@ -55,19 +55,21 @@ def is_worth(status: int) -> bool:
     return status < 400 or status in (401, 403, 429) or status >= 500
 
 
-def entry_of(asked: Asked, response: Response, state: State, host: Host | None, now: int) -> AuditEntry | None:
+def entry_of(
+    audited: AuditedRequest, response: Response, state: State, host: Host | None, now: int
+) -> AuditEntry | None:
     """Return the audit entry for a request and its answer, or None."""
     if not is_worth(response.status):
         return None
     body = _object(response.body)
-    if (asked.path.type or "").lower() in ("token", "tokens"):
-        return _entry_of_login(asked, body, response.status, state, now)
-    found = _subject(asked)
+    if (audited.path.type or "").lower() in ("token", "tokens"):
+        return _entry_of_login(audited, body, response.status, state, now)
+    found = _subject(audited)
     if found is None or body.get("type") == STACK_PLAN.id:
         return None
     definition, verb, taken = found
-    caller = asked.caller
-    resource_id = _resource_id(asked.path, body)
+    caller = audited.caller
+    resource_id = _resource_id(audited.path, body)
     is_known = caller.kind != "anonymous"
     return AuditEntry(
         created=now,
@@ -75,14 +77,14 @@ def entry_of(asked: Asked, response: Response, state: State, host: Host | None, 
         who=name_caller(caller, state, host)[:MAX_WORD],
         account_id=_account(caller),
         auth_type=caller.auth_type if is_known else None,
-        client=asked.request.client or (host.address if host else ""),
-        environment_id=_environment(asked, definition, body, resource_id, state) if is_known else None,
+        client=audited.request.client or (host.address if host else ""),
+        environment_id=_environment(audited, definition, body, resource_id, state) if is_known else None,
         resource_type=definition.id,
         resource_id=resource_id,
         code=response.status,
-        request=_kept(taken, _sent(asked), resource_id) if is_known else "",
+        request=_kept(taken, _sent(audited), resource_id) if is_known else "",
         response=_kept(BY_ID.get(str(body.get("type"))), body, resource_id) if is_known else "",
-        before=_kept(definition, _before(asked, definition, body), resource_id) if response.status < 400 else "",
+        before=_kept(definition, _before(audited, definition, body), resource_id) if response.status < 400 else "",
     )
 
 
@@ -94,34 +96,34 @@ def _object(body: bytes) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _subject(asked: Asked) -> tuple[Definition, str, Definition | None] | None:
+def _subject(audited: AuditedRequest) -> tuple[Definition, str, Definition | None] | None:
     """Return the changed type, the kind of change, and the type of the request's body."""
-    path = asked.path
+    path = audited.path
     definition = BY_PATH.get((path.type or "").lower())
     if definition is None or definition.id in UNTOLD:
         return None
-    wanted = next((value for name, value in asked.params if name == "action"), None)
-    if asked.method == "POST" and path.link is not None:
+    wanted = next((value for name, value in audited.params if name == "action"), None)
+    if audited.method == "POST" and path.link is not None:
         link = link_named(definition, path.link)
         return None if link is None else (BY_ID[link.type], "create", BY_ID[link.type])
-    if asked.method != "POST" or path.id is None or wanted is None:
-        return definition, _VERBS[asked.method], definition
+    if audited.method != "POST" or path.id is None or wanted is None:
+        return definition, _VERBS[audited.method], definition
     action = next((each for each in definition.actions if each.name == wanted.lower()), None)
     if action is None or action.answer is not None or action.name in READING:
         return None
     return definition, action.name, definition if action.name == "update" else BY_ID.get(action.input or "")
 
 
-def _before(asked: Asked, definition: Definition, body: Mapping[str, Any]) -> Mapping[str, Any]:
+def _before(audited: AuditedRequest, definition: Definition, body: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the earlier values of the state and of the fields that were sent, where the answer has others."""
-    call, path = asked.call, asked.path
+    call, path = audited.call, audited.path
     is_one = path.id is not None and path.link is None and body.get("type") in BY_ID
     row = definition.find(call, path.id or "") if call and is_one and definition.find else None
     values = None if row is None else definition_of_row(row, definition).values
     if call is None or values is None:
         return {}
     old = values(call, row)
-    found = {name: old[name] for name in (*_sent(asked), "state") if name in old and name in body}
+    found = {name: old[name] for name in (*_sent(audited), "state") if name in old and name in body}
     # Converted to JSON and back, so that tuples compare as lists.
     found = msgspec.json.decode(msgspec.json.encode(found))
     return {name: value for name, value in found.items() if value != body[name]}
@@ -130,18 +132,18 @@ def _before(asked: Asked, definition: Definition, body: Mapping[str, Any]) -> Ma
 def _resource_id(path: ResourcePath, body: Mapping[str, Any]) -> str | None:
     """Return the id of the created or changed resource, from the answer or else from the request."""
     made = body.get("id") if body.get("type") != "error" else None
-    asked = path.id if path.link is None else None
-    if asked is not None and (made is None or parse_id(asked) != parse_id(str(made))):
-        made = asked
+    audited = path.id if path.link is None else None
+    if audited is not None and (made is None or parse_id(audited) != parse_id(str(made))):
+        made = audited
     return made if isinstance(made, str) and _ID.match(made) else None
 
 
 def _environment(
-    asked: Asked, definition: Definition, body: Mapping[str, Any], resource_id: str | None, state: State
+    audited: AuditedRequest, definition: Definition, body: Mapping[str, Any], resource_id: str | None, state: State
 ) -> int | None:
     """Return the environment whose members may read the entry: that of the call, or of the resource."""
     owner = resource_id if definition.id == "project" else body.get("accountId")
-    number = (asked.call and asked.call.scope) or parse_id(str(owner))
+    number = (audited.call and audited.call.scope) or parse_id(str(owner))
     return number if number in state.environments else None
 
 
@@ -172,9 +174,9 @@ def _name(state: State, account_id: int | None) -> str:
     return login_of(state, account_id) or (account and account.name) or format_id("account", account_id) or ""
 
 
-def _sent(asked: Asked) -> Mapping[str, Any]:
+def _sent(audited: AuditedRequest) -> Mapping[str, Any]:
     try:
-        return parse_body(asked.request, asked.params)
+        return parse_body(audited.request, audited.params)
     except ApiError:
         return {}
 
@@ -192,11 +194,13 @@ def _kept(definition: Definition | None, body: Mapping[str, Any], resource_id: s
     return to_text(kept, MAX_TEXT)
 
 
-def _entry_of_login(asked: Asked, body: Mapping[str, Any], status: int, state: State, now: int) -> AuditEntry | None:
+def _entry_of_login(
+    audited: AuditedRequest, body: Mapping[str, Any], status: int, state: State, now: int
+) -> AuditEntry | None:
     """A login, a failed login or a logout; if the login does not exist, its name is not kept."""
-    is_login = asked.method == "POST"
-    account_id = parse_id(str(body.get("accountId"))) if is_login else asked.caller.account_id
-    login = str(_sent(asked).get("code")).partition(":")[0].lower()
+    is_login = audited.method == "POST"
+    account_id = parse_id(str(body.get("accountId"))) if is_login else audited.caller.account_id
+    login = str(_sent(audited).get("code")).partition(":")[0].lower()
     row = next((each for each in state.passwords.values() if each.login.lower() == login), None)
     who = (row.login if row else "unknown") if is_login else _name(state, account_id)
     meant = row.account_id if row and is_login else account_id
@@ -206,7 +210,7 @@ def _entry_of_login(asked: Asked, body: Mapping[str, Any], status: int, state: S
         who=who[:MAX_WORD],
         account_id=account_id,
         auth_type="TokenAuth" if status < 400 else None,
-        client=asked.request.client,
+        client=audited.request.client,
         resource_type="account",
         resource_id=format_id("account", meant),
         code=status,

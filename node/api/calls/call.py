@@ -11,7 +11,7 @@ import trio
 
 from node.api.calls.access import Access
 from node.api.derived.index import Index
-from node.api.derived.logs import Frame, LogWish
+from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
 from node.auth.ring import ClusterKeys
 from node.config import PlainHttp
@@ -58,7 +58,7 @@ class AsksNames(Protocol):
 class ReadsLogs(Protocol):
     """Reads the logs of containers on any host."""
 
-    async def read(self, wish: LogWish, give: Callable[[Sequence[Frame]], Awaitable[None]]) -> None:
+    async def read(self, query: LogQuery, give: Callable[[Sequence[Frame]], Awaitable[None]]) -> None:
         """Call `give` with the lines in the order of their time, and with what went wrong."""
 
 

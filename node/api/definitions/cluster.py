@@ -7,10 +7,10 @@ from typing import Any
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.api.derived.reach import isolated_since, tell_isolation
+from node.api.derived.reach import describe_isolation, isolated_since
 from node.model import Cluster, Host
-from node.plan.engine_health import hosts_without_engine, tell_engine
-from node.plan.host.troubles import troubled_hosts
+from node.plan.engine_health import describe_engine, hosts_without_engine
+from node.plan.host.problems import host_problems
 from protocol.ids import NodeId
 
 CLUSTER_ID = "cluster"
@@ -66,14 +66,14 @@ def _alarms(call: Call) -> list[str]:
     Callers other than administrators see only their own hosts and quotas.
     """
     is_admin, view = call.caller.kind == "admin", call.consensus
-    hosts = troubled_hosts(call.state, call.members, view.voters, view.node)
+    hosts = host_problems(call.state, call.members, view.voters, view.node)
     engines = [host for host in hosts_without_engine(call.state) if is_admin or call.owns(host.environment_id)]
     quotas = [each for each in call.node.quota_alarms() if is_admin or call.owns(each.share)]
     return [
-        *filter(None, (tell_isolation(call),)),
+        *filter(None, (describe_isolation(call),)),
         *call.node.alarms(),
         *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
-        *(f"{host.name}: {tell_engine(host)}" for host in engines),
+        *(f"{host.name}: {describe_engine(host)}" for host in engines),
         *(each.text for each in quotas),
     ]
 

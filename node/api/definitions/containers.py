@@ -34,7 +34,7 @@ from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateContainer, RestartContainer, SetContainerDesired, UpdateContainer
 from node.model import Container, Host, Service
-from node.plan.engine_health import answers, tell_engine
+from node.plan.engine_health import answers, describe_engine
 from node.plan.host.spec import render_labels
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import as_its_host_runs_it, runs_nothing
@@ -96,7 +96,7 @@ def _engine_message(call: Call, row: Container) -> str | None:
         return f"{host.name} is drained: `node host activate {host.name}` starts it again"
     if answers(host):
         return None
-    return f"{host.name}: {tell_engine(host)}" if host.up else None
+    return f"{host.name}: {describe_engine(host)}" if host.up else None
 
 
 def _create(call: Call, data: Input) -> Creation:

@@ -22,12 +22,12 @@ from node.api.definitions.networking import labels_named, machine_of
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.derived.drains import drain_values
-from node.api.derived.reach import is_reachable, tell_absence, tell_isolation
+from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
-from node.plan.engine_health import answers, tell_engine
-from node.plan.host.troubles import trouble_text
+from node.plan.engine_health import answers, describe_engine
+from node.plan.host.problems import problem_text
 from node.state.resources.reservations import amounts_of, reserved_on
 
 COMPUTE_TOTAL = 1_000_000
@@ -62,8 +62,8 @@ def _message(call: Call, row: Host) -> str | None:
     """Return what the host reports as its problems, or that it is not heard."""
     if row.removed is not None:
         return None
-    absence = tell_isolation(call) if row.node == call.consensus.node else tell_absence(call, row)
-    told = (absence, tell_engine(row), trouble_text(call.members.get(row.node)))
+    absence = describe_isolation(call) if row.node == call.consensus.node else describe_absence(call, row)
+    told = (absence, describe_engine(row), problem_text(call.members.get(row.node)))
     return "; ".join(each for each in told if each) or None
 
 

@@ -17,12 +17,12 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import CONTAINER_STATES, SERVICE_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, define
 from node.api.definitions.streams import SocketAccess, claims_of, has_process
-from node.api.derived.logs import Frame, LogFrame, LogWish, Subject, encode_frames, parse_moment, to_claim
+from node.api.derived.logs import Frame, LogFrame, LogQuery, Subject, encode_frames, parse_moment, to_claim
 from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import Response
 from node.model import Container, Environment, Service, Stack
 
-LOGS, WISH = "logs", "wish"
+LOGS, WISH = "logs", "query"
 """The claims of a ticket: the first as Rancher's clients know it, the second for our own frames."""
 MAX_LINES = 100_000
 MAX_CONTAINERS = 100
@@ -76,9 +76,9 @@ def _after(said: Mapping[str, str]) -> tuple[tuple[int, int], ...]:
     return tuple(zip(_ids(said, "after", MAX_CONTAINERS), moments, strict=True))
 
 
-def _wish(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogWish:
+def _query(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogQuery:
     since = data.get("since")
-    return LogWish(
+    return LogQuery(
         kind=kind,
         id=row.id,
         follow=data["follow"],
@@ -90,15 +90,15 @@ def _wish(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogWish:
 
 
 def _container_logs(call: Call, row: Container, data: Input) -> SocketAccess:
-    wish = _wish("container", row, data)
-    since = None if wish.later_than is None else (wish.later_than + 1) // 1_000_000
-    opened = {"Container": row.seen.external_id, "Lines": wish.lines, "Follow": wish.follow, "Since": since}
-    return SocketAccess("logs/", {**claims_of(call, row), LOGS: opened, WISH: to_claim(wish)}, longest="after")
+    query = _query("container", row, data)
+    since = None if query.later_than is None else (query.later_than + 1) // 1_000_000
+    opened = {"Container": row.seen.external_id, "Lines": query.lines, "Follow": query.follow, "Since": since}
+    return SocketAccess("logs/", {**claims_of(call, row), LOGS: opened, WISH: to_claim(query)}, longest="after")
 
 
 def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], SocketAccess]:
     def access(call: Call, row: Service | Stack, data: Input) -> SocketAccess:
-        return SocketAccess("logs/", {LOGS: None, WISH: to_claim(_wish(kind, row, data))}, longest="after")
+        return SocketAccess("logs/", {LOGS: None, WISH: to_claim(_query(kind, row, data))}, longest="after")
 
     return access
 
@@ -106,9 +106,9 @@ def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], Sock
 def _project_logs(call: Call, row: Environment, data: Input) -> SocketAccess:
     """Ids that are not of this project count as removed: the ticket is good for nothing else."""
     containers, services = (_ids(data.get(field) or (), field, MAX_NAMED) for field in ("instanceIds", "serviceIds"))
-    wish = _wish("project", row, data)
-    wish = msgspec.structs.replace(wish, containers=frozenset(containers), services=frozenset(services))
-    return SocketAccess("logs/", {LOGS: None, WISH: to_claim(wish)}, longest="after", environment_id=row.id)
+    query = _query("project", row, data)
+    query = msgspec.structs.replace(query, containers=frozenset(containers), services=frozenset(services))
+    return SocketAccess("logs/", {LOGS: None, WISH: to_claim(query)}, longest="after", environment_id=row.id)
 
 
 def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAccess], **more: Any) -> Action:
@@ -163,8 +163,8 @@ _KEPT: WeakSet[_Kept] = WeakSet()
 class _TextWriter:
     """Writes frames as text, with names if there may be several containers."""
 
-    def __init__(self, wish: LogWish) -> None:
-        self._wish = wish
+    def __init__(self, query: LogQuery) -> None:
+        self._query = query
         self._unfinished: str | None = None
         """The container whose last line goes on."""
 
@@ -172,10 +172,10 @@ class _TextWriter:
         return "".join(map(self._write_one, frames)).encode()
 
     def _write_one(self, frame: Frame) -> str:
-        name = "" if self._wish.kind == "container" or frame.name is None else f"{frame.name} | "
+        name = "" if self._query.kind == "container" or frame.name is None else f"{frame.name} | "
         if not isinstance(frame, LogFrame):
             return f"{name}[{frame.event}: {frame.detail}]\n"
-        stamp = f"{frame.time} " if self._wish.times and frame.time else ""
+        stamp = f"{frame.time} " if self._query.times and frame.time else ""
         begin = "" if self._unfinished == frame.id else f"{name}{stamp}"
         self._unfinished = frame.id if frame.continues else None
         return f"{begin}{frame.line}" + ("" if frame.continues else "\n")
@@ -184,7 +184,7 @@ class _TextWriter:
 _FLAGS = {"true": True, "false": False}
 
 
-def _file_wish(call: Call, row: Any) -> LogWish:
+def _download_query(call: Call, row: Any) -> LogQuery:
     """Read the query of a download."""
     kinds: Mapping[type[Any], Subject] = {Container: "container", Service: "service", Stack: "environment"}
     lines, times = call.query.get("lines", "100"), call.query.get("timestamps", "false")
@@ -193,19 +193,21 @@ def _file_wish(call: Call, row: Any) -> LogWish:
     if times not in _FLAGS:
         raise ApiError("InvalidFormat", "timestamps: expected true or false", field="timestamps")
     said = {"follow": False, "lines": int(lines), "timestamps": _FLAGS[times], "since": call.query.get("since")}
-    return _wish(kinds[type(row)], row, said)
+    return _query(kinds[type(row)], row, said)
 
 
 async def _write_file(call: Call, row: Any) -> Response:
-    wish, form = _file_wish(call, row), call.query.get("format", "text")
+    query, form = _download_query(call, row), call.query.get("format", "text")
     if form not in ("text", "json"):
         raise ApiError("InvalidOption", "format is one of text, json", field="format")
     if call.node.logs is None:
         raise ApiError("ActionNotAvailable", "this node reads no logs")
     is_json = form == "json"
-    kept = _Kept((lambda frames: encode_frames(frames, times=wish.times)[1:-1]) if is_json else _TextWriter(wish).write)
+    kept = _Kept(
+        (lambda frames: encode_frames(frames, times=query.times)[1:-1]) if is_json else _TextWriter(query).write
+    )
     with kept.reading:
-        await call.node.logs.read(wish, kept.add)
+        await call.node.logs.read(query, kept.add)
     if kept.is_refused:
         raise ApiError("Service Unavailable", "too many large logs are being read: try again in a moment")
     if kept.reading.cancelled_caught:
@@ -217,7 +219,7 @@ async def _write_file(call: Call, row: Any) -> Response:
     )
     if is_json:
         return Response(200, b"[%b]" % kept.join(b","), (("Content-Type", JSON), *headers))
-    name = format_id(wish.kind, row.id)
+    name = format_id(query.kind, row.id)
     disposition = ("Content-Disposition", f'attachment; filename="{name}.log"')
     return Response(200, kept.join(b""), (("Content-Type", "text/plain; charset=utf-8"), disposition, *headers))
 

@@ -83,7 +83,7 @@ def describe(told: Told, state: State) -> str:
     text = sentences.get(event.what, _SENTENCES.get(event.what, f"{event.what} of {{}}")).replace("{}", of)
     if event.hosts:
         text += f" on {', '.join(_host_name(state, each) for each in event.hosts)}"
-    detail = next((said for trouble, (said, _) in WORDS.items() if trouble == event.detail), event.detail)
+    detail = next((said for problem, (said, _) in WORDS.items() if problem == event.detail), event.detail)
     why = event.why
     if event.what == "exit":
         # In events that were stored at feature level 3, the reason begins with the same words.

@@ -24,7 +24,7 @@ _MILLISECONDS = re.compile(r"[0-9]{1,14}\Z")
 _TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\.([0-9]{1,9}))?Z\Z")
 
 
-class LogWish(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
+class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
     """What a client wants to read; tickets have it."""
 
     kind: Subject
@@ -116,9 +116,9 @@ _TABLES: dict[Subject, tuple[Table, str]] = {
 }
 
 
-def is_there(state: State, wish: LogWish) -> bool:
+def is_there(state: State, query: LogQuery) -> bool:
     """Whether what the logs are of still exists."""
-    row = getattr(state, _TABLES[wish.kind][0]).get(wish.id)
+    row = getattr(state, _TABLES[query.kind][0]).get(query.id)
     return row is not None and row.removed is None
 
 
@@ -127,15 +127,15 @@ def has_log(row: Container) -> bool:
     return row.removed is None and row.host_id is not None and row.seen.external_id is not None and row.seen.starts > 0
 
 
-def containers_of(state: State, wish: LogWish) -> Iterator[Container | None]:
+def containers_of(state: State, query: LogQuery) -> Iterator[Container | None]:
     """Yield the containers that are meant, and None as a pause: there may be many others."""
-    if wish.kind == "container":
-        return iter((state.containers.get(wish.id),))
+    if query.kind == "container":
+        return iter((state.containers.get(query.id),))
 
     def is_meant(row: Container) -> bool:
-        if wish.kind == "project":
-            return row.environment_id == wish.id and (row.id in wish.containers or row.service_id in wish.services)
-        return bool(getattr(row, _TABLES[wish.kind][1]) == wish.id)
+        if query.kind == "project":
+            return row.environment_id == query.id and (row.id in query.containers or row.service_id in query.services)
+        return bool(getattr(row, _TABLES[query.kind][1]) == query.id)
 
     return filter_rows(state.containers.values(), is_meant)
 
@@ -145,11 +145,11 @@ def chosen(rows: Sequence[Container], most: int) -> Sequence[Container]:
     return sorted(rows, key=lambda row: (row.seen.status != "running", row.id))[:most]
 
 
-def to_claim(wish: LogWish) -> Any:
-    """Return the wish as a ticket has it."""
-    return msgspec.to_builtins(wish)
+def to_claim(query: LogQuery) -> Any:
+    """Return the query as a ticket has it."""
+    return msgspec.to_builtins(query)
 
 
-def from_claim(claim: Any) -> LogWish:
-    """Return the wish of a ticket."""
-    return msgspec.convert(claim, LogWish)
+def from_claim(claim: Any) -> LogQuery:
+    """Return the query of a ticket."""
+    return msgspec.convert(claim, LogQuery)

@@ -23,7 +23,7 @@ def isolated_since(call: Call) -> int | None:
     return view.stale_since if 0 < len(view.voters) <= 2 * len(_silent_voters(call)) else None
 
 
-def tell_isolation(call: Call) -> str | None:
+def describe_isolation(call: Call) -> str | None:
     """Return what being isolated means for this host, None if it is not."""
     since = isolated_since(call)
     if since is None:
@@ -41,7 +41,7 @@ def _silent_voters(call: Call) -> set[NodeId]:
     return {*call.consensus.voters} - heard - {call.consensus.node}
 
 
-def tell_absence(call: Call, host: Host) -> str | None:
+def describe_absence(call: Call, host: Host) -> str | None:
     """Return what is known of a host that does not answer, None if it does."""
     if host.removed is not None or (host.up and is_reachable(call, host)):
         return None

@@ -6,7 +6,7 @@ minutes and opens nothing else.
 
 import trio
 
-from node.api.audit.entries import Asked
+from node.api.audit.entries import AuditedRequest
 from node.api.calls.call import Call
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Response
@@ -46,10 +46,10 @@ def _describe(call: Call) -> Json:
     }
 
 
-def has_ticket(asked: Asked, keys: ClusterKeys, now: int) -> bool:
+def has_ticket(audited: AuditedRequest, keys: ClusterKeys, now: int) -> bool:
     """Whether a request reads the package with a ticket for it."""
-    token = dict(asked.params).get("token")
-    if token is None or (asked.method, asked.path.id, asked.path.link) != ("GET", wheel.NAME, None):
+    token = dict(audited.params).get("token")
+    if token is None or (audited.method, audited.path.id, audited.path.link) != ("GET", wheel.NAME, None):
         return False
     return _CLAIM in (tickets.read(keys, token, now) or {})
 

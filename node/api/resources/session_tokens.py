@@ -7,7 +7,7 @@ that sends `cookie` gets the session in a cookie that no script can read, and no
 from collections.abc import Mapping
 from typing import Any
 
-from node.api.audit.entries import Asked
+from node.api.audit.entries import AuditedRequest
 from node.api.calls.access import Access, NewSession, code_of, login_of
 from node.api.calls.browser import SESSION_COOKIE, cookie_header, cookie_of, is_browser
 from node.api.calls.call import Urls
@@ -81,11 +81,11 @@ def _is_set(data: Mapping[str, Any], name: str) -> bool:
     return value in (True, "true")
 
 
-async def _log_out(asked: Asked, urls: Urls, access: Access) -> Headers:
+async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Headers:
     """End the session; in any case have the browser forget it, since scripts cannot delete the cookie."""
-    has_cookie, session = session_cookie(asked.request) is not None, asked.caller.session
+    has_cookie, session = session_cookie(audited.request) is not None, audited.caller.session
     headers = (cookie_header(SESSION_COOKIE, "", f"{_SCOPE}; Max-Age=0", urls),) if has_cookie else ()
-    end = access.log_out_everywhere if _is_set(dict(asked.params), "all") else access.log_out
+    end = access.log_out_everywhere if _is_set(dict(audited.params), "all") else access.log_out
     if session is None:
         raise ApiError("Unauthorized", "log out with the session's own token", headers=headers)
     try:
@@ -95,15 +95,15 @@ async def _log_out(asked: Asked, urls: Urls, access: Access) -> Headers:
     return headers
 
 
-async def answer_token(asked: Asked, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
+async def answer_token(audited: AuditedRequest, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
     """GET tells how to log in and who is logged in, POST logs in, DELETE ends the session with which it was sent."""
-    match asked.method:
+    match audited.method:
         case "GET":
-            account = find_account(state, asked.caller.account_id or 0)
+            account = find_account(state, audited.caller.account_id or 0)
             rows = [_values(state, urls, account)]
             return 200, {**empty_collection("token", urls.collection("tokens")), "data": rows}, ()
         case "POST":
-            return await _log_in(asked.request, urls, state, access)
+            return await _log_in(audited.request, urls, state, access)
         case "DELETE":
-            return 200, _values(state, urls), await _log_out(asked, urls, access)
+            return 200, _values(state, urls), await _log_out(audited, urls, access)
     raise ApiError("Method not allowed")

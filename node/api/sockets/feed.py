@@ -71,7 +71,7 @@ class Held:
         self.bytes += size
 
 
-class Wishes(msgspec.Struct, frozen=True):
+class Subscription(msgspec.Struct, frozen=True):
     """What a subscriber has asked for."""
 
     includes: tuple[str, ...] = ()
@@ -86,14 +86,14 @@ class Wishes(msgspec.Struct, frozen=True):
 class Subscriber:
     """A subscriber's backlog."""
 
-    def __init__(self, call: Call, wishes: Wishes) -> None:
+    def __init__(self, call: Call, subscription: Subscription) -> None:
         assert call.again is not None
         self.again: Callable[[], Call] = call.again
         self.call = call
-        self.wishes = wishes
+        self.subscription = subscription
         self.is_behind = False
         self.why_behind = "too far behind"
-        self.is_ping_due = wishes.is_indexed
+        self.is_ping_due = subscription.is_indexed
         self.lost: str | None = None
         """Why it was disconnected."""
         self.owed = 0
@@ -107,7 +107,7 @@ class Subscriber:
     def view(self) -> tuple[Any, ...]:
         """Equal for subscribers that see all resources alike."""
         call = self.call
-        return (replace(call.caller, key_id=None, session=None), call.scope, call.role, call.urls, self.wishes)
+        return (replace(call.caller, key_id=None, session=None), call.scope, call.role, call.urls, self.subscription)
 
     def offer(self, key: Key, frame: str) -> None:
         """Add an event; it replaces an earlier one of the same resource."""
@@ -128,7 +128,7 @@ class Subscriber:
 
     def ask_ping(self) -> None:
         """Have a ping sent at once, if this subscriber's pings say anything."""
-        if self.wishes.is_indexed:
+        if self.subscription.is_indexed:
             self.is_ping_due = True
             self._news.set()
 
@@ -164,7 +164,7 @@ class Feed:
         self._is_whole = False
         """Whether a new state came without a list of its changes."""
         self._wakeup = trio.Event()
-        self._is_telling = False
+        self._is_publishing = False
         self._told_index = Index(0)
         self._group_changed = trio.Event()
 
@@ -175,7 +175,7 @@ class Feed:
     @property
     def told_index(self) -> Index:
         """The log entry up to which subscribers have all changes, or have them in their backlogs."""
-        if not self._is_telling and not self._wakeup.is_set():
+        if not self._is_publishing and not self._wakeup.is_set():
             self._told_index = self._log_index()
         return self._told_index
 
@@ -227,7 +227,7 @@ class Feed:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._ask_pings)
             task_status.started()
-            await self._tell_states()
+            await self._publish_states()
 
     async def _ask_pings(self) -> None:
         """Have a ping sent to all whenever the leader changes, even while many changes are sent."""
@@ -239,27 +239,27 @@ class Feed:
                 if number % AT_A_TIME == 0:
                     await trio.lowlevel.checkpoint()
 
-    async def _tell_states(self) -> None:
+    async def _publish_states(self) -> None:
         # After a failure, compare states to find the changes that were not sent.
         self._is_whole = self._state is not None
         self._wakeup.set()
         while True:
-            self._is_telling = False
+            self._is_publishing = False
             await self._wakeup.wait()
             self._wakeup = trio.Event()
             if self._state is None:
                 continue
-            self._is_telling = True
+            self._is_publishing = True
             state, index = self._state, self._log_index()
             try:
-                await self._tell_changes(state)
+                await self._publish_changes(state)
             except Exception:
                 log.exception("changes could not be sent: all subscribers are disconnected, to list again")
                 for subscriber in self._subscribers:
                     subscriber.lose_track()
             self._told, self._told_index = state if self._subscribers else None, index
 
-    async def _tell_changes(self, state: State) -> None:
+    async def _publish_changes(self, state: State) -> None:
         """Send the changes up to a state."""
         changes, is_whole = tuple(self._pending), self._is_whole
         self._pending, self._is_whole = {}, False
@@ -267,7 +267,7 @@ class Feed:
             changes = tuple(await differences(self._told, state))
         if is_whole or any(change.table in RIGHTS for change in changes):  # Sessions expire without a change of a row.
             await self._renew_all(any(change.table == "members" for change in changes))
-        await self._tell(changes)
+        await self._publish(changes)
 
     async def _renew_all(self, has_new_members: bool) -> None:
         """Disconnect subscribers that have lost their rights.
@@ -279,7 +279,7 @@ class Feed:
                 view, subscriber.call = subscriber.view, subscriber.again()
                 sees_projects = subscriber.call.scope is None and subscriber.call.caller.kind == "user"
                 is_new = subscriber.view != view or (has_new_members and sees_projects)
-                if subscriber.wishes.is_indexed and is_new:
+                if subscriber.subscription.is_indexed and is_new:
                     subscriber.lose_track("your rights have changed")
             except ApiError as error:
                 subscriber.end(error.detail or error.code)
@@ -291,13 +291,13 @@ class Feed:
             if number % AT_A_TIME == 0:
                 await trio.lowlevel.checkpoint()
 
-    async def _tell(self, changes: Sequence[Change]) -> None:
+    async def _publish(self, changes: Sequence[Change]) -> None:
         views: dict[tuple[Any, ...], list[Subscriber]] = {}
         for subscriber in self._subscribers:
             views.setdefault(subscriber.view, []).append(subscriber)
         for members in views.values():
             try:
-                await self._tell_alike(members, changes)
+                await self._publish_alike(members, changes)
             except ApiError:
                 # This one has lost its rights by time; the others keep theirs.
                 continue
@@ -306,16 +306,16 @@ class Feed:
                 for member in members:
                     member.lose_track()
 
-    async def _tell_alike(self, members: Sequence[Subscriber], changes: Sequence[Change]) -> None:
+    async def _publish_alike(self, members: Sequence[Subscriber], changes: Sequence[Change]) -> None:
         """Send changes to subscribers that see all resources alike."""
-        call, wishes = members[0].again(), members[0].wishes
+        call, subscription = members[0].again(), members[0].subscription
         for changed in affected(call, changes, self._told):
             await trio.lowlevel.checkpoint()
-            if wishes.types is not None and changed.definition.id not in wishes.types:
+            if subscription.types is not None and changed.definition.id not in subscription.types:
                 continue
             await self.make_room()
             try:
-                frame = await self._frame(call, changed, wishes)
+                frame = await self._frame(call, changed, subscription)
             except ApiError as error:
                 # The resources that they include no longer fit into one event; the others go on.
                 for member in members:
@@ -327,32 +327,32 @@ class Feed:
                 continue
             if frame is not None:
                 await _offer(members, *frame)
-        if wishes.is_indexed and self._told is not None:
-            await self._tell_gone(members, call, changes, self._told)
+        if subscription.is_indexed and self._told is not None:
+            await self._publish_gone(members, call, changes, self._told)
 
-    async def _tell_gone(
+    async def _publish_gone(
         self, members: Sequence[Subscriber], call: Call, changes: Sequence[Change], told: State
     ) -> None:
         """Send which resources the subscribers have seen and will not see again."""
         async for type_, identity in with_checkpoints(find_gone(call, changes, told)):
-            if (types := members[0].wishes.types) is None or type_ in types:
+            if (types := members[0].subscription.types) is None or type_ in types:
                 gone = {"name": GONE, "resourceType": type_, "resourceId": identity, "index": call.log_index}
                 await _offer(members, (type_, identity), self.held.frame(msgspec.json.encode(gone).decode()))
 
-    async def _frame(self, call: Call, changed: Changed, wishes: Wishes) -> tuple[Key, str] | None:
+    async def _frame(self, call: Call, changed: Changed, subscription: Subscription) -> tuple[Key, str] | None:
         definition, row = changed.definition, changed.row
         if not is_visible(call, definition) or not definition.may_see(call, row):
             return None
-        only = dict(wishes.fields).get(definition.id)
+        only = dict(subscription.fields).get(definition.id)
         resource = render(call, definition, row, only=only)
-        resource |= await embed(call, definition, row, wishes.includes, ResourceWriter(self._most_bytes))
+        resource |= await embed(call, definition, row, subscription.includes, ResourceWriter(self._most_bytes))
         frame = {
             "name": CHANGE,
             "id": str(uuid.UUID(int=call.rng.getrandbits(128), version=4)),
             "resourceType": definition.id,
             "resourceId": resource["id"],
             "time": self.now_ms(),
-            **({"index": call.log_index} if wishes.is_indexed else {}),
+            **({"index": call.log_index} if subscription.is_indexed else {}),
             "data": {"resource": resource},
         }
         return (definition.id, resource["id"]), self.held.frame(msgspec.json.encode(frame).decode())

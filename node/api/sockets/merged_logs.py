@@ -24,7 +24,7 @@ from node.api.derived.logs import (
     LogEvent,
     LogEventName,
     LogFrame,
-    LogWish,
+    LogQuery,
     chosen,
     containers_of,
     frame_of,
@@ -126,9 +126,9 @@ class MergedLogs:
         self._streams = streams
         self._replica = replica
 
-    async def read(self, wish: LogWish, give: Give) -> None:
+    async def read(self, query: LogQuery, give: Give) -> None:
         """Call `give` with frames until all is read or, if the logs are followed, until no more can come."""
-        await _Reading(self._streams, self._replica, wish, give).run()
+        await _Reading(self._streams, self._replica, query, give).run()
 
 
 @dataclass(slots=True, eq=False)
@@ -137,7 +137,7 @@ class _Reading:
 
     streams: Opens
     replica: Watched
-    wish: LogWish
+    query: LogQuery
     give: Give
     sources: dict[int, _Source] = field(default_factory=dict)
     is_limited: bool = False
@@ -149,14 +149,14 @@ class _Reading:
 
     async def run(self) -> None:
         found = await self._find_new()
-        if not self.wish.follow or len(found) > 1:
-            await self._tell_past(found)
-        if self.wish.follow:
+        if not self.query.follow or len(found) > 1:
+            await self._send_past(found)
+        if self.query.follow:
             await self._follow_all(found)
 
     async def _find_new(self) -> list[_Source]:
         """Return the containers that were not read before, as far as there is room for them."""
-        rows = [row async for row in with_checkpoints(containers_of(self.replica.state, self.wish))]
+        rows = [row async for row in with_checkpoints(containers_of(self.replica.state, self.query))]
         if self.newest is None:
             self.newest = max((row.id for row in rows), default=0)
         new = [row for row in rows if has_log(row) and row.id not in self.sources and row.id not in self.done]
@@ -164,17 +164,17 @@ class _Reading:
         if len(new) > room and not self.is_limited:
             await self.give([LogEvent("limited", f"these are the logs of {MAX_FOLLOWED} of {count} containers")])
         self.is_limited = len(new) > room
-        known = dict(self.wish.after)
+        known = dict(self.query.after)
         found = []
         for row in chosen(new, room):
-            after = known.get(row.id, self.wish.later_than)
-            lines = None if row.id in known or row.id > self.newest else self.wish.lines
+            after = known.get(row.id, self.query.later_than)
+            lines = None if row.id in known or row.id > self.newest else self.query.lines
             source = _Source(row, lines, "" if after is None else moment_text(after))
             self.sources[row.id] = source
             found.append(source)
         return found
 
-    async def _tell_past(self, sources: Sequence[_Source]) -> None:
+    async def _send_past(self, sources: Sequence[_Source]) -> None:
         """Give what there is now, the oldest line first."""
         failures: dict[int, str] = {}
         async with trio.open_nursery() as nursery:
@@ -185,11 +185,11 @@ class _Reading:
                 pasts.append(_Past(source, come))
             await self._merge(pasts)
             nursery.cancel_scope.cancel()
-        if self.wish.follow:
+        if self.query.follow:
             return  # What failed is tried again, and told then.
         for past in pasts:
             if why := failures.get(past.source.row.id) or ("its host does not answer" if past.is_late else ""):
-                await self._tell(past.source, "unavailable", why)
+                await self._send_event(past.source, "unavailable", why)
 
     async def _fill(
         self, source: _Source, put: trio.MemorySendChannel[Sequence[LogFrame]], failures: dict[int, str]
@@ -238,7 +238,7 @@ class _Reading:
             nursery.cancel_scope.deadline = trio.current_time() + SETTLING
 
     async def _follow_new(self, source: _Source) -> None:
-        await self._tell(source, "began")
+        await self._send_event(source, "began")
         await self._follow(source)
 
     async def _follow(self, source: _Source) -> None:
@@ -253,36 +253,36 @@ class _Reading:
         while not is_done and (row := self._row(source)) is not None:
             why = await self._read(source, give, follow=True)
             if not why:
-                is_done = await self._tell_end(source, row.seen.starts)
+                is_done = await self._send_end(source, row.seen.starts)
             elif self._row(source) is not None:
                 if why != told:
-                    await self._tell(source, "unavailable", why)
+                    await self._send_event(source, "unavailable", why)
                 is_done = self._is_done(row)
                 await trio.sleep(0 if is_done else RETRY_AFTER)
             told = why
         if is_done:
             self.done.add(source.row.id)
         else:
-            await self._tell(source, "ended", "removed")
+            await self._send_event(source, "ended", "removed")
         del self.sources[source.row.id]
         if not self._may_have_more(self.replica.state):
             self.looking.cancel()
 
     def _may_have_more(self, state: State) -> bool:
-        if self.wish.kind != "project":
-            return is_there(state, self.wish)
-        services = filter(None, map(state.services.get, self.wish.services))
-        containers = filter(None, map(state.containers.get, self.wish.containers - self.done))
+        if self.query.kind != "project":
+            return is_there(state, self.query)
+        services = filter(None, map(state.services.get, self.query.services))
+        containers = filter(None, map(state.containers.get, self.query.containers - self.done))
         unread: list[Service | Container] = [*services]
         unread += (row for row in containers if has_log(row) or not _is_at_rest(state, row))
-        return any(row.removed is None and row.environment_id == self.wish.id for row in unread)
+        return any(row.removed is None and row.environment_id == self.query.id for row in unread)
 
     def _is_done(self, row: Container) -> bool:
         """Whether a container was named itself, and adds no more to its log."""
-        is_named = row.id in self.wish.containers and row.service_id not in self.wish.services
+        is_named = row.id in self.query.containers and row.service_id not in self.query.services
         return is_named and (row.launch.log_driver == "none" or _is_at_rest(self.replica.state, row))
 
-    async def _tell_end(self, source: _Source, starts: int) -> bool:
+    async def _send_end(self, source: _Source, starts: int) -> bool:
         """After a log has ended, tell how its container has, and wait for its next start; return whether it is done."""
         if not await self._wait(source, lambda row: row.seen.status != "running" or row.seen.starts > starts, SETTLING):
             return False  # It runs: something else has ended its log, which is read on.
@@ -290,13 +290,13 @@ class _Reading:
             return False
         if row.seen.status != "running" and row.seen.starts != source.told_end_of:
             source.told_end_of = row.seen.starts
-            await self._tell(source, "ended", exit_reason(row) or "")
+            await self._send_event(source, "ended", exit_reason(row) or "")
         if row.seen.status != "running" and row.seen.starts > starts:
             return False  # It may have written more since its log was opened.
         await self._wait(source, lambda now: now.seen.starts > starts or self._is_done(now), inf)
         if (row := self._row(source)) is not None and row.seen.starts > starts:
             source.start_after(row.seen.started)
-            await self._tell(source, "began", "started again")
+            await self._send_event(source, "began", "started again")
         return row is not None and row.seen.starts <= starts
 
     def _row(self, source: _Source) -> Container | None:
@@ -312,7 +312,7 @@ class _Reading:
             return True
         return False
 
-    async def _tell(self, source: _Source, event: LogEventName, detail: str = "") -> None:
+    async def _send_event(self, source: _Source, event: LogEventName, detail: str = "") -> None:
         row = source.row
         await self.give([LogEvent(event, detail, format_id("container", row.id), row.title)])
 

@@ -20,7 +20,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.logs import LOGS, WISH
 from node.api.definitions.streams import DOCKER, EXEC, STATS, find_stats_sources, is_there, why_lost, why_no_docker
-from node.api.derived.logs import Frame, LogWish, encode_frames, from_claim
+from node.api.derived.logs import Frame, LogQuery, encode_frames, from_claim
 from node.api.http_server.websocket import Socket, SocketClosed
 from node.api.resources.listing import Params
 from node.api.sockets.merged_logs import MergedLogs, Opens, Watched
@@ -121,22 +121,22 @@ class _Serving:
         )
         await self._talk(socket, row.host_id, request, _send_log)
 
-    async def _send_frames(self, socket: Socket, wish: LogWish) -> None:
+    async def _send_frames(self, socket: Socket, query: LogQuery) -> None:
         """Send the logs as JSON arrays, with as many frames in each as there are when the client has room."""
         put, come = trio.open_memory_channel[Sequence[Frame]](WAITING)
 
         async def read() -> None:
             async with put:
-                await self._merged.read(wish, put.send)
+                await self._merged.read(query, put.send)
 
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_cancel_when_closed, socket, nursery.cancel_scope)
                 nursery.start_soon(read)
                 async for frames in come:
-                    await socket.send_text(encode_frames(frames, times=wish.times).decode())
-                if wish.follow and wish.kind != "project":
-                    await socket.close(GONE, f"the {wish.kind} is gone")
+                    await socket.send_text(encode_frames(frames, times=query.times).decode())
+                if query.follow and query.kind != "project":
+                    await socket.close(GONE, f"the {query.kind} is gone")
                 nursery.cancel_scope.cancel()
         except* SocketClosed:
             pass

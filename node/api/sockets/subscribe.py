@@ -15,7 +15,7 @@ from node.api.http_server.websocket import TRY_AGAIN, Socket
 from node.api.resources.listing import Params
 from node.api.resources.output import chosen_fields
 from node.api.sockets.affected import event_types
-from node.api.sockets.feed import CHANGE, Feed, Subscriber, Wishes
+from node.api.sockets.feed import CHANGE, Feed, Subscriber, Subscription
 from node.api.sockets.socket_routes import Serve
 from node.model import host_of_node
 from node.ports import Replica
@@ -40,7 +40,7 @@ def event_names(params: Params) -> frozenset[str]:
     return frozenset(name for name in names if name)
 
 
-def wishes_of(call: Call, params: Params) -> Wishes:
+def subscription_of(call: Call, params: Params) -> Subscription:
     """Return what a subscriber asks for; ApiError if it names a type without events, or an unknown field."""
     types: frozenset[str] | None = None
     for name in values_of(params, "resourceTypes"):
@@ -55,7 +55,7 @@ def wishes_of(call: Call, params: Params) -> Wishes:
     if CHANGE not in event_names(params):
         types = frozenset()
     includes = tuple(sorted({value for name, value in params if name == "include"}))
-    return Wishes(includes, types, frozenset(fields.items()), is_indexed=values_of(params, "corral") == ["1"])
+    return Subscription(includes, types, frozenset(fields.items()), is_indexed=values_of(params, "corral") == ["1"])
 
 
 def _types_of(name: str) -> frozenset[str]:
@@ -72,11 +72,11 @@ def subscribing(feed: Feed) -> Serve:
             await socket.close(POLICY, f"say what to follow: eventNames={CHANGE}")
             return
         try:
-            subscriber = Subscriber(call, wishes_of(call, params))
+            subscriber = Subscriber(call, subscription_of(call, params))
         except ApiError as error:
             await socket.close(POLICY, str(error))
             return
-        if subscriber.wishes.types != frozenset() or subscriber.wishes.is_indexed:
+        if subscriber.subscription.types != frozenset() or subscriber.subscription.is_indexed:
             feed.add(subscriber)
         try:
             async with trio.open_nursery() as nursery:
@@ -111,7 +111,9 @@ async def _send_news(subscriber: Subscriber, socket: Socket, feed: Feed) -> None
         if subscriber.is_ping_due or trio.current_time() >= ping_at:
             subscriber.is_ping_due = False
             here = subscriber.call.node.replica
-            await socket.send_text(render_ping(here, index, feed.now_ms()) if subscriber.wishes.is_indexed else PING)
+            await socket.send_text(
+                render_ping(here, index, feed.now_ms()) if subscriber.subscription.is_indexed else PING
+            )
             ping_at = trio.current_time() + PING_EVERY
         with trio.move_on_at(ping_at):
             await subscriber.wait_news()

@@ -77,13 +77,15 @@ def print_containers(session: ApiSession, rows: Sequence[Json]) -> None:
         Column("HOST", lambda row: hosts.get(row.get("hostId"), {}).get("name") or row.get("hostId")),
         Column("ADDRESS", lambda row: row.get("primaryIpAddress")),
         Column("PORTS", lambda row: ", ".join(row.get("ports") or ())),
-        Column("MESSAGE", lambda row: message_of(row) or _tell_away(hosts.get(row.get("hostId"))), is_whole=True),
+        Column(
+            "MESSAGE", lambda row: message_of(row) or _describe_absence(hosts.get(row.get("hostId"))), is_whole=True
+        ),
         age_column(),
     ]
     session.printer.rows(columns, rows)
 
 
-def _tell_away(host: Json | None) -> str | None:
+def _describe_absence(host: Json | None) -> str | None:
     """Say that a container's state is the last that its host told."""
     if host is None or host.get("agentState") not in AWAY:
         return None

@@ -32,16 +32,16 @@ def _left(row: Json) -> list[Json]:
     return [each for each in drain_of(row)["containers"] if each["progress"] in ("moving", "waiting")]
 
 
-def _tell(each: Json) -> str:
+def _describe(each: Json) -> str:
     return clean(each["name"] + (f": {each['why']}" if each["why"] else ""))
 
 
 def _brief(each: Json) -> str:
     """Return what a container waits for without the details, which may name every host."""
-    return _tell({**each, "why": each["why"].partition(": ")[0]} if each["progress"] == "waiting" else each)
+    return _describe({**each, "why": each["why"].partition(": ")[0]} if each["progress"] == "waiting" else each)
 
 
-def tell_progress(name: str, row: Json, total: int) -> str:
+def describe_progress(name: str, row: Json, total: int) -> str:
     """Return one line about a host that is drained."""
     left = _left(row)
     if not left:
@@ -73,7 +73,9 @@ def wait_for_drains(
             rows = [session.client.get(session.path("host", each.id)) for each in found]
             for row in rows:
                 total[row["id"]] = max(total.get(row["id"], 0), len(_left(row)))
-            lines = [tell_progress(one.names[0], row, total[row["id"]]) for one, row in zip(found, rows, strict=True)]
+            lines = [
+                describe_progress(one.names[0], row, total[row["id"]]) for one, row in zip(found, rows, strict=True)
+            ]
             display.show(lines)
             left, now = [_left(row) for row in rows], clock()
             if not any(left):
@@ -83,7 +85,7 @@ def wait_for_drains(
             if now - max(moved, started + (deadline or 0)) >= session.settings.wait_timeout:
                 what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
                 try_ = f"it continues: see `node host ls`; `node host activate {names}` takes it back"
-                raise NotConverged(what, "; ".join(_tell(each) for rest in left for each in rest), try_)
+                raise NotConverged(what, "; ".join(_describe(each) for rest in left for each in rest), try_)
             sleep(POLL_SECONDS if now - started < SLOW_AFTER else SLOW_POLL_SECONDS)
     except KeyboardInterrupt:
         try_ = f"`node host ls` shows how far it is; `node host activate {names}` takes it back"
@@ -123,11 +125,11 @@ def drain(session: ApiSession, hosts: Sequence[str], deadline: float | None) -> 
             session.printer.one(each.row, f"draining {each.names[0]}")
         return
     for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
-        _tell_rest(session, each.names[0], row)
+        _print_rest(session, each.names[0], row)
         session.printer.one(row, f"drained {each.names[0]}")
 
 
-def _tell_rest(session: ApiSession, name: str, row: Json) -> None:
+def _print_rest(session: ApiSession, name: str, row: Json) -> None:
     """Name what is still on a drained host."""
     rest = drain_of(row)["containers"]
     for progress, one, several in (("staying", "still runs", "still run"), ("stopped", "stopped", "stopped")):
@@ -136,5 +138,5 @@ def _tell_rest(session: ApiSession, name: str, row: Json) -> None:
             verb = one if len(named) == 1 else several
             session.note(f"{count(len(named), 'container')} {verb} on {clean(name)}:")
             for each in named:
-                session.note(f"  {_tell(each)}")
+                session.note(f"  {_describe(each)}")
     session.note(f"next: `node host activate {clean(name)}` lets it run containers again")

@@ -90,7 +90,7 @@ class _Talk:
     def run(self) -> int:
         """Transfer input and output until the command has ended, and return its exit code."""
         if self._resizes is not None:
-            self._tell_size()
+            self._send_size()
         while True:
             # Input waits until the last of it was taken, output never does.
             sources = [self._socket.fileno(), self._resizes, None if self._socket.is_behind else self._stdin]
@@ -100,7 +100,7 @@ class _Talk:
                 self._socket.flush()
             if self._resizes in ready:
                 os.read(self._resizes, 1024)
-                self._tell_size()
+                self._send_size()
             if self._stdin in ready:
                 self._pass_input()
             if self._socket.fileno() in ready and (code := self._pass_output()) is not None:
@@ -125,7 +125,7 @@ class _Talk:
                     out.buffer.flush()
         return None
 
-    def _tell_size(self) -> None:
+    def _send_size(self) -> None:
         with contextlib.suppress(OSError):  # Without a terminal of our own there is no size to tell.
             size = os.get_terminal_size(sys.stdout.fileno())
             self._socket.post(f":resize {size.columns} {size.lines}")

@@ -115,8 +115,8 @@ def _who(row: Json) -> str:
     """The logins, with what is wrong with them."""
     said = []
     for each in row["logins"]:
-        trouble = each["state"] if each["state"] != "active" else "no password" if each["transitioningMessage"] else ""
-        said.append(f"{each['publicValue']} ({trouble})" if trouble else str(each["publicValue"]))
+        problem = each["state"] if each["state"] != "active" else "no password" if each["transitioningMessage"] else ""
+        said.append(f"{each['publicValue']} ({problem})" if problem else str(each["publicValue"]))
     return ", ".join(said)
 
 

@@ -61,10 +61,10 @@ def health_column(rows: Sequence[Json]) -> list[Column]:
 def _has_health(row: Json) -> bool:
     """Whether a service or container is checked; that its image has a HEALTHCHECK shows only once it runs."""
     containers = row.get("instances") or () if "launchConfig" in row else (row,)
-    return bool((row.get("launchConfig") or row).get("healthCheck")) or any(map(_tells_health, containers))
+    return bool((row.get("launchConfig") or row).get("healthCheck")) or any(map(_reports_health, containers))
 
 
-def _tells_health(row: Json) -> bool:
+def _reports_health(row: Json) -> bool:
     return row.get("healthState") is not None
 
 

@@ -199,13 +199,13 @@ class Deployment:
         """Pull the images of services on the hosts where they may run."""
         session = self.stack.session
         configs = [self.project.services[name].config for name in names if name in self.project.services]
-        wishes = {
+        pulls = {
             (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None
             for config in configs
             for launch in launches_of(config.launch, config.sidekicks)
             if config.kind == "service"
         }
-        for image, labels in wishes:
+        for image, labels in pulls:
             self.report.info(f"Pulling {image}")
             body = {"image": image, "mode": "cached" if cached else "all", "labels": dict(labels)}
             task = watch(session, session.client.post(f"{session.scope}/pulltasks", body))

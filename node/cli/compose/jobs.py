@@ -11,7 +11,7 @@ from typing import Any
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.crashes import CrashWatch, is_completed, last_lines, tell_end
+from node.cli.crashes import CrashWatch, describe_end, is_completed, last_lines
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.output import clean, message_of
 from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, progress_of
@@ -145,14 +145,14 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
     for job in begun:
         if job.seen.error is not None and not job.is_done:
             raise CliError(f"service {job.name} failed", clean(job.seen.error), _advice(stack, job, jobs))
-    troubled = [job for job in begun if job.watch.ended_at or job.errors_since]
-    if any(not job.is_done and job not in troubled and not _waits_for_others(stack, job) for job in begun):
+    failing = [job for job in begun if job.watch.ended_at or job.errors_since]
+    if any(not job.is_done and job not in failing and not _waits_for_others(stack, job) for job in begun):
         return
-    for job in troubled:
+    for job in failing:
         if (row := _culprit(job, now)) is not None:
             is_error = row["state"] == "error"
             what = f"service {job.name} {'cannot start' if is_error else 'does not keep running'}"
-            why = clean(f"{row['name']}: {message_of(row)}") if is_error else tell_end(row)
+            why = clean(f"{row['name']}: {message_of(row)}") if is_error else describe_end(row)
             hint = '; a job that may end needs `restart: "no"`' if is_completed(row) else ""
             raise CliError(what, why, _advice(stack, job, jobs) + hint, log=last_lines(stack.session, row))
 

@@ -52,9 +52,9 @@ class Report:
             self._display.show(lines[:MAX_PROGRESS_LINES] + ([f"  and {more} more"] if more > 0 else []))
         elif not isinstance(self._display, NoDisplay):
             for name, text in texts.items():
-                self._tell_if_stuck(name, text)
+                self._warn_if_stuck(name, text)
 
-    def _tell_if_stuck(self, name: str, text: str) -> None:
+    def _warn_if_stuck(self, name: str, text: str) -> None:
         before, since = self._since.get(name, ("", None))
         if before != text:
             self._since[name] = text, self._clock()

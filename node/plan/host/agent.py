@@ -29,10 +29,15 @@ from node.plan.host.agent_steps import (
     must_wait,
     time_to_stop,
 )
-from node.plan.host.bonds import Bond, bonds_of, predecessor_of, with_bond
 from node.plan.host.logins import pull_login, warn_of_login
 from node.plan.host.names import is_preferred, resolv_conf_of
 from node.plan.host.secret_files import HostSecrets
+from node.plan.host.shared_namespaces import (
+    SharedNamespaces,
+    predecessor_of,
+    shared_namespaces_of,
+    with_shared_namespaces,
+)
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
@@ -141,7 +146,7 @@ def host_steps(
     yield
     known, strays = _sort(rows, pick_own(state, have))
     slots = _Slots(state, (row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))))
-    bonds = bonds_of(rows, known)
+    sharing = shared_namespaces_of(rows, known)
     yield
     actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
     actions.put_first(_leftovers(rows, known, strays if state_is_current else ()))
@@ -153,14 +158,14 @@ def host_steps(
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
             if actions.has_room_for(uuid):
-                bond = bonds.get(uuid)
-                step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), bond=bond)
+                shared = sharing.get(uuid)
+                step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), shared=shared)
                 step = _with_secrets(step, row, there, attempt, secrets)
                 if isinstance(step, Pull) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
-                    step = replace(step, spec=_with_details(spec, row, state, bond, host_search))
+                    step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(answering.delay(step, row, now)))
             seen = observe(row, there, attempt, _warning(state, row, host, attempt))
             seen = _with_backoff(seen, row, there, attempt)
@@ -349,7 +354,7 @@ def _next_step(
     now: int,
     *,
     is_held: bool = False,
-    bond: Bond | None = None,
+    shared: SharedNamespaces | None = None,
 ) -> AnyAction | _Wait | None:
     if row.desired == "removed" or row.removed is not None:
         return None if there is None else _away(row.uuid, there, f"{row.title} is removed")
@@ -362,16 +367,16 @@ def _next_step(
             timeout=time_to_stop(there),
             why=f"{row.title} is to be stopped",
         )
-    may_start = not is_held and (bond is None or bond.may_start)
+    may_start = not is_held and (shared is None or shared.may_start)
     if there is None:
-        return _make(state, row, attempt, starts=may_start) if bond is None or bond.is_complete else None
-    if bond is not None and not bond.fits(there):
+        return _make(state, row, attempt, starts=may_start) if shared is None or shared.is_complete else None
+    if shared is not None and not shared.fits(there):
         return _away(row.uuid, there, f"{row.title} was made for a container that is gone")
     if there.status != "running" and attempt.is_spoiled and row.service_id is not None:
         return _away(row.uuid, there, f"Docker cannot start {row.title} again")
     if there.status != "running":
         return _keep_running(row, there, attempt, now) if may_start else None
-    if bond is not None and bond.has_lost_network(there):
+    if shared is not None and shared.has_lost_network(there):
         why = f"{row.title} shares a network that has started again"
         return _restart(row, there, why)
     return _keep_running(row, there, attempt, now)
@@ -398,11 +403,11 @@ def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> An
 
 
 def _with_details(
-    spec: ContainerSpec, row: Container, state: State, bond: Bond | None, host_search: tuple[str, ...]
+    spec: ContainerSpec, row: Container, state: State, shared: SharedNamespaces | None, host_search: tuple[str, ...]
 ) -> ContainerSpec:
     """Return the container with what it has of others, and the search domains of its host."""
-    if bond is not None:
-        spec = with_bond(spec, bond)
+    if shared is not None:
+        spec = with_shared_namespaces(spec, shared)
     if spec.resolv_conf is None:
         return spec
     return msgspec.structs.replace(spec, resolv_conf=resolv_conf_of(row, state, host_search))

@@ -206,7 +206,7 @@ def note_arrived(memory: AgentMemory, image: str) -> AgentMemory:
 
 
 def has_other_way(memory: AgentMemory, action: AnyAction, code: EngineErrorCode) -> bool:
-    """Whether an error is no trouble: the image is pulled next, or the container gets its other name."""
+    """Whether an error is no problem: the image is pulled next, or the container gets its other name."""
     before = memory.attempt(action.key)
     is_new = {
         "image-missing": not before.pulled,

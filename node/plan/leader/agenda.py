@@ -10,7 +10,7 @@ from itertools import islice
 import msgspec
 
 from node.plan.host.agent_steps import LAST_RETRY_MS, backoff_ms
-from node.plan.leader.services.steps import Awaits
+from node.plan.leader.services.steps import Requeue
 
 
 class Tries:
@@ -42,7 +42,7 @@ class Outcome(msgspec.Struct, frozen=True):
     """The result of looking at a row."""
 
     environment_id: int
-    awaits: Awaits
+    requeue: Requeue
     has_commands: bool
 
 
@@ -109,9 +109,9 @@ class Agenda:
         self._take(row)
         if outcome.has_commands:
             self._tries.note(row, now)
-        if outcome.awaits == "next plan":
+        if outcome.requeue == "next plan":
             self._next[row] = None
-        elif outcome.awaits == "room":
+        elif outcome.requeue == "room":
             self._waiting[row] = outcome.environment_id
 
     def turn(self) -> None:

@@ -158,18 +158,18 @@ class Planner:
             if service is None:
                 self._services.drop(service_id)
                 continue
-            awaits = yield from plan_service(plan, service)
-            if awaits == "stack":
+            requeue = yield from plan_service(plan, service)
+            if requeue == "stack":
                 self._dependents.setdefault(service.stack_id, set()).add(service_id)
-            self._services.note(service_id, Outcome(service.environment_id, awaits, plan.mark != mark), plan.now)
+            self._services.note(service_id, Outcome(service.environment_id, requeue, plan.mark != mark), plan.now)
 
     def _plan_unplaced(self, plan: PlanBuilder) -> Steps[None]:
         for row_id in self._unplaced.pick(SERVICES_PER_ROUND, RETRIES_PER_ROUND, plan.now):
             if plan.is_full:
                 return
             row, mark = plan.state.containers[row_id], plan.mark
-            awaits = yield from plan_container(plan, row)
-            self._unplaced.note(row_id, Outcome(row.environment_id, awaits, plan.mark != mark), plan.now)
+            requeue = yield from plan_container(plan, row)
+            self._unplaced.note(row_id, Outcome(row.environment_id, requeue, plan.mark != mark), plan.now)
 
     def _plan_stacks(self, plan: PlanBuilder) -> Steps[None]:
         before = len(plan.commands)

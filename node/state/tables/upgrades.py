@@ -32,7 +32,7 @@ from node.model import (
     Service,
     Sidekick,
     StackFiles,
-    Succession,
+    ToServiceUpgrade,
     Upgrade,
     UpgradePace,
 )
@@ -170,7 +170,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     done = move_service(txn, row, "upgrade")
-    succession = Succession(
+    succession = ToServiceUpgrade(
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
         service_id=successor.id,

@@ -38,7 +38,7 @@ const words = speak(
 );
 
 const shown = signal<Shown | null>(null);
-const trouble = signal<Error | null>(null);
+const problem = signal<Error | null>(null);
 
 /** Show what the address names; the page before stays until the next one is there. */
 async function show(path: string): Promise<void> {
@@ -49,15 +49,15 @@ async function show(path: string): Promise<void> {
     const opened = projectId ? openEnvironment(projectId) : openAny();
     // Of an environment that is refused, the page says so itself.
     void opened.catch((error: Error) => {
-      if (!(error instanceof ApiError && error.status === 403)) trouble.value = error;
+      if (!(error instanceof ApiError && error.status === 403)) problem.value = error;
     });
     const page = await route.load().catch(() => null);
     if (place.value.path !== path) return;
-    trouble.value = page === null ? new Error(words.otherRelease) : null;
+    problem.value = page === null ? new Error(words.otherRelease) : null;
     if (page !== null) put(path, { page: page.default, params });
     return;
   }
-  trouble.value = null;
+  problem.value = null;
   const rest = Object.entries(FIRST_PAGES).find(([beginning]) => matchPath(beginning, path))?.[1];
   if (rest) go(`${path.replace(/\/$/, "")}/${rest}`, true);
   else if (path === "/" || path === "/login") await showFirst();
@@ -75,7 +75,7 @@ async function showFirst(): Promise<void> {
   const known = (store.peek()?.isRefused.peek() ? null : projects.value) ?? (await readProjects());
   const project = defaultEnvironment(known);
   if (project) go(`/env/${project.id}/apps/stacks`, true);
-  else trouble.value = new Error(words.noEnvironment);
+  else problem.value = new Error(words.noEnvironment);
 }
 
 function NotFound() {
@@ -106,13 +106,13 @@ function App() {
   const Page = current?.params["projectId"] && store.value?.isRefused.value ? Refused : current?.page;
   return (
     <>
-      {(Page || trouble.value) && (
+      {(Page || problem.value) && (
         <Frame>
-          <Problem error={trouble.value} />
+          <Problem error={problem.value} />
           {Page && current && <Page params={current.params} />}
         </Frame>
       )}
-      {!Page && !trouble.value && !isSignedOut.value && <p class="loading">{common.loading}</p>}
+      {!Page && !problem.value && !isSignedOut.value && <p class="loading">{common.loading}</p>}
       {isSignedOut.value && <Login />}
     </>
   );
@@ -123,7 +123,7 @@ effect(() => {
 });
 effect(() => {
   const { path } = place.value;
-  void show(path).catch((error: Error) => (trouble.value = error));
+  void show(path).catch((error: Error) => (problem.value = error));
 });
 effect(() => {
   if (!store.value?.isRefused.value) return;
@@ -131,10 +131,10 @@ effect(() => {
   const goOn = () => (place.peek().path.startsWith("/env/") ? undefined : openAny());
   void readProjects()
     .then(goOn)
-    .catch((error: Error) => (trouble.value = error));
+    .catch((error: Error) => (problem.value = error));
 });
 void readMe().catch(() => {});
-if (place.value.path !== "/") void readProjects().catch((error: Error) => (trouble.value = error));
+if (place.value.path !== "/") void readProjects().catch((error: Error) => (problem.value = error));
 
 const app = document.getElementById("app");
 if (app) render(<App />, app);

@@ -16,7 +16,7 @@ from protocol.ids import NodeId
 from tests.fakes.replica import ME, START, FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack
 from tests.node.api.resources.test_methods import admit
-from tests.node.plan.host.test_troubles import member
+from tests.node.plan.host.test_problems import member
 
 ERROR_KEYS = ["id", "type", "links", "actions", "status", "code", "message", "detail"]
 
@@ -357,7 +357,7 @@ async def test_host_in_trouble_is_an_alarm_for_its_members_and_administrators() 
     replica, mine, other = await with_two_projects()
     admit(replica, 2)
     (host,) = replica.state.hosts.values()
-    replica.known = {host.node: member(2, node=host.node, trouble="disk")}
+    replica.known = {host.node: member(2, node=host.node, problem="disk")}
     shown = [
         (await client.get("/v1/clusters/cluster")).body["alarms"]
         for client in (mine, other, Client(replica, is_local=True))

@@ -16,7 +16,7 @@ from tests.fakes.states import node_id
 from tests.fakes.usages import GIB
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.plan.host.test_troubles import member
+from tests.node.plan.host.test_problems import member
 
 
 def test_status_names_cluster_environment_role_and_members(typed: Typed) -> None:
@@ -53,7 +53,7 @@ def test_host_whose_names_fail_says_so_in_the_list(typed: Typed, served: Served)
     typed("container", "create", "box", "nginx", "--host", "h2", "--no-wait")
     host = served.replica.state.hosts[2]
     assert "MESSAGE" not in typed("host", "ls").out
-    served.replica.known[host.node] = member(2, node=host.node, trouble="names")
+    served.replica.known[host.node] = member(2, node=host.node, problem="names")
     titles, _, line, *_ = typed("host", "ls").out.splitlines()
     assert "MESSAGE" in titles
     assert "another program has port 53: `node doctor` on that host says more" in line

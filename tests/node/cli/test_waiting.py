@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, is_ended, tell_end
+from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, describe_end, is_ended
 from node.cli.errors import CliError, NotConverged
 from node.cli.session import ApiSession
 from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, look, progress_of, wait_for
@@ -219,7 +219,7 @@ def test_end_of_a_job_or_by_request_is_no_crash(state: str, code: int | None, en
 
 def test_end_for_lack_of_memory_is_named() -> None:
     row = {"name": "box", "state": "starting", "startCount": 2, "exitCause": "out-of-memory", "exitCode": 137}
-    assert tell_end(row) == "box exited with code 137: out of memory, after 2 starts"
+    assert describe_end(row) == "box exited with code 137: out of memory, after 2 starts"
 
 
 def test_wait_counts_containers_once_a_second_and_at_the_end(capsys: pytest.CaptureFixture[str]) -> None:

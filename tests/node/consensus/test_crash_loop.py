@@ -207,7 +207,7 @@ async def test_member_that_ended_three_times_at_an_entry_stays_up_read_only(auto
         assert f"applied entry {fatal}" in consensus.alarms[0]
         assert "upgrade this host" in consensus.alarms[0]
         assert "remove /data/applying" in consensus.alarms[0]
-        assert consensus.trouble == "log-entry"
+        assert consensus.problem == "log-entry"
     assert disk.disk.saved == saved
 
 
@@ -254,7 +254,7 @@ async def test_member_that_comes_back_to_a_cluster_of_a_later_release_stops_wher
         assert not consensus.is_leader
         assert f"uses feature level {FEATURE_LEVEL + 1}; this release knows {FEATURE_LEVEL}" in consensus.alarms[0]
         assert "upgrade this host" in consensus.alarms[0]
-        assert consensus.trouble == "release"
+        assert consensus.problem == "release"
         with pytest.raises(Unavailable, match="upgrade this host to the release that the others run"):
             await consensus.submit(stack("new"))
     assert disk.disk.saved == saved
@@ -294,7 +294,7 @@ async def test_member_stops_before_a_committed_entry_that_it_cannot_read(
         assert (names(consensus), consensus.applied_index) == (["before"], unreadable.index - 1)
         assert not consensus.is_leader
         assert f"READ-ONLY: this release cannot read entry {unreadable.index} of the log" in consensus.alarms[0]
-        assert consensus.trouble == "release"
+        assert consensus.problem == "release"
         with pytest.raises(Unavailable, match="upgrade this host"):
             await consensus.submit(stack("new"))
 

@@ -69,7 +69,7 @@ async def test_change_is_refused_with_the_reason_and_reads_go_on_while_the_disk_
         assert consensus.consensus.leader is None
         assert consensus.consensus.stale_since is not None
         assert FULL in consensus.alarms[0]
-        assert consensus.trouble == "disk"
+        assert consensus.problem == "disk"
 
 
 @pytest.mark.parametrize("lands", [False, True])
@@ -198,13 +198,13 @@ async def test_leader_without_room_for_snapshots_goes_on_and_refuses_people_once
         assert refused.code == "Service Unavailable"
         assert "make room" in str(refused)
         assert "NO SNAPSHOT CAN BE MADE" in consensus.alarms[0]
-        assert consensus.trouble == "room"
+        assert consensus.problem == "room"
         assert len(consensus.state.stacks) == number - 1 > 10
         for command in (ReportHost(node=ME), RemoveStack(id=next(iter(consensus.state.stacks)))):
             await consensus.submit(command)
         disk.free = None
         await trio.sleep(LAST_SNAPSHOT_RETRY + 1)
-        assert [*consensus.alarms, consensus.trouble] == [None]
+        assert [*consensus.alarms, consensus.problem] == [None]
         await consensus.submit(stack("after"))
         assert disk.loads == 1, "it was never given up"
 

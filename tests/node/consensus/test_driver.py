@@ -453,9 +453,9 @@ async def test_snapshot_that_this_release_cannot_read_changes_nothing_on_disk_an
         assert state_digest(consensus.state) == state_digest(before)
         await offer(200, b"from a later release")
         assert ["cannot be read" in alarm for alarm in consensus.alarms] == [True]
-        assert consensus.trouble == "release"
+        assert consensus.problem == "release"
         await offer(200, encode_state(before))
-        assert [*consensus.alarms, consensus.trouble] == [None]
+        assert [*consensus.alarms, consensus.problem] == [None]
         assert follower.disk.disk.saved.snapshot is not None
 
 

@@ -21,7 +21,7 @@ from protocol.raft.vocabulary import PeerStatus, ProgressState
 from tests.fakes.consensus import ME, OTHER, Voter, make_consensus, now_ms, running, two_voters
 from tests.fakes.states import grown
 from tests.node.host.test_agent import until
-from tests.node.plan.host.test_troubles import member
+from tests.node.plan.host.test_problems import member
 
 
 class Members:
@@ -69,7 +69,7 @@ def test_host_is_read_only_since_this_leader_first_heard_so() -> None:
     loop._me = me.node
     for now, troubled in ((10.0, [a, me]), (20.0, [a, b]), (30.0, [b])):
         known = {each.node: each for each in (a, b, me)}
-        members.members = known | {each.node: msgspec.structs.replace(each, trouble="disk") for each in troubled}  # type: ignore[assignment]
+        members.members = known | {each.node: msgspec.structs.replace(each, problem="disk") for each in troubled}  # type: ignore[assignment]
         loop._note_read_only(now)
     assert loop._read_only_since == {b.node: 20.0}
 
@@ -158,15 +158,15 @@ async def test_host_is_marked_down_as_soon_as_its_grace_time_is_over(
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("trouble", ["none", "dead host", "dead stranger"])
-async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_clock: MockClock, trouble: str) -> None:
+@pytest.mark.parametrize("problem", ["none", "dead host", "dead stranger"])
+async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_clock: MockClock, problem: str) -> None:
     transport, rounds = Voter(), list[float]()
     transport.consensus = consensus = make_consensus(two_voters(), transport)
     consensus._context.members = lambda: {node: member(1) for node in (ME, OTHER)}
 
     def dead_since() -> dict[NodeId, float]:
         rounds.append(trio.current_time())
-        return {"none": {}, "dead host": {OTHER: 0.0}, "dead stranger": {NodeId("f" * 32): 0.0}}[trouble]
+        return {"none": {}, "dead host": {OTHER: 0.0}, "dead stranger": {NodeId("f" * 32): 0.0}}[problem]
 
     loop = LeaderLoop(ME, consensus, dead_since=dead_since, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1))
     async with running(consensus), trio.open_nursery() as nursery:
@@ -174,7 +174,7 @@ async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_
         nursery.start_soon(loop.run)
         await trio.sleep(30)
         nursery.cancel_scope.cancel()
-    assert rounds[-1] - rounds[-2] == pytest.approx(AT_LEAST_EVERY if trouble == "dead host" else AT_REST_EVERY)
+    assert rounds[-1] - rounds[-2] == pytest.approx(AT_LEAST_EVERY if problem == "dead host" else AT_REST_EVERY)
 
 
 async def test_long_computation_gives_others_their_turn() -> None:

@@ -44,7 +44,7 @@ class Leader:
         self.names: tuple[str, ...] = ("h1", "192.0.2.1")
         self.later = 0.0
         self.asked = 0
-        self.trouble: str | None = None
+        self.problem: str | None = None
 
     def now(self) -> float:
         return NOW.timestamp() + self.later
@@ -52,8 +52,8 @@ class Leader:
     async def ask(self, renewal: Renewal) -> bytes:
         self.asked += 1
         assert renewal.for_api
-        if self.trouble is not None:
-            raise Unavailable(self.trouble)
+        if self.problem is not None:
+            raise Unavailable(self.problem)
         return certificate_to_der(sign(renewal.csr, self.names, later=self.later, cluster=self.cluster))
 
 
@@ -129,7 +129,7 @@ async def test_first_certificate_is_asked_for_until_there_is_a_leader(
     tmp_path: Path, autojump_clock: MockClock
 ) -> None:
     leader = Leader()
-    leader.trouble = "no leader is known"
+    leader.problem = "no leader is known"
     part = make(tmp_path, leader)
     async with kept(part):
         await trio.sleep(10 * FIRST_RETRY)
@@ -146,7 +146,7 @@ async def test_renewal_that_fails_is_said_once_and_changes_nothing(
     key = new_key()
     have = sign(new_csr(ME, key), leader.names)
     part.file.write_bytes(key_to_pem(key) + certificate_to_pem(have))
-    leader.later, leader.trouble = 70 * DAY, "no leader is known"
+    leader.later, leader.problem = 70 * DAY, "no leader is known"
     async with kept(part):
         await trio.sleep(1000)
         assert leader.asked > 10

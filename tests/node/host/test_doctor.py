@@ -35,7 +35,7 @@ from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit, done, found, node_id
 from tests.node.peers.certificates import authority, ca_pem
-from tests.node.plan.host.test_troubles import member
+from tests.node.plan.host.test_problems import member
 
 pytestmark = pytest.mark.tier(2)
 
@@ -108,7 +108,7 @@ class SickOverlay:
     """The part of the overlay loop that the doctor needs."""
 
     report: OverlayReport
-    trouble: str | None = None
+    problem: str | None = None
 
     @property
     def overlay(self) -> "SickOverlay":
@@ -216,7 +216,7 @@ async def test_snapshot_that_cannot_be_made_is_named_beside_the_leader() -> None
 async def test_other_host_that_is_read_only_is_named_with_what_to_do() -> None:
     async with ward() as hosts:
         replica = cast(FakeReplica, hosts.doctor(1).consensus)
-        replica.known = {node_id(number): member(number, trouble="disk") for number in (1, 2)}
+        replica.known = {node_id(number): member(number, problem="disk") for number in (1, 2)}
         (found,) = (each for each in await hosts.doctor(1).examine() if "part in the group" in each.check)
         assert (found.check, found.level) == ("h2: part in the group", "fail")
         assert "READ-ONLY" in found.detail
@@ -401,7 +401,7 @@ def peer(number: int, age: float | None) -> PeerReport:
 
 
 @pytest.mark.parametrize(
-    ("report", "trouble", "level", "words"),
+    ("report", "problem", "level", "words"),
     [
         (HEALTHY, None, "ok", "wireguard kernel, MTU 1420"),
         (OverlayReport("vxlan", 1450), None, "ok", "vxlan, MTU 1450"),
@@ -410,8 +410,8 @@ def peer(number: int, age: float | None) -> PeerReport:
         (replace(HEALTHY, failures=("owed: a route",)), "no nft", "fail", "no nft"),
     ],
 )
-async def test_overlay_is_told_as_it_is(report: OverlayReport, trouble: str | None, level: str, words: str) -> None:
-    overlay_loop = cast(OverlayLoop, SickOverlay(report, trouble))
+async def test_overlay_is_told_as_it_is(report: OverlayReport, problem: str | None, level: str, words: str) -> None:
+    overlay_loop = cast(OverlayLoop, SickOverlay(report, problem))
     findings = await alone(lambda doctor: setattr(doctor, "overlay_loop", overlay_loop))
     assert (findings["overlay"].level, findings["overlay"].detail) == (level, words)
 

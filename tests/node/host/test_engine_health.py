@@ -10,7 +10,7 @@ from trio.testing import MockClock
 
 from node.commands import AnyCommand, ReportHost
 from node.host.engine_health import ASK_EVERY, HANGS_AFTER, LISTING_TIMEOUT, RULES_EVERY, EngineHealth
-from node.model import Done, EngineTrouble, RefusedError
+from node.model import Done, EngineProblem, RefusedError
 from node.plan.engine_health import GRACE
 from tests.fakes.consensus import ME
 from tests.node.host.test_agent import OneHost, one_host, until
@@ -25,9 +25,9 @@ class Ward:
     host: OneHost
     rules_are_gone: bool = False
 
-    def is_told(self, trouble: EngineTrouble) -> bool:
+    def is_told(self, problem: EngineProblem) -> bool:
         """Whether the cluster knows this trouble of the host."""
-        return [host.engine_trouble for host in self.host.consensus.state.hosts.values()] == [trouble]
+        return [host.engine_trouble for host in self.host.consensus.state.hosts.values()] == [problem]
 
     async def has_lost_rules(self) -> bool:
         await trio.lowlevel.checkpoint()
@@ -44,15 +44,15 @@ async def ward() -> AsyncIterator[Ward]:
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("trouble", ["down", "hangs", "no-rules"])
-async def test_cluster_hears_of_trouble_and_of_its_end(autojump_clock: MockClock, trouble: EngineTrouble) -> None:
+@pytest.mark.parametrize("problem", ["down", "hangs", "no-rules"])
+async def test_cluster_hears_of_trouble_and_of_its_end(autojump_clock: MockClock, problem: EngineProblem) -> None:
     async with ward() as it:
         await trio.sleep(SOON)
         assert it.is_told("")
-        it.host.engine.is_up = trouble != "down"
-        it.host.engine.hanging = frozenset({"ping"} if trouble == "hangs" else ())
-        it.rules_are_gone = trouble == "no-rules"
-        await until(lambda: it.is_told(trouble), seconds=RULES_EVERY + SOON if trouble == "no-rules" else SOON)
+        it.host.engine.is_up = problem != "down"
+        it.host.engine.hanging = frozenset({"ping"} if problem == "hangs" else ())
+        it.rules_are_gone = problem == "no-rules"
+        await until(lambda: it.is_told(problem), seconds=RULES_EVERY + SOON if problem == "no-rules" else SOON)
         it.host.engine.is_up, it.host.engine.hanging, it.rules_are_gone = True, frozenset(), False
         await until(lambda: it.is_told(""), seconds=SOON)
 

@@ -38,7 +38,7 @@ class FakeServer:
     is_up: bool = True
     found: int = 0
     attempts: int = 0
-    trouble: str = ""
+    problem: str = ""
     failure: Exception = field(default_factory=lambda: ControlError("no DNS server answers"))
 
     async def find(self, options: ServerOptions) -> "FakeServer":
@@ -54,7 +54,7 @@ class FakeServer:
 
     async def status(self) -> StatusReply:
         await self._reach()
-        return StatusReply(0, 1, "", 0, {}, (), self.trouble)
+        return StatusReply(0, 1, "", 0, {}, (), self.problem)
 
     async def aclose(self) -> None:
         await trio.lowlevel.checkpoint()
@@ -150,7 +150,7 @@ async def test_server_that_fails_is_tried_again_later_each_time_and_told_while_i
         [alarm] = names.alarms
         assert "names on this host may be old" in alarm
         assert str(server.failure) in alarm
-        assert names.trouble == "names"
+        assert names.problem == "names"
         assert server.attempts < 30
         server.is_up = True
         await trio.sleep(MAX_RETRY_AFTER + 1)
@@ -191,16 +191,16 @@ async def test_server_is_not_looked_for_again_once_it_is_to_end(autojump_clock: 
 
 
 async def test_server_that_cannot_listen_is_told(autojump_clock: MockClock) -> None:
-    server = FakeServer(trouble="udp 169.254.169.250:53: Address already in use")
+    server = FakeServer(problem="udp 169.254.169.250:53: Address already in use")
     async with leading_alone() as consensus, publishing(consensus, server) as names:
         await trio.sleep(1)
         [alarm] = names.alarms
         assert "Address already in use" in alarm
-        assert names.trouble == "names"
-        server.trouble = ""
+        assert names.problem == "names"
+        server.problem = ""
         await trio.sleep(AT_LEAST_EVERY + 1)
         assert not names.alarms
-        assert names.trouble is None
+        assert names.problem is None
 
 
 async def test_names_that_cannot_be_rendered_end_nothing(

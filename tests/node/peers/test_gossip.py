@@ -13,7 +13,7 @@ from trio.testing import MockClock
 
 from node.peers.datagrams import UdpDatagrams
 from node.peers.gossip import Gossip
-from node.plan.host.troubles import LABEL
+from node.plan.host.problems import LABEL
 from protocol.ids import Incarnation, NodeId
 from protocol.probe import ProbeKeys, decode_answer, encode_question
 from protocol.seal import NONCE_BYTES, Keyring, seal_datagram
@@ -123,13 +123,13 @@ async def test_new_words_about_a_member_reach_the_others(autojump_clock: MockClo
 async def test_trouble_of_a_member_reaches_the_others_and_so_does_its_end(autojump_clock: MockClock) -> None:
     async with pair() as (a, b):
         await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
-        assert a.gossip.members[B].trouble == ""
+        assert a.gossip.members[B].problem == ""
         b.gossip._labels = lambda now: {LABEL: "disk"}
-        await until(lambda: a.gossip.members[B].trouble == "disk")
+        await until(lambda: a.gossip.members[B].problem == "disk")
         b.gossip.update_meta(Meta("renamed", "127.0.0.1", b.meta.port, 8080, version="1.1"))
-        await until(lambda: a.gossip.members[B].name == "renamed" and a.gossip.members[B].trouble == "disk")
+        await until(lambda: a.gossip.members[B].name == "renamed" and a.gossip.members[B].problem == "disk")
         b.gossip._labels = lambda now: {}
-        await until(lambda: a.gossip.members[B].trouble == "")
+        await until(lambda: a.gossip.members[B].problem == "")
 
 
 async def test_junk_is_dropped_and_gossip_goes_on(autojump_clock: MockClock) -> None:

@@ -29,7 +29,7 @@ from node.commands import (
     SingleCommand,
 )
 from node.model import ContainerStatus
-from node.plan.authorization import OWN_WORDS, authorize_command
+from node.plan.authorization import HOST_CHECKS, authorize_command
 from tests.fakes.states import admit, done, grown, launch, node_id
 
 ME, OTHER = node_id(1), node_id(2)
@@ -37,7 +37,7 @@ ME, OTHER = node_id(1), node_id(2)
 
 def test_each_command_says_who_makes_it_and_what_hosts_say_is_looked_at() -> None:
     assert not [kind for kind in get_args(SingleCommand) if "BY" not in vars(kind)]
-    assert {*OWN_WORDS} == {kind for kind in get_args(SingleCommand) if kind.BY == "host"}
+    assert {*HOST_CHECKS} == {kind for kind in get_args(SingleCommand) if kind.BY == "host"}
 
 
 def test_who_is_no_host_says_nothing_as_one() -> None:

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 from msgspec import inspect
 
-from node.logs import tell_error
+from node.logs import describe_error
 from node.model import TABLES, Done, Result, Stack, State
 from node.state import decode_state, encode_state, state_digest
 from node.state.codec import PER_PIECE
@@ -84,8 +84,8 @@ def test_state_of_a_later_release_is_refused_with_advice_that_is_shown(field: st
     data = encode_state(msgspec.structs.replace(grown(1), **{field: 2000}))
     with pytest.raises(msgspec.ValidationError) as refused:
         decode_state(data)
-    assert named in tell_error(refused.value)
-    assert "upgrade this node" in tell_error(refused.value)
+    assert named in describe_error(refused.value)
+    assert "upgrade this node" in describe_error(refused.value)
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x80", b"\x81\xa7version\x01", b"nonsense" * 9])

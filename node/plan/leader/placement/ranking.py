@@ -56,13 +56,13 @@ class Ranking:
         allocations: Allocations,
         hosts: Iterable[Host],
         service_id: int | None,
-        wishes: Sequence[Filter],
+        preferences: Sequence[Filter],
         images: Collection[str],
     ) -> None:
         self.hosts = {host.id: host for host in hosts}
         self._allocations = allocations
         self._service_id = service_id
-        self._wishes = wishes
+        self._preferences = preferences
         self._images = frozenset(images)
         named: dict[str, list[int]] = {}
         for host in self.hosts.values():
@@ -109,8 +109,8 @@ class Ranking:
         return (unmet, zone.in_zone if zone.hosts else of_service, of_service, containers, to_pull, host_id)
 
     def _load(self, host_id: int) -> _Scores:
-        wishes, host = self._wishes, self.hosts[host_id]
-        unmet = sum(each.excludes(self._allocations, host) is not None for each in wishes) if wishes else 0
+        preferences, host = self._preferences, self.hosts[host_id]
+        unmet = sum(each.excludes(self._allocations, host) is not None for each in preferences) if preferences else 0
         to_pull = len(self._images.difference(self._allocations.images.get(host_id, ())))
         return (unmet, 0, self._of_service(host_id), self._allocations.on_host.get(host_id, 0), to_pull, host_id)
 

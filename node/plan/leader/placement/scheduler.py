@@ -67,7 +67,7 @@ class Scheduler:
         hard, soft = (tuple(dict.fromkeys(chain.from_iterable(each))) for each in zip(*rules, strict=True))
         hard += () if only_host is None else (RequestedHost(only_host),)
         filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id)))
-        soft += self.volumes(environment_id).wishes(launches)
+        soft += self.volumes(environment_id).preferences(launches)
         return Search(self, self._allocations, environment_id, filters, service_id, soft, launches)
 
     def search_for(self, service: Service) -> "Search":
@@ -117,11 +117,11 @@ class Search:
         environment_id: int,
         filters: tuple[Filter, ...],
         service_id: int | None,
-        wishes: tuple[Filter, ...],
+        preferences: tuple[Filter, ...],
         launches: Sequence[LaunchConfig],
     ) -> None:
-        """`wishes` are filters that only make other hosts preferable; `launches` are those of one unit."""
-        self._wishes = wishes
+        """`preferences` are filters that only make other hosts preferable; `launches` are those of one unit."""
+        self._preferences = preferences
         self._launches = launches
         self._scheduler = scheduler
         self._allocations = allocations
@@ -177,7 +177,7 @@ class Search:
         if self._ranking is None:
             hosts = self._scheduler.members(self._environment_id)
             images = [each.image_uuid for each in self._launches]
-            self._ranking = Ranking(self._allocations, hosts, self._service_id, self._wishes, images)
+            self._ranking = Ranking(self._allocations, hosts, self._service_id, self._preferences, images)
         elif self._last is not None:
             self._ranking.count_again(self._last)
         return self._ranking

@@ -63,7 +63,7 @@ class VolumeHomes:
                 found.append(HasVolume(name, homes))
         return tuple(found)
 
-    def wishes(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
+    def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return what the services that will have to follow new volumes need of their host."""
         names = _volumes_of(launches)
         if any(map(self._homes, names)):

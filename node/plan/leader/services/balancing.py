@@ -118,7 +118,7 @@ def _next_move(
             best = next(search.fitting(), None)
             if best is None or best is host or search.against(host) or (to is not None and best.id not in to):
                 continue
-            # Wishes do not count: two services that wish for different neighbours could chase each other.
+            # Preferences do not count: two services that prefer different neighbours could chase each other.
             if search.load_of(best).shares < search.load_of(host).shares:
                 return Move(row, best, compare(search, best, host, "other "))
     return None

@@ -54,7 +54,7 @@ def _find_lack(plan: PlanBuilder, other: Service | None, name: str, condition: D
         wanted = [row for row in wanted if not plan.is_lost(row)]
     lacking = sorted((row for row in wanted if not _holds(plan, row, condition)), key=lambda row: row.id)
     if lacking:
-        return next(filter(None, (_tell_failure(plan, row) for row in lacking)), "")
+        return next(filter(None, (_describe_failure(plan, row) for row in lacking)), "")
     if len({row.number for row in wanted}) < (1 if is_everywhere else other.scale):
         return f"{other.name}: {other.message}" if other.message else ""
     # The containers that have completed are about to be replaced or run again.
@@ -81,7 +81,7 @@ def _holds(plan: PlanBuilder, row: Container, condition: DependencyCondition) ->
             return has_ended(row) and row.seen.exit_code == 0
 
 
-def _tell_failure(plan: PlanBuilder, row: Container) -> str | None:
+def _describe_failure(plan: PlanBuilder, row: Container) -> str | None:
     seen = row.seen
     if plan.is_lost(row):
         return f"the host of {row.title} is down"

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from node.commands import RollBackFailedUpgrade
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
-from node.plan.leader.services.steps import has_settled, is_reachable, trouble
+from node.plan.leader.services.steps import find_problem, has_settled, is_reachable
 from node.state.tables.health import container_health, has_ended
 
 STUCK_MS = 60_000
@@ -33,7 +33,7 @@ def roll_back_if_late(
         if plan.now >= max(begun_at, _up_since(plan, row)) + rollback_after and _is_lacking(plan, row)
     ]
     if late:
-        why = trouble(plan, late) or f"{late[0].title} does not run yet"
+        why = find_problem(plan, late) or f"{late[0].title} does not run yet"
     elif (
         lacks_room and service.message and plan.now >= _last_start(begun_at, new) + upgrade.interval_ms + rollback_after
     ):

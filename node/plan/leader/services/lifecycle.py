@@ -27,15 +27,15 @@ from node.plan.leader.services.recovery import replace_unhealthy
 from node.plan.leader.services.restarts import plan_restart
 from node.plan.leader.services.rotation import rotate
 from node.plan.leader.services.steps import (
-    Awaits,
+    Requeue,
+    find_problem,
     keep_scale,
     removal,
     settle,
-    trouble,
     units_of,
     unreachable,
 )
-from node.plan.leader.services.successions import plan_succession
+from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade
 from node.state.rules.affinity import is_global
 from node.state.service_states import STAGES
@@ -43,7 +43,7 @@ from node.state.service_states import STAGES
 CANNOT_PLAN = "cannot be planned: see the leader's log"
 
 
-def plan_service(plan: PlanBuilder, service: Service) -> Steps[Awaits]:
+def plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     """Plan for one service; an error is reported in the service's message and does not stop the others."""
     if service.removed is not None:
         return "change"
@@ -51,20 +51,20 @@ def plan_service(plan: PlanBuilder, service: Service) -> Steps[Awaits]:
     return (yield from _guard(plan, service, _plan_service(plan, service), told))
 
 
-def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Awaits], told: SingleCommand) -> Steps[Awaits]:
+def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Requeue], told: SingleCommand) -> Steps[Requeue]:
     mark = plan.mark
     try:
-        awaits = yield from steps
+        requeue = yield from steps
     except Exception as error:
         plan.drop_since(mark)
         plan.failures.append(Failure(f"{type(row).__name__.lower()} {row.name}", error))
         if row.message != CANNOT_PLAN:
             plan.emit(told)
         return "change"
-    return awaits if plan.mark == mark and not plan.was_cut else "next plan"
+    return requeue if plan.mark == mark and not plan.was_cut else "next plan"
 
 
-def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Awaits]:
+def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     rows = units_of(plan, service)
     waits = yield from why_it_waits(plan, service, rows)
     if waits is not None:
@@ -73,7 +73,7 @@ def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Awaits]:
     return (yield from _plan_units(plan, service, rows))
 
 
-def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits]:
+def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue]:
     mark = plan.mark
     lost = yield from give_up_lost(plan, service, rows)
     lost = replace_unhealthy(plan, service, rows) or lost
@@ -89,16 +89,16 @@ def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> S
         scale, rows = keep_on_each_host(plan, service, rows)
         service = msgspec.structs.replace(service, scale=scale)
     if service.upgrade is not None and STAGES[service.state].upgrades:
-        awaits = yield from plan_upgrade(plan, service, service.upgrade, rows)
-        return _rotate_beside(plan, service, rows) or lost or awaits
+        requeue = yield from plan_upgrade(plan, service, service.upgrade, rows)
+        return _rotate_beside(plan, service, rows) or lost or requeue
     if service.succession is not None and STAGES[service.state].upgrades:
-        awaits = yield from plan_succession(plan, service, service.succession, rows)
-        return _rotate_beside(plan, service, rows) or lost or awaits
+        requeue = yield from plan_to_service_upgrade(plan, service, service.succession, rows)
+        return _rotate_beside(plan, service, rows) or lost or requeue
     if service.restart is not None and service.state == "restarting":
         return (yield from plan_restart(plan, service, service.restart, rows))
     if STAGES[service.state].runs:
-        awaits = yield from _run(plan, service, rows)
-        return lost or awaits
+        requeue = yield from _run(plan, service, rows)
+        return lost or requeue
     if service.state == "removing":
         _remove(plan, service, rows)
     else:
@@ -117,7 +117,7 @@ def plan_stacks(plan: PlanBuilder, besides: Collection[int] = ()) -> Steps[None]
                 plan.emit(FinishStackRemoval(id=stack_id))
 
 
-def plan_container(plan: PlanBuilder, row: Container) -> Steps[Awaits]:
+def plan_container(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
     """Give a stand-alone container a host, or the reason why there is none."""
     if row.host_id is not None or row.removed is not None:
         return "change"
@@ -125,7 +125,7 @@ def plan_container(plan: PlanBuilder, row: Container) -> Steps[Awaits]:
     return (yield from _guard(plan, row, _place(plan, row), told))
 
 
-def _place(plan: PlanBuilder, row: Container) -> Steps[Awaits]:
+def _place(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
     yield
     placement = plan.scheduler.search(row.environment_id, row.launch).place()
     if isinstance(placement, NoPlace):
@@ -137,26 +137,26 @@ def _place(plan: PlanBuilder, row: Container) -> Steps[Awaits]:
     return "change"
 
 
-def _run(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits]:
+def _run(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue]:
     kept = yield from keep_scale(plan, service, rows)
     if rotation := rotate(plan, service, kept.staying):
         unfinished = "updating-active" if service.state == "active" else service.state
         settle(plan, service, unfinished, kept.problem or rotation.message)
-        if rotation.awaits is not None:
-            return rotation.awaits
+        if rotation.requeue is not None:
+            return rotation.requeue
     elif kept.has_settled:
         settle(plan, service, "active", None)
     else:
         state = "updating-active" if service.state == "active" and kept.is_lacking else service.state
-        settle(plan, service, state, kept.problem or trouble(plan, kept.staying))
+        settle(plan, service, state, kept.problem or find_problem(plan, kept.staying))
     may_grow = is_global(service.launch.labels) and depends_on_neighbours(plan, service)
     return "change" if kept.problem is None and not may_grow else "room"
 
 
-def _rotate_beside(plan: PlanBuilder, service: Service, rows: list[Container]) -> Awaits | None:
+def _rotate_beside(plan: PlanBuilder, service: Service, rows: list[Container]) -> Requeue | None:
     """Rotate secrets while an upgrade waits for people; state and message stay those of the upgrade."""
     rotation = rotate(plan, service, rows)
-    return None if rotation is None else rotation.awaits
+    return None if rotation is None else rotation.requeue
 
 
 def _stop(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:

@@ -12,13 +12,15 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_none_moves
 from node.plan.leader.services.recovery import SHARE
-from node.plan.leader.services.steps import Awaits, add, has_settled, is_reachable, removal
+from node.plan.leader.services.steps import Requeue, add, has_settled, is_reachable, removal
 from node.state.service_states import RESTING
 from node.state.tables.drains import is_leaving
 from node.state.tables.health import has_ended
 
 
-def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[tuple[list[Container], Awaits | None]]:
+def migrate(
+    plan: PlanBuilder, service: Service, rows: list[Container]
+) -> Steps[tuple[list[Container], Requeue | None]]:
     """Take the next step of each move and begin others, a tenth of the service at a time.
 
     Return the containers that count for the scale, one for each slot, and when to look again if some have to wait.
@@ -41,7 +43,7 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
             why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
             plan.emit(removal(extra, f"{extra.title} {why}"))
         del counting[old.id if extra is old else new.id]
-    awaits: Awaits | None = None
+    requeue: Requeue | None = None
     if service.state in RESTING:
         for row in counting.values():
             why_not = row.moves_to and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row))
@@ -49,8 +51,8 @@ def migrate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps
                 plan.emit(DelayMove(id=row.id, why=why_not))
         waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
         if waiting:
-            awaits = yield from _begin(plan, service, waiting, max(1, service.scale // SHARE) - len(moving))
-    return list(counting.values()), awaits
+            requeue = yield from _begin(plan, service, waiting, max(1, service.scale // SHARE) - len(moving))
+    return list(counting.values()), requeue
 
 
 def _extra(plan: PlanBuilder, old: Container, new: Container) -> Container | None:
@@ -77,10 +79,10 @@ def _should_leave(plan: PlanBuilder, service: Service, row: Container) -> bool:
     return row.desired == "running" and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None
 
 
-def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count: int) -> Steps[Awaits | None]:
+def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count: int) -> Steps[Requeue | None]:
     """Start replacements for at most `count` of these containers; note of the others why they have no place."""
     search = plan.scheduler.search_for(service)
-    awaits: Awaits | None = None
+    requeue: Requeue | None = None
     for row in rows:
         yield
         if plan.is_full:
@@ -88,7 +90,7 @@ def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count
             return "next plan"
         placement = search.place() if row.moves_to is None else _place_on(plan, service, row.moves_to)
         if isinstance(placement, NoPlace):
-            awaits = "room"
+            requeue = "room"
             if row.message != (why := placement.why[:MAX_MESSAGE]) or row.moves_to is not None:
                 plan.emit(DelayMove(id=row.id, why=why))
         elif count > 0:
@@ -97,7 +99,7 @@ def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count
             count -= 1
             why = f"{row.title} moves off {_host_of(plan, row)}"
             add(plan, service, row.number or 1, placement, why, replaces=row.id)
-    return awaits
+    return requeue
 
 
 def _place_on(plan: PlanBuilder, service: Service, host_id: int) -> Placement | NoPlace:

@@ -8,15 +8,15 @@ from node.model import Container, Host, Service
 from node.plan.engine_health import is_given_up
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.services.steps import Awaits, has_settled, removal, why_unit_stays
+from node.plan.leader.services.steps import Requeue, has_settled, removal, why_unit_stays
 
 
-def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Awaits | None]:
+def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
     """Give up containers that their hosts cannot run; return when to look again if some have to wait, else None."""
     lost = [row for row in rows if row.host_id is not None and _is_away(plan, plan.state.hosts[row.host_id])]
     if not lost:
         return None
-    awaits: Awaits | None = None
+    requeue: Requeue | None = None
     search = plan.scheduler.search_for(service)
     for row in lost:
         yield
@@ -29,12 +29,12 @@ def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> 
         elif row.desired != "running" or not _must_move(plan, row, host) or why_unit_stays(plan, row) is not None:
             continue
         elif isinstance(search.place(), NoPlace):
-            awaits = awaits or "room"
+            requeue = requeue or "room"
         elif plan.moves.take():
             plan.emit(removal(row, f"{what}: its containers move to other hosts"))
         else:
-            awaits = "next plan"
-    return awaits
+            requeue = "next plan"
+    return requeue
 
 
 def _is_away(plan: PlanBuilder, host: Host) -> bool:

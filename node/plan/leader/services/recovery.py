@@ -6,7 +6,7 @@ from node.commands import RestartContainer
 from node.model import Container, Service
 from node.plan.host.agent_steps import backoff_ms
 from node.plan.leader.builder import PlanBuilder
-from node.plan.leader.services.steps import Awaits, has_settled, is_reachable, removal, why_unit_stays
+from node.plan.leader.services.steps import Requeue, has_settled, is_reachable, removal, why_unit_stays
 from node.state.service_states import RESTING
 from node.state.tables.health import complaint, container_health, health_now
 
@@ -16,7 +16,7 @@ STARTING_MS = 60_000
 """A new container that is not healthy after that delays the next replacement no longer: it may never be."""
 
 
-def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Awaits | None:
+def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Requeue | None:
     """Remove unhealthy containers, so that their slots are filled again; `rows` are oldest first.
 
     A container with data on its host restarts there instead.  Return when to look again if some have to wait, else

@@ -3,11 +3,11 @@
 from node.commands import RestartContainer
 from node.model import Container, RollingRestart, Service
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.services.steps import Awaits, has_settled, keep_scale, settle, trouble
+from node.plan.leader.services.steps import Requeue, find_problem, has_settled, keep_scale, settle
 from node.state.tables.drains import runs_nothing
 
 
-def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Awaits]:
+def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Requeue]:
     """Restart the next batch when the last one runs; containers that are new or have started since count as done."""
     kept = yield from keep_scale(plan, service, rows)
     if kept.problem is not None:
@@ -18,7 +18,7 @@ def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, r
     done = f"{len(kept.staying) - len(waiting)} of {service.scale} restarted"
     busy = [row for row in kept.staying if row not in waiting and not _is_ready(plan, row)]
     if busy or kept.is_lacking:
-        settle(plan, service, service.state, trouble(plan, busy) or done)
+        settle(plan, service, service.state, find_problem(plan, busy) or done)
         return "change"
     if not waiting:
         settle(plan, service, "active", None)

@@ -11,7 +11,7 @@ import msgspec
 from node.commands import RestartContainer
 from node.model import Container, Secret, Service
 from node.plan.leader.builder import PlanBuilder
-from node.plan.leader.services.steps import Awaits, has_settled, is_reachable, trouble
+from node.plan.leader.services.steps import Requeue, find_problem, has_settled, is_reachable
 from node.state.service_states import RESTING
 from node.state.tables.drains import runs_nothing
 from node.state.tables.health import START_ONCE
@@ -26,7 +26,7 @@ class Rotation(msgspec.Struct, frozen=True):
     """A rotation that is not over."""
 
     message: str
-    awaits: Awaits | None = None
+    requeue: Requeue | None = None
 
 
 def rotate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotation | None:
@@ -51,7 +51,7 @@ def rotate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotati
     # One that is in trouble goes first: the new value may be what it lacks.
     following = next((row for row in waiting if not has_settled(plan, row)), None)
     if following is None and not all(has_settled(plan, row) for row in rows):
-        return Rotation("; ".join(filter(None, (message, trouble(plan, rows)))))
+        return Rotation("; ".join(filter(None, (message, find_problem(plan, rows)))))
     started = max((part.since or 0 for row in rows if not outdated[row.id] for part in units[row.id]), default=0)
     # If the clock was set back, the pause must still not be longer.
     if following is None and abs(plan.now - started) < PAUSE_MS:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from node.commands import AddContainer, Placement, SetContainerDesired, SetServiceState
 from node.model import Container, Host, Service, ServiceState
-from node.plan.engine_health import GRACE, answers, is_given_up, tell_engine
+from node.plan.engine_health import GRACE, answers, describe_engine, is_given_up
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays
@@ -16,7 +16,7 @@ from node.state.tables.containers import service_container_name
 from node.state.tables.drains import runs_nothing
 from node.state.tables.health import complaint, container_health, has_ended, service_health
 
-Awaits = Literal["change", "room", "stack", "next plan"]
+Requeue = Literal["change", "room", "stack", "next plan"]
 """When to look again: after a change of the service itself or its hosts ("change"), when its environment has something
 free again ("room"), after a change of any service or container of its stack ("stack"), or with the next plan,
 because this one has commands for it or was full ("next plan")."""
@@ -160,7 +160,7 @@ def is_reachable(plan: PlanBuilder, row: Container) -> bool:
     return host is not None and host.up and answers(host)
 
 
-def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
+def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     """Return the first reason why a service is not ready: errors, then hosts that are down, then pulls."""
     lacking = [row for row in rows if not has_settled(plan, row)]
     parts = [part for row in lacking for part in plan.allocations.unit_of(row)]
@@ -177,15 +177,15 @@ def trouble(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     if down:
         return down
     told = (f"{row.title}: {row.seen.message}" for row in telling)
-    return next(told, None) or next(filter(None, map(_tell_health, waiting)), None)
+    return next(told, None) or next(filter(None, map(_describe_health, waiting)), None)
 
 
 def _was_stopped(row: Container) -> bool:
-    """Whether a container only says that it has exited, and was told to start since: that is no trouble."""
+    """Whether a container only says that it has exited, and was told to start since: that is no problem."""
     return row.restarts_wanted >= row.seen.starts and row.seen.has_only_exited
 
 
-def _tell_health(row: Container) -> str | None:
+def _describe_health(row: Container) -> str | None:
     """Return what the health of a running container waits for."""
     health, check = container_health(row), row.launch.health_check
     if health in (None, "healthy") or row.seen.status != "running":
@@ -209,15 +209,15 @@ def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     for row in rows:
         if row.host_id is not None and not is_reachable(plan, row):
             host = plan.state.hosts[row.host_id]
-            if said := tell_engine(host):
-                return f"{row.title} is on {host.name}: {said}; {_tell_grace(plan, row, host)}"
+            if said := describe_engine(host):
+                return f"{row.title} is on {host.name}: {said}; {_describe_grace(plan, row, host)}"
             why = why_unit_stays(plan, row) or "no other host has a place for it"
             remedy = f"bring it back or remove it with `node host rm {host.name}`"
             return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
     return None
 
 
-def _tell_grace(plan: PlanBuilder, row: Container, host: Host) -> str:
+def _describe_grace(plan: PlanBuilder, row: Container, host: Host) -> str:
     """Say whether a container will leave a host without Docker."""
     if why := why_unit_stays(plan, row):
         return f"it waits there: {why}"

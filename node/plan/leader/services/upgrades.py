@@ -16,14 +16,14 @@ from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays
 from node.plan.leader.services.failed_upgrades import fails, find_way_out, roll_back_if_late
 from node.plan.leader.services.steps import (
-    Awaits,
+    Requeue,
     add,
     fill,
+    find_problem,
     has_settled,
     is_reachable,
     removal,
     settle,
-    trouble,
     unreachable,
     why_unit_stays,
 )
@@ -63,7 +63,7 @@ class Slot(msgspec.Struct, frozen=True):
         return container_health(self.other) not in (None, "healthy")
 
 
-def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container]) -> Steps[Awaits]:
+def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container]) -> Steps[Requeue]:
     """Plan for a service with containers of two launch configs; `rows` are all of them, oldest first."""
     slots = _slots_of(plan, service, upgrade, rows)
     # A slot whose containers are all being removed must not push out one that serves.
@@ -117,16 +117,16 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
     ]
 
 
-def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
+def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
     """Take the next step of an upgrade that rolls back by itself; look again soon, also if nothing changes."""
     if not roll_back_if_late(plan, service, upgrade, _begun(slots)):
-        awaits = yield from _replace(plan, service, upgrade, slots)
-        if awaits == "room":
+        requeue = yield from _replace(plan, service, upgrade, slots)
+        if requeue == "room":
             roll_back_if_late(plan, service, upgrade, _begun(slots), lacks_room=True)
     return "next plan"
 
 
-def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
+def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
     """Take the next step of an upgrade or a rollback."""
     is_swapping = False
     # An old container that waits for a dead host does not keep the others from coming back.
@@ -144,7 +144,7 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     is_swapping |= any(slot.is_blocked or (slot.is_ending and not slot.is_down) for slot in waiting)
     told = _progress(plan, service, slots)
     if is_swapping:
-        message = trouble(plan, _begun(slots)) or told
+        message = find_problem(plan, _begun(slots)) or told
         settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
         # A rollback also gets stuck by time alone.
         return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
@@ -182,12 +182,12 @@ def _is_broken_as_before(plan: PlanBuilder, slots: list[Slot]) -> bool:
     )
 
 
-def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Awaits:
+def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Requeue:
     """Do not wait for what may never run: only another upgrade can mend it."""
     others = [slot.other for slot in slots if slot.other is not None]
     for row in others:
         plan.emit(_stop(service, row))
-    settle(plan, service, service.state if others else "active", trouble(plan, _begun(slots)))
+    settle(plan, service, service.state if others else "active", find_problem(plan, _begun(slots)))
     return "change"
 
 
@@ -281,7 +281,7 @@ def _why_new_one_stays(service: Service, old: Container) -> str | None:
     return next(filter(None, (why_it_stays(msgspec.structs.replace(old, launch=each)) for each in launches)), None)
 
 
-def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Awaits]:
+def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
     """Keep the scale while no container is to be replaced: each slot has one that runs."""
     is_swapping = False
     for slot in slots:
@@ -300,11 +300,11 @@ def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slo
     running = [
         row for slot in slots for row in (slot.wanted, slot.other) if row is not None and row.desired == "running"
     ]
-    settle(plan, service, state, problem or trouble(plan, running))
+    settle(plan, service, state, problem or find_problem(plan, running))
     return "change" if problem is None else "room"
 
 
-def _finish(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container], slots: list[Slot]) -> Awaits:
+def _finish(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container], slots: list[Slot]) -> Requeue:
     """Remove the old containers.  Those that a canceled upgrade has left running stay, each alone in its slot."""
     why, extra = f"the upgrade of {service.name} is finished", set[int]()
     for slot in slots:

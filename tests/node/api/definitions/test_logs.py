@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from node.api.definitions import logs
-from node.api.derived.logs import LogWish, from_claim
+from node.api.derived.logs import LogQuery, from_claim
 from node.auth import tickets
 from node.ports import ERR
 from tests.node.api.client import KEYS
@@ -26,7 +26,7 @@ async def scene() -> LogScene:
     return scene
 
 
-async def wish_of(scene: LogScene, path: str, body: Any) -> LogWish:
+async def wish_of(scene: LogScene, path: str, body: Any) -> LogQuery:
     answer = await scene.client.post(f"{path}/?action=logs", body)
     assert (answer.status, answer.body["type"], answer.body["url"]) == (200, "hostAccess", "ws://h1:8080/v1/logs/")
     claims = tickets.read(KEYS, answer.body["token"], scene.replica.now)
@@ -49,8 +49,8 @@ async def test_ticket_says_what_is_to_be_read(scene: LogScene) -> None:
         (f"/v1/projects/1a5/environments/{scene.stack['id']}", "environment", 1),
         ("/v1/containers/1i1", "container", 1),
     ):
-        assert await wish_of(scene, path, body) == LogWish(kind=kind, id=number, **more)  # type: ignore[arg-type]
-    assert await wish_of(scene, "/v1/containers/1i1", {}) == LogWish(kind="container", id=1, follow=True, lines=100)
+        assert await wish_of(scene, path, body) == LogQuery(kind=kind, id=number, **more)  # type: ignore[arg-type]
+    assert await wish_of(scene, "/v1/containers/1i1", {}) == LogQuery(kind="container", id=1, follow=True, lines=100)
     assert (await wish_of(scene, "/v1/containers/1i1", {"since": 5})).later_than == 4_999_999
 
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.api.derived.logs import Frame, LogEvent, LogFrame, LogWish, parse_moment
+from node.api.derived.logs import Frame, LogEvent, LogFrame, LogQuery, parse_moment
 from node.api.sockets import merged_logs
 from node.api.sockets.merged_logs import MAX_FOLLOWED, MergedLogs
 from node.commands import RemoveService, SetContainerDesired, SetServiceState
@@ -54,7 +54,7 @@ async def reading(scene: LogScene, **wish: object) -> AsyncIterator[Reader]:
 
     async def read() -> None:
         async with put:
-            await MergedLogs(scene, scene.replica).read(LogWish(**said), put.send)  # type: ignore[arg-type]
+            await MergedLogs(scene, scene.replica).read(LogQuery(**said), put.send)  # type: ignore[arg-type]
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(read)
@@ -70,7 +70,7 @@ async def read_all(scene: LogScene, **wish: object) -> list[Frame]:
 
     said = {"kind": "service", "id": scene.service, **wish}
     with trio.fail_after(PATIENCE):
-        await MergedLogs(scene, scene.replica).read(LogWish(**said), keep)  # type: ignore[arg-type]
+        await MergedLogs(scene, scene.replica).read(LogQuery(**said), keep)  # type: ignore[arg-type]
     return found
 
 

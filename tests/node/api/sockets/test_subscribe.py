@@ -21,7 +21,7 @@ from node.api.http_server.websocket import Socket, run_socket
 from node.api.resources.listing import Params
 from node.api.sockets import affected, feed
 from node.api.sockets.affected import event_types
-from node.api.sockets.feed import MAX_BEHIND, Feed, Subscriber, Wishes
+from node.api.sockets.feed import MAX_BEHIND, Feed, Subscriber, Subscription
 from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.subscribe import event_names, subscribing
 from node.api.v1 import Api
@@ -361,7 +361,7 @@ def _listening(one: Node) -> Subscriber:
         return one.api._scoped(request, one.api._caller(request, {}), None, {})
 
     request = Request("GET", "/v1/subscribe", headers=(("host", "h1:8080"),), is_local=True)
-    subscriber = Subscriber(replace(again(), again=again), Wishes())
+    subscriber = Subscriber(replace(again(), again=again), Subscription())
     one.feed.add(subscriber)
     return subscriber
 
@@ -383,7 +383,7 @@ async def test_those_who_read_nothing_are_let_go_before_their_frames_fill_the_me
         modest = await one.open()
         idle = [_listening(one) for _ in range(40)]
         for number, each in enumerate(idle):
-            each.wishes = Wishes(includes=(f"{number}",))  # So that they share no events.
+            each.subscription = Subscription(includes=(f"{number}",))  # So that they share no events.
         most = 0
         for scale in range(2, 40):
             one.apply(UpdateService(id=service, scale=scale, description="d" * 1000))

@@ -18,8 +18,8 @@ import { Containers } from "./service-containers.tsx";
 import { Links } from "./service-links.tsx";
 import { restart, ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
 import { Placement, placementTitle } from "./service-placement.tsx";
+import { ServiceProblem, Waiting } from "./service-problem.tsx";
 import { Labels, Ports } from "./service-settings.tsx";
-import { Trouble, Waiting } from "./service-trouble.tsx";
 import { UpgradeInProgress } from "./service-upgrade.tsx";
 import { Versions, versionsTitle } from "./service-versions.tsx";
 
@@ -59,7 +59,7 @@ export default function ServicePage({ params }: PageProps) {
   return (
     <>
       <Head service={service} />
-      <Trouble service={service} />
+      <ServiceProblem service={service} />
       <UpgradeInProgress service={service} />
       <Facts service={service} />
       <Tabs label={words.parts} tabs={tabsOf(service)} />

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from node.commands import CreateContainer, CreateService, MarkHostDown, Placement, ReportHost, SetHostState
-from node.model import Container, EngineTrouble, HostFacts, LaunchConfig, PortBinding, Refused, State
+from node.model import Container, EngineProblem, HostFacts, LaunchConfig, PortBinding, Refused, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.plan.leader.placement.scheduler import NoPlace, place
 from node.state import Allocations, apply
@@ -85,7 +85,7 @@ def test_place_avoids_hosts_that_are_down() -> None:
     ],
 )
 def test_place_avoids_hosts_whose_docker_cannot_run_the_container(
-    trouble: EngineTrouble, ports: tuple[str, ...], why: str | None
+    trouble: EngineProblem, ports: tuple[str, ...], why: str | None
 ) -> None:
     state = done(grown(2), ReportHost(node=node_id(1), engine_trouble=trouble))
     assert chosen(state, config=launch(ports=ports)).host_id == (1 if why is None else 2)

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from node.commands import Batch, MarkHostDown, MarkHostUp, RemoveService, ReportHost, SetContainerDesired
-from node.model import EngineTrouble, State
+from node.model import EngineProblem, State
 from node.plan.engine_health import GRACE
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Remove
@@ -90,7 +90,7 @@ def test_containers_outlive_their_daemon() -> None:
 GRACE_MS = int(GRACE * 1000)
 
 
-def without_docker(state: State, trouble: EngineTrouble = "down", *, runs: bool = False) -> State:
+def without_docker(state: State, trouble: EngineProblem = "down", *, runs: bool = False) -> State:
     """Docker of h1 ceases to answer; its containers end with it, or run on."""
     state = done(state, ReportHost(node=node_id(1), engine_trouble=trouble), at=NOW)
     for row in live(state) if not runs else ():
@@ -110,7 +110,7 @@ def later(state: State, *times: int) -> State:
 
 
 @pytest.mark.parametrize("trouble", ["down", "hangs"])
-def test_containers_that_ended_with_docker_move_after_a_grace_time_and_keep_their_names(trouble: EngineTrouble) -> None:
+def test_containers_that_ended_with_docker_move_after_a_grace_time_and_keep_their_names(trouble: EngineProblem) -> None:
     before = without_docker(modern(scale=3), trouble)
     waiting = later(before, NOW, NOW + GRACE_MS - 1)
     assert live(waiting) == live(before)

@@ -5,10 +5,10 @@
 """
 
 from node.commands import UpdateService
-from node.model import Container, Service, Succession
+from node.model import Container, Service, ToServiceUpgrade
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.services.failed_upgrades import find_way_out
-from node.plan.leader.services.steps import Awaits, Kept, is_reachable, keep_scale, settle, trouble, units_of
+from node.plan.leader.services.steps import Kept, Requeue, find_problem, is_reachable, keep_scale, settle, units_of
 from node.state.service_states import STAGES
 
 
@@ -21,13 +21,13 @@ def next_scales(old: int, new: int, final: int, batch: int) -> tuple[int, int]:
     return old, final
 
 
-def plan_succession(
-    plan: PlanBuilder, service: Service, succession: Succession, rows: list[Container]
-) -> Steps[Awaits]:
+def plan_to_service_upgrade(
+    plan: PlanBuilder, service: Service, upgrade: ToServiceUpgrade, rows: list[Container]
+) -> Steps[Requeue]:
     """Keep the service's present scale, and take the next step once the service that comes has settled."""
     kept = yield from keep_scale(plan, service, rows)
-    problem = kept.problem or trouble(plan, kept.staying)
-    successor = plan.state.services.get(succession.service_id)
+    problem = kept.problem or find_problem(plan, kept.staying)
+    successor = plan.state.services.get(upgrade.service_id)
     is_gone = successor is None or successor.removed is not None or successor.state == "removing"
     lacks_successor = f"its successor is gone: roll back, or remove {service.name}" if is_gone else None
     match service.state:
@@ -39,26 +39,26 @@ def plan_succession(
             settle(plan, service, service.state, problem or lacks_successor)
             return "change" if kept.problem is None else "room"
         case _ if successor is not None and not is_gone:
-            return _step(plan, service, successor, succession, kept)
+            return _step(plan, service, successor, upgrade, kept)
         case "upgrading":
             settle(plan, service, service.state, lacks_successor)
-        case _ if service.scale != succession.previous_scale:  # No other service has containers to wait for.
-            plan.emit(UpdateService(id=service.id, scale=succession.previous_scale))
+        case _ if service.scale != upgrade.previous_scale:  # No other service has containers to wait for.
+            plan.emit(UpdateService(id=service.id, scale=upgrade.previous_scale))
         case _:
             way_out = find_way_out(plan, service, None if kept.problem else kept.staying)
             settle(plan, service, "active" if kept.has_settled else service.state, problem, way_out)
     return "change"
 
 
-def _step(plan: PlanBuilder, service: Service, successor: Service, succession: Succession, kept: Kept) -> Awaits:
+def _step(plan: PlanBuilder, service: Service, successor: Service, upgrade: ToServiceUpgrade, kept: Kept) -> Requeue:
     """Change both scales by a batch.  The service that goes may be broken: that is why people upgrade and roll back."""
     goes_back = service.state == "rolling-back"
     going, coming = (successor, service) if goes_back else (service, successor)
-    final = succession.previous_scale if goes_back else succession.final_scale
-    scales = next_scales(going.scale, coming.scale, final, succession.batch_size)
+    final = upgrade.previous_scale if goes_back else upgrade.final_scale
+    scales = next_scales(going.scale, coming.scale, final, upgrade.batch_size)
     is_ready = kept.has_settled if goes_back else successor.state == "active"
     if not is_ready or _shrinks(plan, going):
-        problem = kept.problem or trouble(plan, kept.staying) if goes_back else successor.message
+        problem = kept.problem or find_problem(plan, kept.staying) if goes_back else successor.message
         told = f"{service.name} has {service.scale}, {successor.name} {successor.scale}"
         if not goes_back and not STAGES[successor.state].runs:
             problem = f"{successor.name} is {successor.state}: start it, or roll back"
@@ -68,8 +68,8 @@ def _step(plan: PlanBuilder, service: Service, successor: Service, succession: S
     if scales == (going.scale, coming.scale):
         settle(plan, service, "active" if goes_back else "upgraded", None)
         return "change"
-    pause_ends = _last_change(plan, service, successor) + succession.interval_ms
-    if not plan.now < pause_ends <= plan.now + succession.interval_ms:
+    pause_ends = _last_change(plan, service, successor) + upgrade.interval_ms
+    if not plan.now < pause_ends <= plan.now + upgrade.interval_ms:
         for row, scale in zip((going, coming), scales, strict=True):
             if row.scale != scale:
                 plan.emit(UpdateService(id=row.id, scale=scale))

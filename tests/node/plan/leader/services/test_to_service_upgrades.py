@@ -16,7 +16,7 @@ from node.commands import (
     UpgradeToService,
 )
 from node.model import WantedLink
-from node.plan.leader.services.successions import next_scales
+from node.plan.leader.services.to_service_upgrades import next_scales
 from tests.fakes.states import launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import settled
 from tests.node.plan.leader.services.test_upgrades import NEW, Cluster

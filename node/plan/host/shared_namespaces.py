@@ -15,7 +15,7 @@ from node.state.rules.engine import uses_names
 from node.state.units import part_named, uses_of
 
 
-class Bond(msgspec.Struct, frozen=True):
+class SharedNamespaces(msgspec.Struct, frozen=True):
     """What one container has of others."""
 
     volumes_from: tuple[str, ...]
@@ -50,8 +50,10 @@ class Bond(msgspec.Struct, frozen=True):
         )
 
 
-def bonds_of(rows: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> dict[str, Bond]:
-    """Return the bonds of a host's containers, by uuid; `known` are those that the engine has."""
+def shared_namespaces_of(
+    rows: Mapping[str, Container], known: Mapping[str, EngineContainer]
+) -> dict[str, SharedNamespaces]:
+    """Return the shared namespaces of a host's containers, by uuid; `known` are those that the engine has."""
     users = [row for row in rows.values() if row.removed is None and uses_of(row.launch)]
     if not users:
         return {}
@@ -59,14 +61,14 @@ def bonds_of(rows: Mapping[str, Container], known: Mapping[str, EngineContainer]
     for row in rows.values():
         if row.removed is None:
             units[row.deployment_unit][row.sidekick] = row
-    return {row.uuid: _bond(row, units[row.deployment_unit], known) for row in users}
+    return {row.uuid: _shared_by(row, units[row.deployment_unit], known) for row in users}
 
 
-def _bond(row: Container, unit: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> Bond:
+def _shared_by(row: Container, unit: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> SharedNamespaces:
     others = {name: unit.get(part_named(name, unit)) for name in uses_of(row.launch)}
     there = {name: known[each.uuid] for name, each in others.items() if each is not None and each.uuid in known}
     network = row.launch.network_launch_config or ""
-    return Bond(
+    return SharedNamespaces(
         volumes_from=tuple(
             there[name].external_id for name in row.launch.data_volumes_from_launch_configs if name in there
         ),
@@ -76,19 +78,19 @@ def _bond(row: Container, unit: Mapping[str, Container], known: Mapping[str, Eng
     )
 
 
-def with_bond(spec: ContainerSpec, bond: Bond) -> ContainerSpec:
+def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> ContainerSpec:
     """Return the container with what it has of the others; the agent writes its resolv.conf if it has one."""
-    labels = {**spec.launch.labels, USES_LABEL: bond.uses}
+    labels = {**spec.launch.labels, USES_LABEL: shared.uses}
     changed = msgspec.structs.replace(
-        spec, volumes_from=bond.volumes_from, launch=msgspec.structs.replace(spec.launch, labels=labels)
+        spec, volumes_from=shared.volumes_from, launch=msgspec.structs.replace(spec.launch, labels=labels)
     )
-    if bond.network is None:
+    if shared.network is None:
         return changed
     # Docker shares its own resolv.conf of the other container, but not the one that we mount there.
-    has_names = bond.owner is not None and uses_names(bond.owner.launch)
+    has_names = shared.owner is not None and uses_names(shared.owner.launch)
     return msgspec.structs.replace(
         changed,
-        network=f"container:{bond.network.external_id}",
+        network=f"container:{shared.network.external_id}",
         resolv_conf="" if has_names else None,
     )
 

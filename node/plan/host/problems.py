@@ -16,7 +16,7 @@ from node.ports import MemberView
 from protocol.ids import NodeId
 
 LABEL = "corral.trouble"
-Trouble = Literal["log-entry", "disk", "release", "room", "names", "copy"]
+Problem = Literal["log-entry", "disk", "release", "room", "names", "copy"]
 READ_ONLY: Collection[str] = ("log-entry", "disk", "release")
 """Problems with which a host cannot save what the leader sends: its vote is useless."""
 BESIDE_GROUP: Collection[str] = ("names", "copy")
@@ -57,22 +57,22 @@ _UNKNOWN = ("says that it is in trouble", "`node status` there says more")
 
 
 @dataclass(slots=True, eq=False)
-class TroubleNotice:
+class ProblemNotice:
     """What this host reports about itself: a problem at once, its end only after WELL_AFTER seconds."""
 
     _said: str = ""
     _last_at: float = -inf
 
-    def labels(self, trouble: Trouble | None, now: float) -> dict[str, str]:
-        """Return the labels to gossip at `now` (seconds), given the present trouble."""
-        if trouble is not None:
-            self._said, self._last_at = trouble, now
+    def labels(self, problem: Problem | None, now: float) -> dict[str, str]:
+        """Return the labels to gossip at `now` (seconds), given the present problem."""
+        if problem is not None:
+            self._said, self._last_at = problem, now
         elif now - self._last_at >= WELL_AFTER:
             self._said = ""
         return {LABEL: self._said} if self._said else {}
 
 
-class TroubledHost(msgspec.Struct, frozen=True):
+class HostProblem(msgspec.Struct, frozen=True):
     """Another host that reports a problem."""
 
     host: Host
@@ -88,37 +88,37 @@ class TroubledHost(msgspec.Struct, frozen=True):
 
 def read_only_nodes(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
     """Return the living members that report to be read-only."""
-    return {node for node, member in members.items() if _trouble_of(member) in READ_ONLY}
+    return {node for node, member in members.items() if _problem_of(member) in READ_ONLY}
 
 
-def troubled_nodes(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
+def nodes_with_problems(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
     """Return the living members that report a problem with their part in the Raft group."""
-    return {node for node, member in members.items() if _trouble_of(member) not in ("", *BESIDE_GROUP)}
+    return {node for node, member in members.items() if _problem_of(member) not in ("", *BESIDE_GROUP)}
 
 
-def trouble_text(member: MemberView | None) -> str | None:
+def problem_text(member: MemberView | None) -> str | None:
     """Return what a living member reports as its problem, with advice; None if it is healthy."""
-    trouble = _trouble_of(member) if member is not None else ""
-    return ": ".join(_WORDS.get(trouble, _UNKNOWN)) if trouble else None
+    problem = _problem_of(member) if member is not None else ""
+    return ": ".join(_WORDS.get(problem, _UNKNOWN)) if problem else None
 
 
-def troubled_hosts(
+def host_problems(
     state: State, members: Mapping[NodeId, MemberView], voters: Collection[NodeId], me: NodeId
-) -> list[TroubledHost]:
+) -> list[HostProblem]:
     """Return the other hosts that report a problem, in order of their ids; `me` has its own alarms."""
-    troubled = {node for node, member in members.items() if _trouble_of(member)} - {me}
-    if not troubled:
+    failing = {node for node, member in members.items() if _problem_of(member)} - {me}
+    if not failing:
         return []
-    hosts = [host for host in state.hosts.values() if host.node in troubled and host.state != "removed"]
-    return [_describe(host, _trouble_of(members[host.node]), has_vote=host.node in voters) for host in hosts]
+    hosts = [host for host in state.hosts.values() if host.node in failing and host.state != "removed"]
+    return [_describe(host, _problem_of(members[host.node]), has_vote=host.node in voters) for host in hosts]
 
 
-def _describe(host: Host, trouble: str, *, has_vote: bool) -> TroubledHost:
-    detail, advice = _WORDS.get(trouble, _UNKNOWN)
-    if trouble in READ_ONLY and has_vote:
+def _describe(host: Host, problem: str, *, has_vote: bool) -> HostProblem:
+    detail, advice = _WORDS.get(problem, _UNKNOWN)
+    if problem in READ_ONLY and has_vote:
         detail += "; until another host has its vote, the cluster survives one failure less"
-    return TroubledHost(host, trouble if trouble in BESIDE_GROUP else "part in the group", detail, advice)
+    return HostProblem(host, problem if problem in BESIDE_GROUP else "part in the group", detail, advice)
 
 
-def _trouble_of(member: MemberView) -> str:
-    return member.trouble if member.status in ("alive", "suspect") else ""
+def _problem_of(member: MemberView) -> str:
+    return member.problem if member.status in ("alive", "suspect") else ""

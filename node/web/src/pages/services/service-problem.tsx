@@ -1,4 +1,4 @@
-/** Why a service is in trouble: what the cluster says, and the last lines of a container that is ill. */
+/** Why a service is in problem: what the cluster says, and the last lines of a container that is ill. */
 import { useEffect, useState } from "preact/hooks";
 import { countUnits, isGlobal } from "../../api/services.ts";
 import type { Lists } from "../../api/store.ts";
@@ -14,13 +14,13 @@ const words = speak(
     why: "Why not, host by host",
     lastLines: (name: string) => `The last lines of ${name}:`,
     timeline: "What happened",
-    trouble: "What is wrong",
+    problem: "What is wrong",
   },
   {
     why: "各主机的原因",
     lastLines: (name: string) => `${name} 的最后几行日志：`,
     timeline: "发生了什么",
-    trouble: "出了什么问题",
+    problem: "出了什么问题",
   },
 );
 
@@ -55,7 +55,7 @@ function useLasting(isSo: boolean): boolean {
   return isSo && isLong;
 }
 
-export function Trouble({ service }: { service: Service }) {
+export function ServiceProblem({ service }: { service: Service }) {
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const crashed = BY_REQUEST.has(service.state)
     ? []
@@ -69,7 +69,7 @@ export function Trouble({ service }: { service: Service }) {
   const messages = own ? [own] : ill.map((each) => each.transitioningMessage);
   const first = ill.find((each) => each.hostId);
   return (
-    <section class="problem trouble" aria-label={words.trouble}>
+    <section class="problem service-problem" aria-label={words.problem}>
       {[...new Set(messages)].slice(0, 4).map((message) => message && <p key={message}>{message}</p>)}
       {first && <LastLines container={first} />}
       <p class="line">
