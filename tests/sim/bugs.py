@@ -672,8 +672,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "rollback leaves new containers that were stopped",
         "node.plan.leader.services.upgrades",
-        """(not slot.runs_other and service.state != "rolling-back")""",
-        "not slot.runs_other",
+        """(other.desired == "running" or service.state == "rolling-back")""",
+        'other.desired == "running"',
         STATE_AND_SERVICES,
     ),
     Bug(
@@ -857,15 +857,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "upgrade takes all containers in one batch",
         UPGRADES,
-        "batch = waiting[: upgrade.batch_size]",
-        "batch = waiting",
+        "return waiting[: upgrade.batch_size]",
+        "return waiting",
         SERVICES,
     ),
     Bug(
         "next batch begins before the last one serves",
         UPGRADES,
-        "not _serves(plan, slot.wanted) or not is_over",
-        "not is_over",
+        "is_alone and _serves(plan, wanted)",
+        "is_alone",
         SERVICES,
     ),
     Bug(
@@ -885,8 +885,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "canceled upgrade goes on",
         UPGRADES,
-        '(service.state == "upgraded" or not slot.runs_other)]',
-        'service.state != "canceling-upgrade"]',
+        '"waiting" and service.state == "upgraded")',
+        '"waiting" and service.state != "canceling-upgrade")',
         SERVICES,
     ),
     Bug(

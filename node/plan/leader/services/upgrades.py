@@ -3,9 +3,12 @@
 Each slot has at most two containers: the wanted one, and the other, which is kept until the upgrade is finished.
 On the same host the agent makes the new container while the old one runs, so that a missing image costs nothing, and
 starts it after that.  On another host, or with `start_first`, the old one stops once the new one runs.
+
+A plan first gives each slot its `Phase`, and then acts on the phases.
 """
 
 from collections.abc import Iterable
+from typing import Literal
 
 import msgspec
 
@@ -34,22 +37,32 @@ from node.state.units import launches_of
 PREPARED = frozenset({"created", "exited", "running"})
 """A container with one of these states is there: its image and its settings are good."""
 
+Phase = Literal["waiting", "swapping", "done", "lost"]
+"""How far a slot is.
+
+waiting   the other container is to run, and the turn of the wanted one has not come
+swapping  the wanted one is to run, and does not serve yet or the other one has yet to go
+done      the wanted one serves, and the other one has gone
+lost      neither is to run: the other one was stopped or removed before the wanted one had its turn
+"""
+
 
 class Slot(msgspec.Struct, frozen=True):
     """The containers with one number, without those that are being removed."""
 
     number: int
-    wanted: Container | None = None
+    phase: Phase
+    wanted: Container | None
     """The one that is to run when the upgrade, or the rollback, is over."""
-    other: Container | None = None
-    is_blocked: bool = False
+    other: Container | None
+    is_blocked: bool
     """Whether the new container has to wait until one like it, or the last one of its slot, is gone."""
-    is_ending: bool = False
+    is_ending: bool
     """Whether a container that is to stop still runs."""
 
     @property
     def has_begun(self) -> bool:
-        return self.wanted is not None and (self.wanted.desired == "running" or not self.wanted.launch.start_on_create)
+        return self.phase in ("swapping", "done")
 
     @property
     def runs_other(self) -> bool:
@@ -108,6 +121,7 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
     return [
         Slot(
             number,
+            _classify(plan, service, both.get(True), both.get(False), is_ending=number in ending),
             both.get(True),
             both.get(False),
             is_blocked=number in blocked or not both,
@@ -115,6 +129,20 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
         )
         for number, both in sorted(found.items())
     ]
+
+
+def _classify(
+    plan: PlanBuilder, service: Service, wanted: Container | None, other: Container | None, *, is_ending: bool
+) -> Phase:
+    if wanted is None or (wanted.desired != "running" and wanted.launch.start_on_create):
+        return "waiting" if other is not None and other.desired == "running" else "lost"
+    is_alone = not is_ending and not _has_to_go(service, other)
+    return "done" if is_alone and _serves(plan, wanted) else "swapping"
+
+
+def _has_to_go(service: Service, other: Container | None) -> bool:
+    """Whether the other container of a slot has yet to be stopped or, in a rollback, removed."""
+    return other is not None and (other.desired == "running" or service.state == "rolling-back")
 
 
 def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
@@ -127,45 +155,56 @@ def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slot
 
 
 def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
-    """Take the next step of an upgrade or a rollback."""
-    is_swapping = False
-    # An old container that waits for a dead host does not keep the others from coming back.
-    skips_lost = service.state == "rolling-back" and not all(slot.has_begun for slot in slots)
-    for slot in slots:
-        if slot.has_begun and slot.wanted is not None and not (skips_lost and plan.is_lost(slot.wanted)):
-            is_over = slot.other is None or (not slot.runs_other and service.state != "rolling-back")
-            is_swapping |= not _serves(plan, slot.wanted) or not is_over or slot.is_ending
-            if slot.other is not None and not is_over and _may_stop(plan, upgrade, slot.wanted, slot.other):
-                plan.emit(_stop(service, slot.other))
+    """Take the next step of an upgrade or a rollback: end the swaps, else begin the next ones, else fill up."""
+    swapping = [slot for slot in slots if slot.phase == "swapping"]
+    waiting = [slot for slot in slots if slot.phase in ("waiting", "lost")]
+    if waiting and service.state == "rolling-back":
+        # An old container that waits for a dead host does not keep the others from coming back.
+        swapping = [slot for slot in swapping if slot.wanted is not None and not plan.is_lost(slot.wanted)]
+    _swap(plan, service, upgrade, swapping)
     yield
-    waiting = sorted(
-        (slot for slot in slots if not slot.has_begun), key=lambda slot: (_is_stuck(plan, slot), not slot.is_down)
-    )
-    is_swapping |= any(slot.is_blocked or (slot.is_ending and not slot.is_down) for slot in waiting)
-    told = _progress(plan, service, slots)
-    if is_swapping:
-        message = find_problem(plan, _begun(slots)) or told
+    if swapping or any(slot.is_blocked or (slot.is_ending and not slot.is_down) for slot in waiting):
+        message = find_problem(plan, _begun(slots)) or _progress(plan, service, slots)
         settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
         # A rollback also gets stuck by time alone.
         return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
-    if waiting:
-        down = [slot for slot in waiting if slot.is_down and not _is_stuck(plan, slot)]
-        if service.state == "rolling-back" and down:
-            batch = down  # They serve no one now, so there is nothing to wait for.
-        # If the clock was set back, the pause must still not be longer than the interval.
-        elif plan.now < _next_batch_at(upgrade, slots) <= plan.now + upgrade.interval_ms:
-            settle(plan, service, service.state, told)
-            return "next plan"
-        else:
-            batch = waiting[: upgrade.batch_size]
-        problem = yield from _begin(plan, service, upgrade, batch)
-        settle(plan, service, service.state, problem or told, problem and find_way_out(plan, service))
-        return "change" if problem is None else "room"
+    if not waiting:
+        return (yield from _complete(plan, service, slots))
+    batch = _next_batch(plan, service, upgrade, slots)
+    problem = yield from _begin(plan, service, upgrade, batch)
+    message = problem or _progress(plan, service, slots)
+    settle(plan, service, service.state, message, problem and find_way_out(plan, service))
+    return "next plan" if not batch else "change" if problem is None else "room"
+
+
+def _swap(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: Iterable[Slot]) -> None:
+    """Have the other containers of these slots go, as far as the wanted ones are ready for that."""
+    for slot in slots:
+        wanted, other = slot.wanted, slot.other
+        if wanted and other and _has_to_go(service, other) and _may_stop(plan, upgrade, wanted, other):
+            plan.emit(_stop(service, other))
+
+
+def _next_batch(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> list[Slot]:
+    """Return the slots whose turn it is; none during the pause between two batches."""
+    waiting = [slot for slot in slots if not slot.has_begun]
+    down = [slot for slot in waiting if slot.is_down and not _is_stuck(plan, slot)]
+    if service.state == "rolling-back" and down:
+        return down  # They serve no one now, so there is nothing to wait for.
+    # If the clock was set back, the pause must still not be longer than the interval.
+    if plan.now < _next_batch_at(upgrade, slots) <= plan.now + upgrade.interval_ms:
+        return []
+    waiting.sort(key=lambda slot: (_is_stuck(plan, slot), not slot.is_down))
+    return waiting[: upgrade.batch_size]
+
+
+def _complete(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Steps[Requeue]:
+    """All slots are done: add those that the scale lacks, and then end the upgrade or the rollback."""
     problem = None
     if len(slots) < service.scale:
         problem = yield from fill(plan, service, service.scale - len(slots))
         if problem is None:
-            settle(plan, service, service.state, told)
+            settle(plan, service, service.state, _progress(plan, service, slots))
             return "change"
     # A container that has no place had none before: all others are replaced.
     settle(plan, service, "active" if service.state == "rolling-back" else "upgraded", problem)
@@ -283,19 +322,15 @@ def _why_new_one_stays(service: Service, old: Container) -> str | None:
 
 def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
     """Keep the scale while no container is to be replaced: each slot has one that runs."""
-    is_swapping = False
-    for slot in slots:
-        if slot.has_begun and slot.wanted is not None and slot.other is not None and slot.runs_other:
-            is_swapping = True
-            if _may_stop(plan, upgrade, slot.wanted, slot.other):
-                plan.emit(_stop(service, slot.other))
+    swapping = [slot for slot in slots if slot.phase == "swapping" and slot.runs_other]
+    _swap(plan, service, upgrade, swapping)
     # A host that was away during the upgrade returns with an old one.
-    lost = [slot for slot in slots if not slot.has_begun and (service.state == "upgraded" or not slot.runs_other)]
+    lost = [slot for slot in slots if slot.phase == "lost" or (slot.phase == "waiting" and service.state == "upgraded")]
     problem = yield from _begin(plan, service, upgrade, [slot for slot in lost if not slot.is_blocked])
     if problem is None and len(slots) < service.scale:
         problem = yield from fill(plan, service, service.scale - len(slots))
     state = service.state
-    if state == "canceling-upgrade" and not is_swapping and not lost:
+    if state == "canceling-upgrade" and not swapping and not lost:
         state = "canceled-upgrade"
     running = [
         row for slot in slots for row in (slot.wanted, slot.other) if row is not None and row.desired == "running"
