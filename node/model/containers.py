@@ -1,9 +1,10 @@
 """Rows of containers: what is wanted of them, and what their hosts have seen."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.health import EngineHealth, Health
 from node.model.launch import LaunchConfig
 from node.model.row import StatefulRow
@@ -95,6 +96,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     seen: ContainerStatus = ContainerStatus()
     health: Health | None = None
     """None: no host has told of a health check yet."""
+    anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
+    """Those with data, path in the container → name: as its host last saw them, or as it is to take them over."""
 
     @property
     def title(self) -> str:

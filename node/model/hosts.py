@@ -1,10 +1,11 @@
 """Rows of hosts, and what they report about themselves."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.model.drain import Drain
+from node.model.features import Since
 from node.model.row import StatefulRow
 from protocol.ids import NodeId
 
@@ -46,6 +47,19 @@ SILENT_ENGINE: frozenset[EngineProblem] = frozenset({"down", "hangs"})
 """Problems with which Docker starts and stops nothing; containers that run may go on."""
 
 
+class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """An anonymous volume with data whose container is gone: the next one in its slot gets it."""
+
+    name: str
+    path: str
+    """In the container."""
+    service_id: int
+    number: int
+    """The slot; 0 for a global service, whose slots belong to no host."""
+    sidekick: str = ""
+    left_at: int
+
+
 class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One Docker host with its daemon, a member of exactly one environment."""
 
@@ -80,7 +94,10 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
     volumes: tuple[tuple[str, int], ...] = ()
-    """Named volumes that containers have left there, oldest first, each with the last one's service (0: none)."""
+    """Named volumes and, by their paths, folders that containers have left there, oldest first, each with the last
+    one's service (0: none)."""
+    anonymous_volumes: Annotated[tuple[SlotVolume, ...], Since(4)] = ()
+    """Oldest first."""
 
     @property
     def all_labels(self) -> dict[str, str]:

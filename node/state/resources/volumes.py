@@ -1,16 +1,21 @@
-"""Which volumes exist on one host only, and what a host's row remembers of them when their containers are gone.
+"""Which data exists on one host only, and what a host's row remembers of it when its containers are gone.
 
-Docker keeps a named volume until a user removes it.  The leader's placement brings containers back to it.
+Data is in named volumes, in folders of the host, and in anonymous volumes that were written to.  The cluster removes
+none of it by itself, and the leader's placement brings containers back to it.
 """
 
-from collections.abc import Collection
+import posixpath
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Literal
 
 import msgspec
 
-from node.model import Container, Host, LaunchConfig, VolumeOptions
+from node.model import Container, Host, LaunchConfig, State, VolumeOptions
 
 MOVE_LABEL = "corral.move"
 """A container's label: `no` keeps it on its host, `always` moves it without its data."""
+SHARED_SETTING = "storage.shared.folders"
+"""Folders that have the same files on every host, such as mounts of NFS; separated by commas."""
 NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre"})
 MAX_OF_CONTAINER = 64
 """Volumes of one container that the scheduler follows."""
@@ -19,6 +24,78 @@ MAX_REMEMBERED = 512
 MAX_NAME = 255
 """Docker cannot create a volume with a longer one."""
 _PLAIN = VolumeOptions()
+_SYSTEM_FOLDERS = frozenset({
+    "/", "/etc", "/tmp", "/usr", "/var", "/var/lib", "/var/log", "/var/lib/docker", "/var/lib/docker/volumes",
+})  # fmt: skip
+"""Containers mount these to look at whichever host they are on; a folder below them may hold data."""
+_SYSTEM_TREES = (
+    "/bin", "/boot", "/dev", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/tmp/.X11-unix", "/usr/bin",
+    "/usr/lib", "/usr/local/bin", "/usr/sbin", "/usr/share/ca-certificates", "/usr/share/fonts", "/usr/share/zoneinfo",
+    "/var/lib/docker/containers", "/var/log/journal", "/var/run",
+    *(f"/etc/{name}" for name in ("group", "hostname", "hosts", "localtime", "machine-id", "os-release", "passwd")),
+    *(f"/etc/{name}" for name in ("ca-certificates", "pki", "resolv.conf", "ssl/certs", "timezone", "TZ")),
+)  # fmt: skip
+"""Every host has these, and all that is below them."""
+
+DataKind = Literal["volume", "folder", "anonymous"]
+
+
+class HostData(msgspec.Struct, frozen=True, kw_only=True):
+    """Data that only one host has."""
+
+    kind: DataKind
+    name: str
+    """The name of a volume in Docker, or the path of a folder on the host."""
+    path: str = ""
+    """Where containers have an anonymous volume: people know it by that."""
+    service_ids: tuple[int, ...] = ()
+    """Services that are not removed, and use it or have left it there."""
+    container_ids: tuple[int, ...] = ()
+    """Containers that use it and are not gone."""
+
+
+def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
+    """Return the data that is lost with a host, by kind and name; looks at all containers.
+
+    It includes what containers have left there, and leaves out that of containers with `corral.move=always`.
+    """
+    shared = shared_folders(state.settings)
+    users: dict[tuple[DataKind, str, str], tuple[set[int], set[int]]] = {}
+    for kind, name, path, service_id, container_id in _uses_on(state, state.hosts[host_id]):
+        if kind == "folder" and is_within(name, shared):
+            continue
+        services, containers = users.setdefault((kind, name, path), (set(), set()))
+        if service_id in state.services and state.services[service_id].removed is None:
+            services.add(service_id)
+        if container_id:
+            containers.add(container_id)
+    return tuple(
+        HostData(kind=kind, name=name, path=path, service_ids=tuple(sorted(ids)), container_ids=tuple(sorted(rows)))
+        for (kind, name, path), (ids, rows) in sorted(users.items())
+    )
+
+
+def _uses_on(state: State, host: Host) -> Iterator[tuple[DataKind, str, str, int, int]]:
+    """Yield kind, name, path, service and container (0: none) of each use of data."""
+    for name, service_id in host.volumes:
+        yield _kind_of(name), name, "", service_id, 0
+    for left in host.anonymous_volumes:
+        yield "anonymous", left.name, left.path, left.service_id, 0
+    for row in state.containers.values():
+        if row.host_id == host.id and row.removed is None:
+            for name in local_data(row.launch):
+                yield _kind_of(name), name, "", row.service_id or 0, row.id
+            for path, name in anonymous_data(row).items():
+                yield "anonymous", name, path, row.service_id or 0, row.id
+
+
+def _kind_of(name: str) -> DataKind:
+    return "folder" if is_folder(name) else "volume"
+
+
+def is_folder(name: str) -> bool:
+    """Whether the source of a mount is a path on the host, and not the name of a volume."""
+    return name.startswith("/")
 
 
 def is_on_network(launch: LaunchConfig, name: str) -> bool:
@@ -26,9 +103,46 @@ def is_on_network(launch: LaunchConfig, name: str) -> bool:
     return launch.volume_options.get(name, _PLAIN).options.get("type") in NETWORK_FILE_SYSTEMS
 
 
+def may_lose_data(launch: LaunchConfig) -> bool:
+    """Whether a person has said that these containers can start without their data."""
+    return launch.labels.get(MOVE_LABEL) == "always"
+
+
+def shared_folders(settings: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the folders that the setting names as shared storage."""
+    named = (each.strip() for each in settings.get(SHARED_SETTING, "").split(","))
+    return tuple(_normal(each) for each in named if is_folder(each))
+
+
+def is_within(path: str, folders: Iterable[str]) -> bool:
+    """Whether a path is one of these folders, or below one."""
+    return any(path == each or path.startswith(each.rstrip("/") + "/") for each in folders)
+
+
+def _normal(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def sources_of(launch: LaunchConfig) -> dict[str, bool]:
+    """Return the named volumes and the folders that a container mounts, and whether it may write to each.
+
+    Paths that every host has are left out.
+    """
+    found: dict[str, bool] = {}
+    for source, _, *options in (each.split(":") for each in launch.data_volumes if ":" in each):
+        name = _normal(source) if is_folder(source) else source
+        if not is_folder(name) or not _is_of_system(name):
+            found[name] = found.get(name, False) or "ro" not in "".join(options).split(",")
+    return found
+
+
+def _is_of_system(path: str) -> bool:
+    return path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket")) or is_within(path, _SYSTEM_TREES)
+
+
 def local_volumes(launch: LaunchConfig) -> list[str]:
     """Return the named volumes whose data is on the host's disk and must not be left behind."""
-    if not launch.data_volumes or launch.labels.get(MOVE_LABEL) == "always":
+    if not launch.data_volumes or may_lose_data(launch):
         return []
     return [
         name
@@ -36,6 +150,24 @@ def local_volumes(launch: LaunchConfig) -> list[str]:
         if (launch.volume_options.get(name, _PLAIN).driver or launch.volume_driver or "local") == "local"
         if not is_on_network(launch, name) and len(name) <= MAX_NAME
     ]
+
+
+def local_folders(launch: LaunchConfig) -> dict[str, bool]:
+    """Return the folders that the scheduler follows, and whether the container may write to each."""
+    if not launch.data_volumes or may_lose_data(launch):
+        return {}
+    folders = [each for each in sources_of(launch).items() if is_folder(each[0]) and len(each[0]) <= MAX_NAME]
+    return dict(folders[:MAX_OF_CONTAINER])
+
+
+def local_data(launch: LaunchConfig) -> list[str]:
+    """Return the local volumes of a container, and the folders that it may write to."""
+    return [*local_volumes(launch), *(path for path, writes in local_folders(launch).items() if writes)]
+
+
+def anonymous_data(row: Container) -> Mapping[str, str]:
+    """Return the anonymous volumes of a container that must not be left behind: path in it → name."""
+    return {} if may_lose_data(row.launch) else row.anonymous_volumes
 
 
 def with_volumes_of(host: Host, row: Container) -> Host:

@@ -107,6 +107,7 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         place=old.place if old is not None else "",
         drain=old.drain if old is not None else None,
         volumes=old.volumes if old is not None else (),
+        anonymous_volumes=old.anonymous_volumes if old is not None else (),
     )
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
