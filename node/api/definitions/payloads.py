@@ -106,7 +106,7 @@ _STACKS = (
     _taken(
         "environmentUpgrade",
         dockerCompose=define("string", "c", is_private=True),
-        environment=define("map[string]", "c"),
+        environment=define("map[string]", "c", description="variables to add or change; the others stay"),
         externalId=define("string", "c"),
         rancherCompose=define("string", "c", is_private=True),
     ),

@@ -109,11 +109,14 @@ async def with_services(call: Call, command: CreateStack, *, start: bool) -> Cre
 
 
 async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
-    """Return the command that makes a stack what its new files say; what the request lacks stays as it is."""
+    """Return the command that makes a stack what its new files say.
+
+    What the request lacks stays as it is, also each variable that it does not name.
+    """
     files = StackFiles(
         docker_compose=data.get("dockerCompose", row.docker_compose),
         rancher_compose=data.get("rancherCompose", row.rancher_compose),
-        variables=data.get("environment", row.variables),
+        variables=row.variables | (data.get("environment") or {}),
         external_id=data.get("externalId", row.external_id),
     )
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]

@@ -92,6 +92,15 @@ async def test_upgrade_changes_the_services_that_differ_until_it_ends(action: st
     assert services(replica)["web"].launch.image == f"web:{tag}"
 
 
+async def test_upgrade_keeps_the_variables_that_it_does_not_name() -> None:
+    text = "db: {image: 'db:$TAG', environment: {A: $PASSWORD, B: $MODE}}"
+    replica, client, stack = await shop(dockerCompose=text, environment={"TAG": "1", "PASSWORD": "p", "MODE": "m"})
+    answer = await client.post(f"{STACKS}/{stack['id']}?action=upgrade", {"environment": {"TAG": "2", "MODE": ""}})
+    assert answer.body["environment"] == {"TAG": "2", "PASSWORD": "p", "MODE": ""}
+    launch = services(replica)["db"].launch
+    assert (launch.image, launch.environment) == ("db:2", {"A": "p", "B": ""})
+
+
 async def test_upgrade_starts_only_new_services_and_leaves_an_equal_one_that_was_made_by_hand() -> None:
     replica, client, stack = await shop()
     body = {"name": "own", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:a"}}

@@ -48,7 +48,9 @@ function Form({ stack }: { stack: Environment }) {
   // Not the whole rows: those of a service that fails change all the time.
   const services = store.value?.where("services", "environmentId", stack.id) ?? [];
   const version = JSON.stringify(services.map((each) => [each.name, each.scale, each.launchConfig]));
-  const body = bodyOf(draft.value);
+  // The cluster keeps the variables that a request lacks, so those that were taken out of the form are sent empty.
+  const emptied = Object.keys(stack.environment ?? {}).map((name) => [name, ""] as const);
+  const body = bodyOf({ ...draft.value, variables: [...emptied, ...draft.value.variables] });
   const planned = usePlan(hasFile ? upgrade : undefined, body, version);
   const action = useSending(body, async () => {
     if (!(await planned.apply())) return;
