@@ -4,7 +4,7 @@ Of two mounts at one path the later one counts: that is how a later file changes
 """
 
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from node.compose import values
@@ -20,8 +20,10 @@ _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 class Mounts:
     """Reads the mounts of a project's services, and collects the values of the secrets that they use."""
 
-    def __init__(self, stack: str, tree: Tree) -> None:
+    def __init__(self, stack: str, tree: Tree, in_use: Collection[str]) -> None:
+        """`in_use` are the named volumes that the stack's services have in the cluster."""
         self._stack = stack
+        self._in_use = in_use
         self._tree = tree
         self._said = {
             section: {name: known(each, keys) for name, each in tree[section].items()}
@@ -56,9 +58,7 @@ class Mounts:
         key = source.text()
         said = self._said["volumes"].get(key)
         if said is None:
-            if not source.source.is_legacy:
-                source.warn(f"volume {key} is not declared under `volumes`: all stacks that name it share it")
-            return key, None
+            return key if source.source.is_legacy else self._undeclared(source), None
         if _is_external(said):
             said["external"].warn(
                 "a host that lacks an external volume makes an empty one: place its service by labels"
@@ -69,6 +69,17 @@ class Mounts:
             options["device"] = _host_path(values.pairs(said["driver_opts"])["device"])
         own = VolumeOptions(driver=None if driver == "local" else driver, options=options)
         return self._name(key, said), None if own == VolumeOptions() else own
+
+    def _undeclared(self, source: Value) -> str:
+        """Return the name with the stack's prefix, unless the stack has its data in the volume without it."""
+        key = source.text()
+        own, shared = f"{self._stack}_{key}", f"`{key}: {{name: {key}}}`"
+        said = f"volume {key} is not declared under `volumes`"
+        if key in self._in_use and own not in self._in_use:
+            source.warn(f"{said}: the stack keeps its {key}, which other stacks may share; declare it as {shared}")
+            return key
+        source.warn(f"{said}: it is called {own}; for the data in a volume {key}, declare {shared}")
+        return own
 
     def _name(self, key: str, said: Mapping[str, Value]) -> str:
         if "external" in said and isinstance(said["external"].content, dict):

@@ -1,13 +1,14 @@
 """What compose files ask for, after reading: a stack's services and secrets."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import msgspec
 
 from node.model import Service, ServiceConfig, State
+from node.state.units import launches_of
 
 DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
 HASH = "io.rancher.service.hash"
@@ -78,6 +79,12 @@ def described(state: State, service: Service) -> ComposeService:
             prefix = "" if target.stack_id == service.stack_id else f"{state.stacks[target.stack_id].name}/"
             links.append(NamedLink(prefix + target.name, link.name or target.name))
     return ComposeService(service, tuple(links))
+
+
+def named_volumes(services: Iterable[ServiceConfig]) -> set[str]:
+    """Return the named volumes of services and their sidekicks."""
+    launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
+    return {name for launch in launches for name in launch.named_volumes}
 
 
 def service_name(name: str) -> str:

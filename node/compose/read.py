@@ -50,6 +50,8 @@ class ComposeInput(msgspec.Struct, frozen=True, kw_only=True):
     """Absolute paths of files with more variables; without any, `.env` in the folder counts if it is there."""
     stack_variables: Callable[[str], Mapping[str, str]] = lambda name: {}
     """Returns the variables that the stack of this name has in the cluster; they count least."""
+    stack_volumes: Callable[[], Collection[str]] = tuple
+    """Returns the named volumes of that stack's services; it is called after `stack_variables`."""
     profiles: Collection[str] = ()
     named: Collection[str] = ()
     """Services that the user asks for: they count, with what they need, whatever their profiles are."""
@@ -81,7 +83,8 @@ def read_project(given: ComposeInput) -> Project:
         message = f"expected 1 to {given.max_services} services, got {len(tree['services'])}"
         raise ComposeError(given.files[0].name, 1, 1, message)
     profiles = given.profiles or [each.strip() for each in variables.get("COMPOSE_PROFILES", "").split(",")]
-    return _project(name, tree, merger.tree(of_rancher), _active(tree["services"], profiles, given.named), reading)
+    rancher, active = merger.tree(of_rancher), _active(tree["services"], profiles, given.named)
+    return _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
 
 
 def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: Sequence[Mapping[str, Value]]) -> str:
@@ -128,8 +131,10 @@ def _needed_by(said: Mapping[str, Value]) -> set[str]:
     return found
 
 
-def _project(name: str, tree: Tree, rancher: Tree, active: Collection[str], reading: Reading) -> Project:
-    services, mounts = tree["services"], Mounts(name, tree)
+def _project(
+    name: str, tree: Tree, rancher: Tree, active: Collection[str], reading: Reading, *, in_use: Collection[str]
+) -> Project:
+    services, mounts = tree["services"], Mounts(name, tree, in_use)
     _check_names(services)
     for section, declared in rancher.items():
         for key, each in declared.items():

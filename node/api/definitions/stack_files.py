@@ -16,7 +16,7 @@ from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
 from node.api.http_server.errors import ApiError
 from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
-from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described, named_volumes
 from node.model import Service, Stack, StackFiles, State
 from node.state.rules.published import wanted_ports
 from node.state.service_states import STAGES, rolls_back_well
@@ -39,7 +39,7 @@ _READERS = trio.CapacityLimiter(1)
 _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",)}
 
 
-def _read(name: str, files: StackFiles) -> Project:
+def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
     # Imported late: most daemons never read a file, and need not keep the reader in memory.
     from node.compose.document import ComposeError
     from node.compose.read import ComposeFile, ComposeInput, read_project
@@ -52,6 +52,7 @@ def _read(name: str, files: StackFiles) -> Project:
         rancher_file=ComposeFile(RANCHER_FILE, (files.rancher_compose or "").encode()),
         name=name,
         variables=files.variables,
+        stack_volumes=lambda: named_volumes(rows),
         max_values=MAX_VALUES,
         max_services=MAX_SERVICES,
     )
@@ -69,7 +70,7 @@ def _plan(name: str, files: StackFiles, state: State, rows: Sequence[Service], s
     """Return the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
-    project, running = _read(name, files), {}
+    project, running = _read(name, files, rows), {}
     for row in rows:
         actions = () if rolls_back_well(row) else STAGES[row.state].moves
         running[row.name.lower()] = RunningService(described(state, row), row.state, actions)

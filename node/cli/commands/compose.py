@@ -125,7 +125,7 @@ def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False) -> 
         stacks.append(RemoteStack(session, report, check_name(name, "stack")))
         return (stacks[0].row or {}).get("environment") or {}
 
-    project = load_project(options, named, report, variables)
+    project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
     for name in project.services:
         report.debug(f"[0/0] [{name}]: Adding")
     for warning in project.warnings if warns else ():

@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -30,7 +30,11 @@ class FileOptions:
 
 
 def load_project(
-    options: FileOptions, named: Sequence[str], report: Report, stack_variables: Callable[[str], Mapping[str, str]]
+    options: FileOptions,
+    named: Sequence[str],
+    report: Report,
+    stack_variables: Callable[[str], Mapping[str, str]],
+    stack_volumes: Callable[[], Collection[str]] = tuple,
 ) -> Project:
     """Read the project, with the `named` services whatever their profiles.  Raises CliError."""
     paths, env_files = _choose_files(options, report)
@@ -48,6 +52,7 @@ def load_project(
         variables=os.environ,
         env_files=[os.path.abspath(path) for path in env_files],
         stack_variables=stack_variables,
+        stack_volumes=stack_volumes,
         profiles=options.profiles,
         named=named,
     )

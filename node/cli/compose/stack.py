@@ -14,7 +14,7 @@ from node.cli.inputs import read_restart
 from node.cli.names import LEAVING
 from node.cli.session import ApiSession
 from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, secrets_of
-from node.compose.project import ComposeService, NamedLink, Project
+from node.compose.project import ComposeService, NamedLink, Project, named_volumes
 from node.model import LaunchConfig, ServiceConfig, Sidekick
 from node.state.service_kinds import NO_LAUNCH
 
@@ -64,6 +64,10 @@ class RemoteStack:
         targets = {name.lower() for name in self._everywhere.values()} if leads_out else ()
         return RunningStack(services, secrets, targets)
 
+    def volumes(self) -> set[str]:
+        """Return the named volumes of the services."""
+        return named_volumes(map(_config, self.services.values()))
+
     def explain(self, error: PlanError) -> CliError:
         """Return a refusal with what to try."""
         name = error.name
@@ -93,21 +97,7 @@ class RemoteStack:
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)
 
     def _described(self, row: Json) -> ComposeService:
-        sidekicks = (
-            Sidekick(name=each["name"], launch=_launch(each)) for each in row.get("secondaryLaunchConfigs") or ()
-        )
-        config = ServiceConfig(
-            kind=row["kind"],
-            name=row["name"],
-            description=row.get("description"),
-            scale=row.get("scale") or 0,
-            launch=_launch(row["launchConfig"]) if row.get("launchConfig") else NO_LAUNCH,
-            sidekicks=tuple(sidekicks),
-            metadata=row.get("metadata") or {},
-            retain_ip=bool(row.get("retainIp")),
-            depends_on=row.get("dependsOn") or {},
-        )
-        return ComposeService(config, tuple(self._links.get(row["id"], ())))
+        return ComposeService(_config(row), tuple(self._links.get(row["id"], ())))
 
     @cached_property
     def _links(self) -> dict[str, list[NamedLink]]:
@@ -220,6 +210,21 @@ def _launch_body(launch: LaunchConfig) -> Json:
     body["logConfig"] = {"driver": body.pop("logDriver", None), "config": body.pop("logOptions", {})}
     body["restartPolicy"] = launch.restart_policy and read_restart(launch.restart_policy)
     return body | {name: f"{prefix}{body[name]}" for name, prefix in _REFERENCES.items() if name in body}
+
+
+def _config(row: Json) -> ServiceConfig:
+    sidekicks = (Sidekick(name=each["name"], launch=_launch(each)) for each in row.get("secondaryLaunchConfigs") or ())
+    return ServiceConfig(
+        kind=row["kind"],
+        name=row["name"],
+        description=row.get("description"),
+        scale=row.get("scale") or 0,
+        launch=_launch(row["launchConfig"]) if row.get("launchConfig") else NO_LAUNCH,
+        sidekicks=tuple(sidekicks),
+        metadata=row.get("metadata") or {},
+        retain_ip=bool(row.get("retainIp")),
+        depends_on=row.get("dependsOn") or {},
+    )
 
 
 def _launch(body: Mapping[str, Any]) -> LaunchConfig:

@@ -332,6 +332,14 @@ def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compo
     assert "`node service ls --stack shop`" in str(raised.value.try_)
 
 
+def test_stack_keeps_an_undeclared_volume_that_it_has_without_the_prefix(compose: Compose, served: Served) -> None:
+    write("db: {image: a, volumes: ['old:/a']}")
+    lines(compose("up -d"))
+    write("services: {db: {image: a, volumes: ['old:/a', 'new:/b']}}")
+    assert any("the stack keeps its old" in line for line in lines(compose("up -d --upgrade")))
+    assert services(served)["db"].launch.named_volumes == ("old", "shop_new")
+
+
 @pytest.mark.parametrize("is_ours_first", [True, False])
 def test_rancher_compose_and_this_one_take_turns(
     compose: Compose, typed: Typed, served: Served, is_ours_first: bool

@@ -163,6 +163,17 @@ def test_variables_of_the_shell_count_most_and_those_of_the_stack_least() -> Non
     assert project.services["a"].config.launch.image == "shell-file-shop"
 
 
+@pytest.mark.parametrize(
+    ("in_use", "name"), [((), "shop_data"), (("data",), "data"), (("data", "shop_data"), "shop_data")]
+)
+def test_undeclared_volume_gets_the_prefix_unless_the_stack_has_its_data_without(
+    in_use: tuple[str, ...], name: str
+) -> None:
+    project = read("services: {a: {image: a, volumes: ['data:/a']}}", stack_volumes=lambda: in_use)
+    assert project.services["a"].config.launch.named_volumes == (name,)
+    assert "`data: {name: data}`" in project.warnings[0]
+
+
 def test_file_that_is_cut_off_anywhere_is_read_or_refused() -> None:
     for text in map(Path.read_text, CASES):
         for end in range(0, len(text), 5):

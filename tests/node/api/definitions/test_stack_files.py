@@ -101,6 +101,13 @@ async def test_upgrade_keeps_the_variables_that_it_does_not_name() -> None:
     assert (launch.image, launch.environment) == ("db:2", {"A": "p", "B": ""})
 
 
+async def test_upgrade_keeps_an_undeclared_volume_that_the_stack_has_without_the_prefix() -> None:
+    replica, client, stack = await shop(dockerCompose="db: {image: a, volumes: ['old:/a']}")
+    files = {"dockerCompose": "services: {db: {image: a, volumes: ['old:/a', 'new:/b']}}"}
+    await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)
+    assert services(replica)["db"].launch.named_volumes == ("old", "shop_new")
+
+
 async def test_upgrade_starts_only_new_services_and_leaves_an_equal_one_that_was_made_by_hand() -> None:
     replica, client, stack = await shop()
     body = {"name": "own", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:a"}}
