@@ -1,7 +1,11 @@
 """Upgrades and restarts of a service: what it remembers of them until they are over."""
 
+from bisect import bisect_left
+from typing import Annotated
+
 import msgspec
 
+from node.model.features import Since
 from node.model.launch import LaunchConfig, Sidekick
 
 
@@ -41,10 +45,20 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     for people."""
     is_complete: bool = False
     """Whether it was finished from `upgraded`: then no old container stays, as some do after a cancel."""
+    interim: Annotated[tuple[int, ...], Since(4)] = ()
+    """The sorted create_indexes of containers that an unfinished upgrade had made before this one took its place.  The
+    upgrade replaces them as old ones, and its rollback as new ones: they do not have the launch config `previous`."""
 
     def made(self, create_index: int) -> bool:
         """Whether a container is one of the new ones."""
-        return create_index > self.after and (self.until is None or create_index <= self.until)
+        if self.until is None:
+            return create_index > self.after
+        return self.after < create_index <= self.until or self.is_interim(create_index)
+
+    def is_interim(self, create_index: int) -> bool:
+        """Whether a container is one of `interim`."""
+        place = bisect_left(self.interim, create_index)
+        return self.interim[place : place + 1] == (create_index,)
 
 
 class ToServiceUpgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):

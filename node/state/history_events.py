@@ -19,7 +19,7 @@ from node.model import (
     StackConfig,
 )
 from node.state.history import Notes, is_moving
-from node.state.service_states import STAGES
+from node.state.service_states import STAGES, UNFINISHED
 from node.state.tables.drains import runs_nothing
 from node.state.tables.health import START_ONCE, complaint, container_health
 from node.state.txn import Mark, Txn
@@ -124,7 +124,8 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
         image = [f"image {new.launch.image}", f"scale {new.scale}"] if new.launch.image else []
         notes.add(_open_service(notes, new), "create", detail=", ".join(image), lasts=is_moving(new.state))
         return
-    has_moved = old.state != new.state
+    is_upgraded_again = old.state in UNFINISHED and new.state == "upgrading" and old.launch_number != new.launch_number
+    has_moved = old.state != new.state or is_upgraded_again
     if not has_moved and not notes.who:
         if new.message and new.message != old.message:
             _note_problem(notes, new, new.message)
@@ -136,7 +137,7 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
         notes.end(of, new.state)
     if is_moving(new.state) if has_moved else said:
         moves = (move for move, state in STAGES[old.state].moves.items() if has_moved and state == new.state)
-        what = next(moves, "update" if notes.who else None)
+        what = "upgrade" if is_upgraded_again else next(moves, "update" if notes.who else None)
         if what is not None:
             notes.add(of, what, detail=said, why=why or new.message or "", lasts=has_moved)
         elif new.message:

@@ -82,6 +82,9 @@ RESTING: frozenset[ServiceState] = frozenset(
 )
 """States in which no upgrade or restart replaces containers: only then are they moved, healed or given new secrets."""
 
+UNFINISHED: frozenset[ServiceState] = frozenset({"upgrading", "upgraded", "canceling-upgrade", "canceled-upgrade"})
+"""States of an upgrade that can still be rolled back, or give way to another one."""
+
 _STATES_OF_UPGRADES: tuple[ServiceState, ...] = (
     "upgrading",
     "canceling-upgrade",
@@ -102,6 +105,13 @@ def upgrade_state(states: Iterable[ServiceState]) -> ServiceState | None:
 def rolls_back_well(service: Service) -> bool:
     """Whether a rollback is on its way.  Then no upgrade may end it: that would cost old containers that are good."""
     return service.state == "rolling-back" and not service.is_stuck
+
+
+def may_upgrade(service: Service) -> bool:
+    """Whether a service can be given another launch config now."""
+    if service.state in UNFINISHED:
+        return service.upgrade is not None
+    return "upgrade" in STAGES[service.state].moves and not rolls_back_well(service)
 
 
 def states_before(move: Move) -> frozenset[ServiceState]:

@@ -990,8 +990,22 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "rollback that is given up loses what serves",
         "node.state.tables.upgrades",
-        "sorted(new if is_back else old,",
-        "sorted(new,",
+        "not old or (_serves(txn, new) and not _serves(txn, old))",
+        "not old",
+        SERVICES,
+    ),
+    Bug(
+        "rollback of a second upgrade leads to the first one",
+        "node.state.tables.upgrades",
+        "row.launch if unfinished is None else unfinished.previous,",
+        "row.launch,",
+        SERVICES,
+    ),
+    Bug(
+        "second rollback leaves containers of the first upgrade",
+        "node.state.tables.upgrades",
+        "        interim=interim,\n",
+        "",
         SERVICES,
     ),
     Bug(

@@ -101,6 +101,7 @@ class ServicesStory:
         self._create()
         await self._rest()
         acts = [self._upgrade, self._upgrade, self._take_back, self._take_back, self._fail_to_upgrade, self._restart]
+        acts += [self._upgrade_again, self._upgrade_again]
         acts += [self._finish_stack, self._drain, self._lose_host, self._refuse]
         acts += [self._drain_in_time] * 3 if self.kind in STAYING else []
         acts += [self._replace] if self.kind != "global" else []
@@ -183,6 +184,26 @@ class ServicesStory:
             late = c.RollBackFailedUpgrade(id=1, why="a leader that did not know of the cancel")
             self._require(not self.world.ask(late), "a canceled upgrade rolls back by itself")
             self._ask(c.RollBackUpgrade(id=1))
+        await self._rest()
+        self._require_image(before)
+
+    async def _upgrade_again(self) -> None:
+        """Over one that is unfinished, good or not.  It goes forward, and a rollback leads to what ran before both."""
+        before = self.service.launch.image
+        image = self._begin_upgrade(self.rng.choice([None, "web:missing"]), may_storm=False)
+        for _ in range(self.rng.randint(1, 2)):
+            await self._wait(self.rng.choice([0, 3, 8, 40]))
+            earlier, short = self._promise, self.scale - len(self._serving())
+            image = self._begin_upgrade(self.rng.choice([each for each in IMAGES if each not in (before, image)]))
+            # The batch of the earlier upgrade may still be on its way.
+            self._promise.fewest = min(earlier.fewest, self._promise.fewest, self.scale - short)
+            self._promise.most, self._promise.kept = max(earlier.most, self._promise.most), []
+            self._promise.overlaps |= earlier.overlaps
+            self._promise.harmed |= earlier.harmed
+        if self.rng.random() < 0.5:
+            await self._until(lambda: len(self._slots_with(image)) == self.scale, "it does not go forward")
+        await self._wait(self.rng.randint(0, 10))
+        self._ask(c.RollBackUpgrade(id=1))
         await self._rest()
         self._require_image(before)
 
@@ -356,7 +377,13 @@ class ServicesStory:
         self._ask(c.UpgradeService(id=1, launch=replace(self.service.launch, image_uuid=f"docker:{image}")))
         self._require(serving <= {row.id for row in self._units() if row.desired == "running"}, "what serves is lost")
         await self._until_state("upgraded")
-        self._ask(c.FinishUpgrade(id=1))
+        if self.rng.random() < 0.5:
+            self._ask(c.FinishUpgrade(id=1))
+        else:  # A second rollback leaves nothing of the first upgrade.
+            image = before
+            for machine in self.world.machines:
+                machine.engine.lost_image = ""
+            self._ask(c.RollBackUpgrade(id=1))
         await self._rest()
         self._require_image(image)
 

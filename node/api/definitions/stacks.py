@@ -32,7 +32,7 @@ from node.commands import (
     UpgradeMove,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
-from node.state.service_states import states_before, upgrade_state
+from node.state.service_states import UNFINISHED, states_before, upgrade_state
 
 _OUTPUTS = "outputs of a stack are not built"
 
@@ -157,7 +157,7 @@ STACK = Definition(
         Action("remove", _KEPT, output="environment", command=_remove),
         Action("activateservices", _KEPT, output="environment", command=_activate_services),
         Action("deactivateservices", _KEPT, output="environment", command=_deactivate_services),
-        Action("upgrade", frozenset({"active"}), input="environmentUpgrade", output="environment", command=_upgrade),
+        Action("upgrade", UNFINISHED | {"active"}, input="environmentUpgrade", output="environment", command=_upgrade),
         _move("finishupgrade", "upgraded", "canceled-upgrade"),
         _move("cancelupgrade", "upgrading"),
         _move("continueupgrade", "canceled-upgrade"),

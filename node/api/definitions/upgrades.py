@@ -20,7 +20,7 @@ from node.commands import (
 )
 from node.model import LaunchVersion, Service
 from node.state.service_kinds import KINDS
-from node.state.service_states import Move, rolls_back_well, states_before
+from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
 
 
 def upgrade_values(row: Service) -> Values | None:
@@ -93,11 +93,11 @@ def _change(name: Move, input: str, command: Callable[[Call, Service, Input], An
     """Define an action for services with containers of their own."""
     return Action(
         name,
-        states_before(name),
+        states_before(name) | (UNFINISHED if name == "upgrade" else frozenset()),
         input=input,
         output="service",
         command=command,
-        when=lambda call, row: KINDS[row.kind].has_containers and not rolls_back_well(row),
+        when=lambda call, row: KINDS[row.kind].has_containers and may_upgrade(row),
     )
 
 

@@ -11,7 +11,8 @@ NO_WAY_BACK = "a rollback runs to its end, or until the next upgrade"
 _HEALTH = "the hosts that check a container set its health"
 _ENGINE = "a step of Rancher's process engine that no client asks for"
 _MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
-_UPGRADES = "upgrading canceling-upgrade canceled-upgrade upgraded rolling-back finishing-upgrade"
+_UNFINISHED = "upgrading canceling-upgrade canceled-upgrade upgraded"
+_UPGRADES = f"{_UNFINISHED} rolling-back finishing-upgrade"
 """The states of a stack while some of its services are upgraded."""
 
 
@@ -92,7 +93,7 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
     "environment": _each(
         ("create", "requested", "activating", "active"),
         ("update", f"active {_UPGRADES}", "updating-active", "active"),
-        ("upgrade", "active", "upgrading", "upgraded"),
+        ("upgrade", f"active {_UNFINISHED}", "upgrading", "upgraded"),
         ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade"),
         ("continueupgrade", "canceled-upgrade", "upgrading", "upgraded"),
         ("rollback", "upgraded canceled-upgrade upgrading canceling-upgrade", "rolling-back", "active"),
@@ -114,7 +115,12 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
         ),
         ("deactivate", "active activating updating-active restarting", "deactivating", "inactive"),
         ("restart", "active", "restarting", "active"),
-        ("upgrade", "active inactive activating updating-active restarting rolling-back", "upgrading", "upgraded"),
+        (
+            "upgrade",
+            f"active inactive activating updating-active restarting rolling-back {_UNFINISHED}",
+            "upgrading",
+            "upgraded",
+        ),
         ("cancelupgrade", "upgrading", "canceling-upgrade", "canceled-upgrade"),
         ("continueupgrade", "canceled-upgrade", "upgrading", "upgraded"),
         ("rollback", "upgraded canceled-upgrade upgrading canceling-upgrade", "rolling-back", "active"),

@@ -1,7 +1,7 @@
 """What commands mean for upgrades of services; the leader's planner replaces the containers.
 
 The launch config changes at once, as in Rancher.  The old one stays in `Service.upgrade` until the
-upgrade is finished or rolled back.
+upgrade is finished or rolled back.  An upgrade may take the place of an unfinished one, and inherits its way back.
 """
 
 from collections.abc import Callable, Mapping
@@ -41,7 +41,7 @@ from node.state.launch_history import with_launch
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
-from node.state.service_states import IN_WORDS, STAGES, rolls_back_well, states_before
+from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
 from node.state.tables.health import container_health, has_ended
 from node.state.tables.service_links import lead_links_to
@@ -88,7 +88,12 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     check_unit(row.name, command.launch, sidekicks)
     if rolls_back_well(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
-    if row.state == "rolling-back":
+    unfinished = row.upgrade if txn.feature_level >= 4 and may_upgrade(row) else None
+    interim: tuple[int, ...] = ()
+    if unfinished is not None:
+        interim = _keep_one_in_each_slot(txn, row, unfinished)
+        row = msgspec.structs.replace(row, state="active")
+    elif row.state == "rolling-back":
         row = _give_rollback_up(txn, row)
     elif STAGES[row.state].upgrades:
         message = f"service {row.name} is {row.state}: finish that upgrade or roll it back first"
@@ -106,13 +111,42 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
         start_first=command.start_first,
-        previous=row.launch,
-        previous_sidekicks=row.sidekicks,
+        previous=row.launch if unfinished is None else unfinished.previous,
+        previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
+        interim=interim,
         after=row.create_index,
         roll_back_after_ms=rollback_after,
     )
     txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, txn.at), upgrade=upgrade))
     return done
+
+
+def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spares: bool = False) -> tuple[int, ...]:
+    """Remove the new container of each slot that has two, or the old one if only the new one serves.
+
+    With `spares`, slots whose old container has the launch config `previous` keep both.  Return the next `interim`.
+    """
+    slots: dict[int | None, tuple[list[Container], list[Container]]] = {}
+    for row in sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id):
+        if row.desired != "removed" and not row.sidekick:
+            slots.setdefault(row.number, ([], []))[upgrade.made(row.create_index)].append(row)
+    kept = list[int]()
+    for old, new in slots.values():
+        if spares and not any(upgrade.is_interim(row.create_index) for row in old):
+            continue
+        keeps_new = not old or (_serves(txn, new) and not _serves(txn, old))
+        for row in old if keeps_new else new:
+            set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
+        kept += (row.create_index for row in (new if keeps_new else old))
+    return tuple(sorted(each for each in kept if upgrade.made(each) or upgrade.is_interim(each)))
+
+
+def _serves(txn: Txn, rows: list[Container]) -> bool:
+    """Whether one of these containers works, with its sidekicks.  A job that has ended serves no one."""
+    return any(
+        all(_does_its_work(txn, part) for part in unit) and any(part.seen.status == "running" for part in unit)
+        for unit in map(txn.allocations.unit_of, rows)
+    )
 
 
 def _give_rollback_up(txn: Txn, service: Service) -> Service:
@@ -200,6 +234,8 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
     done = move_service(txn, row, "rollback")
     moved = txn.table(Service)[row.id]
     if row.upgrade is not None and row.upgrade.until is None:
+        if row.upgrade.interim:
+            _keep_one_in_each_slot(txn, row, row.upgrade, spares=True)
         upgrade = msgspec.structs.replace(row.upgrade, until=row.create_index)
         moved = with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)
         txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
@@ -243,7 +279,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
     stack = live_stack(txn, command.id)
     if stack.state != "active":
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
-    if stack.previous is not None:
+    if stack.previous is not None and txn.feature_level < 4:
         raise RefusedError("Conflict", f"stack {stack.name} is upgraded: finish that upgrade or roll it back first")
     for change in command.changes:
         row = changeable_service(txn, change.id)
@@ -255,7 +291,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
             else:
                 update_service(txn, change)
     add_services(txn, stack, command.services, command.links)
-    previous = StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
+    previous = stack.previous or StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
     txn.put(msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files)))
     return Done("stack", stack.id)
 

@@ -163,9 +163,6 @@ def test_changed_file_is_shown_and_applied_only_by_an_upgrade_that_can_be_taken_
     assert running(served) == old
     assert "INFO Upgrading web" in lines(compose("up -d --upgrade"))
     assert (states(served), compose("diff").code) == ({"web": "upgraded", "my-db": "active"}, 0)
-    assert (
-        "must be state=active or inactive to upgrade, currently: state=upgraded" in compose("up -d --force-upgrade").err
-    )
     assert "--confirm-upgrade" in compose("stop").err
     lines(compose("up -d --rollback"))
     assert running(served) == old
@@ -174,11 +171,20 @@ def test_changed_file_is_shown_and_applied_only_by_an_upgrade_that_can_be_taken_
     assert (states(served)["web"], services(served)["web"].launch.image) == ("active", "web:2")
 
 
-def test_upgrade_that_is_not_through_is_only_offered_its_rollback(compose: Compose) -> None:
+def test_mended_file_goes_forward_after_a_failed_upgrade_and_back_to_the_last_good_version(
+    compose: Compose, served: Served
+) -> None:
     compose("up -d")
+    old = running(served)
     write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
-    assert compose("up -d --upgrade --wait-timeout 0.01").code == 3
-    assert "end its last upgrade with `up -d --rollback`\n" in compose("up -d --force-upgrade").err
+    failed = compose("up -d --upgrade --wait-timeout 0.01")
+    assert (failed.code, "mend the file and run `up -d --upgrade`, or go back" in failed.err) == (3, True)
+    assert "end its last upgrade with `up -d --rollback`\n" in compose("stop my_db").err
+    write(SHOP.replace("db:1", "db:2"))
+    lines(compose("up -d --upgrade"))
+    assert (states(served)["my-db"], services(served)["my-db"].launch.image) == ("upgraded", "db:2")
+    lines(compose("up -d --rollback"))
+    assert running(served) == old
 
 
 def test_named_service_brings_what_it_needs_and_upgrades_only_itself(compose: Compose, served: Served) -> None:

@@ -37,11 +37,11 @@ def test_step_of_an_upgrade_that_is_not_there_says_so(typed: Typed, action: str)
     assert "`node service upgrade web/nginx IMAGE`" in result.err
 
 
-@pytest.mark.parametrize("words", [("upgrade", "web/nginx", "nginx:1.10"), ("restart", "web/nginx")])
-def test_upgraded_service_must_be_finished_or_rolled_back_first(typed: Typed, words: tuple[str, ...]) -> None:
+def test_upgraded_service_must_be_finished_or_rolled_back_before_a_restart(typed: Typed) -> None:
     typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
     typed("service", "upgrade", "web/nginx", "nginx:1.9", *QUICK)
-    result = typed("service", *words)
+    assert typed("service", "upgrade", "web/nginx", "nginx:1.10", *QUICK).code == 0
+    result = typed("service", "restart", "web/nginx")
     assert result.code == 1
     assert f"cannot {words[0]} web/nginx now" in result.err
     assert "it is upgraded" in result.err

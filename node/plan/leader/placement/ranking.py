@@ -4,7 +4,7 @@ The containers of a service are spread over the zones first, then over the hosts
 than its share of them, however few hosts it has.  A host without the label `zone` is a zone of its own.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import heapify, heappop, heapreplace
 from typing import NamedTuple
@@ -58,7 +58,10 @@ class Ranking:
         service_id: int | None,
         preferences: Sequence[Filter],
         images: Collection[str],
+        replaced: Mapping[int | None, int],
     ) -> None:
+        """`replaced` says for each host how many containers of the service do not count, since they will go."""
+        self._replaced = replaced
         self.hosts = {host.id: host for host in hosts}
         self._allocations = allocations
         self._service_id = service_id
@@ -116,4 +119,6 @@ class Ranking:
 
     def _of_service(self, host_id: int) -> int:
         service_id = self._service_id
-        return 0 if service_id is None else self._allocations.of_service_on_host.get((service_id, host_id), 0)
+        if service_id is None:
+            return 0
+        return self._allocations.of_service_on_host.get((service_id, host_id), 0) - self._replaced.get(host_id, 0)

@@ -3,6 +3,7 @@
 Pure and deterministic.  `node.state.Allocations` says what is in use; the caller adds what it has placed itself.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
@@ -96,6 +97,16 @@ class Scheduler:
             ]
         return self._members[environment_id]
 
+    def count_replaced(self, service_id: int | None) -> Counter[int | None]:
+        """Count by host the containers that a service's upgrade or rollback replaces: the others are to be spread."""
+        service = self._state.services.get(service_id or 0)
+        if service is None or (upgrade := service.upgrade) is None:
+            return Counter()
+        rows, next_is_new = self._allocations.by_service.get(service.id, {}).values(), upgrade.until is None
+        # Those that this plan places have no create_index yet.
+        there = (row for row in rows if row.create_index and row.desired != "removed")
+        return Counter(row.host_id for row in there if upgrade.made(row.create_index) != next_is_new)
+
     def refusal(self, environment_id: int, filters: tuple[Filter, ...]) -> NoPlace | None:
         """Return the earlier refusal of an equal container, if any."""
         return self._refusals.get((environment_id, filters))
@@ -177,7 +188,8 @@ class Search:
         if self._ranking is None:
             hosts = self._scheduler.members(self._environment_id)
             images = [each.image_uuid for each in self._launches]
-            self._ranking = Ranking(self._allocations, hosts, self._service_id, self._preferences, images)
+            replaced = self._scheduler.count_replaced(self._service_id)
+            self._ranking = Ranking(self._allocations, hosts, self._service_id, self._preferences, images, replaced)
         elif self._last is not None:
             self._ranking.count_again(self._last)
         return self._ranking

@@ -201,6 +201,7 @@ def _upgrade(state: State, command: c.UpgradeService) -> Growth:
     sidekicks = {each.name.lower(): each for each in (*row.sidekicks, *command.sidekicks)}
     planned = row.scale * unit_bytes(command.launch, sidekicks.values())
     stored = size_of(command) + size_of(row.launch) + 2 * size_of(row.sidekicks) + VERSION_BYTES
+    stored += 0 if row.upgrade is None else row.scale * size_of(row.create_index)  # For `interim`.
     return Growth(row.environment_id, stored, planned, containers=row.scale * (1 + len(sidekicks)))
 
 

@@ -56,7 +56,7 @@ class Slot(msgspec.Struct, frozen=True):
     """The one that is to run when the upgrade, or the rollback, is over."""
     other: Container | None
     is_blocked: bool
-    """Whether the new container has to wait until one like it, or the last one of its slot, is gone."""
+    """Whether the new container has to wait until one that is being removed from its slot is gone."""
     is_ending: bool
     """Whether a container that is to stop still runs."""
 
@@ -105,7 +105,7 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
     """Return the slots in use, lowest number first."""
     goes_back = service.state == "rolling-back"
     found: dict[int, dict[bool, Container]] = {}
-    blocked, ending = set(), set()
+    blocked, leaving, ending = set(), set(), set()
     for row in rows:
         parts = plan.allocations.unit_of(row)
         still_runs = any(part.desired != "running" and part.seen.status == "running" for part in parts)
@@ -116,6 +116,7 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
             found.setdefault(row.number or 0, {})[is_wanted] = row
         elif is_reachable(plan, row):
             found.setdefault(row.number or 0, {})
+            leaving.add(row.number)
             if is_wanted:
                 blocked.add(row.number)
     return [
@@ -124,7 +125,7 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
             _classify(plan, service, both.get(True), both.get(False), is_ending=number in ending),
             both.get(True),
             both.get(False),
-            is_blocked=number in blocked or not both,
+            is_blocked=number in blocked or (number in leaving and True not in both),
             is_ending=number in ending,
         )
         for number, both in sorted(found.items())

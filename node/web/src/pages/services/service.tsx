@@ -126,7 +126,7 @@ function Head({ service }: { service: Service }) {
         {activate && <ActionButton act={() => post(activate)}>{common.start}</ActionButton>}
         {mayRestart && <ActionButton act={() => restart(service)}>{serviceWords.restart}</ActionButton>}
         {upgrade && service.launchConfig && (
-          <a class="button is-main" href={`${servicePath(service)}/upgrade`}>
+          <a class={service.upgrade ? "button" : "button is-main"} href={`${servicePath(service)}/upgrade`}>
             {serviceWords.upgrade}
           </a>
         )}

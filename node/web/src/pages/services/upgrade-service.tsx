@@ -23,13 +23,14 @@ const words = speak(
   {
     title: "Upgrade",
     gone: "This service is not there any more.",
-    notNow: "It can be upgraded when its last upgrade is finished or rolled back, and nothing else goes on.",
+    notNow: "It can be upgraded when what goes on now is over.",
     back: "Back to the service",
     nothing: "Nothing changes yet",
     tagOnly: (old: string, now: string) => `Of the image, only the tag changes: ${old} → ${now}`,
     now: "Now",
     after: "After",
     kept: "The old containers are stopped and kept until you choose Finish. Until then, Roll back starts them again.",
+    again: (image: string) => `This takes the place of the unfinished upgrade. Roll back still leads to ${image}.`,
     stopped: "The service is stopped: it takes the new settings at once, and nothing is kept for a rollback.",
     how: "How",
     batchSize: "Containers at a time",
@@ -42,13 +43,14 @@ const words = speak(
   {
     title: "升级",
     gone: "该服务已不存在。",
-    notNow: "上一次升级完成或回滚之后，且没有其他操作进行时，才能升级。",
+    notNow: "当前操作结束之后才能升级。",
     back: "返回服务",
     nothing: "尚无变更",
     tagOnly: (old: string, now: string) => `镜像只有标签变化：${old} → ${now}`,
     now: "当前",
     after: "之后",
     kept: "旧容器会停止并保留，直到选择“完成”。在此之前可以回滚，重新启动旧容器。",
+    again: (image: string) => `本次升级将取代尚未完成的升级。回滚仍会回到 ${image}。`,
     stopped: "服务已停止：新设置立即生效，不保留用于回滚的容器。",
     how: "方式",
     batchSize: "每批容器数",
@@ -128,6 +130,7 @@ function Form({ service }: { service: Service }) {
     go(servicePath(service));
   });
   const error = action[1];
+  const previous = service.upgrade?.inServiceStrategy?.previousLaunchConfig;
   const isSameAsNow = wanted.every((config, at) => isSame(config, configs[at]));
   const parts = configs.map((config, at) => ({
     name: config.name ?? service.name ?? "",
@@ -149,6 +152,7 @@ function Form({ service }: { service: Service }) {
           )}
           <TagNote old={imageOf(service.launchConfig)} now={String(launchConfig?.["imageUuid"] ?? "")} />
           <p class="soft">{service.state === "inactive" ? words.stopped : words.kept}</p>
+          {previous && <p class="soft">{words.again(imageOf(previous))}</p>}
           {service.state !== "inactive" && <How service={service} value={value} change={change} error={error} />}
         </>
       }

@@ -428,11 +428,60 @@ def refused(state: State, command: Command) -> str:
     return result.message
 
 
-def test_second_upgrade_must_wait_for_the_end_of_the_first() -> None:
+def test_next_upgrade_must_wait_while_the_last_one_is_being_finished() -> None:
     cluster = Cluster()
     assert "must be" in refused(cluster.state, FinishUpgrade(id=1))
     cluster.upgrade()
-    assert "finish that upgrade or roll it back first" in refused(cluster.state, UpgradeService(id=1, launch=NEW))
+    cluster.run()
+    cluster.do(FinishUpgrade(id=1))
+    assert "is finishing-upgrade" in refused(cluster.state, UpgradeService(id=1, launch=NEW))
+
+
+MENDED = launch(image_uuid="docker:nginx:2")
+
+
+@pytest.mark.parametrize("status", ["error", "exited"])
+def test_upgrade_takes_the_place_of_a_failed_one_and_rolls_back_to_the_same_old_containers(status: str) -> None:
+    cluster = Cluster(scale=3)
+    before = {row.id for row in cluster.rows}
+    cluster.upgrade()
+    fail(cluster, 5, status)
+    cluster.do(UpgradeService(id=1, launch=MENDED))
+    assert (cluster.run(), cluster.images()) == ("upgraded", [MENDED.image] * 3)
+    cluster.do(RollBackUpgrade(id=1))
+    assert (cluster.run(), cluster.state.services[1].launch) == ("active", launch())
+    assert {row.id for row in cluster.rows} == before
+    assert cluster.fewest >= 2
+
+
+@pytest.mark.parametrize("second_for", [0, 1, 60])
+@pytest.mark.parametrize("first_for", [1, 60])
+@pytest.mark.parametrize("fields", [{}, {"retain_ip": True}, {"launch": launch(ports=("8088:80/tcp",))}])
+def test_rollback_of_two_upgrades_leads_to_the_last_finished_version_on_the_same_hosts(
+    fields: dict[str, Any], first_for: int, second_for: int
+) -> None:
+    cluster = Cluster(scale=3, **fields)
+    before = {(row.number, row.host_id, row.launch.image) for row in cluster.rows}
+    for wanted, seconds in ((NEW, first_for), (MENDED, second_for)):
+        wanted = msgspec.structs.replace(wanted, ports=cluster.state.services[1].launch.ports)
+        cluster.do(UpgradeService(id=1, launch=wanted, interval_ms=INTERVAL))
+        cluster.run(seconds)
+    cluster.do(RollBackUpgrade(id=1))
+    assert cluster.run() == "active"
+    assert {(row.number, row.host_id, row.launch.image) for row in cluster.rows} == before
+    assert cluster.fewest >= 2
+
+
+def test_start_first_upgrade_spreads_containers_that_shared_a_host() -> None:
+    cluster = Cluster(hosts=2, scale=0)
+    for command in (SetHostState(id=2, state="inactive"), UpdateService(id=1, scale=2)):
+        cluster.do(command)
+    cluster.run(2)
+    assert [row.host_id for row in cluster.rows] == [1, 1]
+    cluster.do(SetHostState(id=2, state="active"))
+    cluster.upgrade(start_first=True)
+    assert cluster.run() == "upgraded"
+    assert {row.host_id for row in cluster.rows if row.desired == "running"} == {1, 2}
 
 
 class Stack(Cluster):
@@ -601,6 +650,18 @@ def test_upgrade_ends_a_rollback_that_waits_and_costs_no_container_that_serves(s
     assert world.try_(FinishUpgrade(id=1))
     assert pass_time(world) == "active"
     assert [row.launch.image for row in world.live(1)] == ["nginx:2"] * 3
+
+
+@pytest.mark.parametrize("steps", [0, 3, 40])
+@pytest.mark.parametrize("start_first", [False, True])
+def test_second_rollback_leaves_one_image(start_first: bool, steps: int) -> None:
+    world = stuck_world(start_first=start_first)
+    assert world.try_(UpgradeService(id=1, launch=MENDED, interval_ms=0))
+    pass_time(world, steps)
+    world.broken_images = set()
+    assert world.try_(RollBackUpgrade(id=1))
+    assert pass_time(world) == "active"
+    assert [row.launch.image for row in world.live(1)] == [OLD_IMAGE] * 3
 
 
 def test_rollback_ends_without_the_containers_that_wait_for_a_dead_host() -> None:
