@@ -43,7 +43,7 @@ def test_upgraded_service_must_be_finished_or_rolled_back_before_a_restart(typed
     assert typed("service", "upgrade", "web/nginx", "nginx:1.10", *QUICK).code == 0
     result = typed("service", "restart", "web/nginx")
     assert result.code == 1
-    assert f"cannot {words[0]} web/nginx now" in result.err
+    assert "cannot restart web/nginx now" in result.err
     assert "it is upgraded" in result.err
     assert "`node service finish web/nginx`" in result.err
     assert "`node service rollback web/nginx`" in result.err
