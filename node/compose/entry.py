@@ -17,10 +17,10 @@ from node.compose.ports import read_exposed, read_ports
 from node.compose.project import HASH, service_name
 from node.model import HealthCheck, Quorum, Ulimit
 from node.model.launch import CAPABILITIES
+from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.configs import MAX_SCALE
 from node.state.rules.options import is_alias
-from node.state.tables.health import START_ONCE
 
 CPU_PERIOD = 100_000
 """Microseconds; Docker's default."""

@@ -17,10 +17,10 @@ from node.compose.hashes import with_hashes
 from node.compose.keys import known
 from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeService, NamedLink, UpgradeStrategy, service_name
 from node.model import LaunchConfig, RefusedError, ServiceConfig, Sidekick
+from node.state.jobs import START_ONCE
 from node.state.rules.configs import check_image_name, check_labels, check_launch, check_name, check_scale
 from node.state.rules.engine import check_for_engine
 from node.state.service_kinds import NO_LAUNCH
-from node.state.tables.health import START_ONCE
 from node.state.tables.secret_files import check_mounts
 from node.state.units import MAX_SIDEKICKS, check_unit
 

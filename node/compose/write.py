@@ -17,8 +17,8 @@ from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeFiles, Com
 from node.compose.syntax import render_yaml
 from node.compose.units import CONDITIONS
 from node.model import LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
+from node.state.jobs import START_ONCE
 from node.state.service_kinds import NO_LAUNCH
-from node.state.tables.health import START_ONCE
 from node.state.units import launches_of, part_named
 
 UNSAID = {

@@ -56,6 +56,10 @@ class ContainerStatus(
         return self.status == "exited" and not self.step_failed
 
 
+JobStop = Literal["", "by-hand", "after-end"]
+"""Why a job is stopped: a person wants that, or an upgrade has replaced it after it had ended."""
+
+
 class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The fields of a stand-alone container that a client sets: the row and the command have them."""
 
@@ -98,6 +102,15 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """None: no host has told of a health check yet."""
     anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
     """Those with data, path in the container → name: as its host last saw them, or as it is to take them over."""
+    job_stop: Annotated[JobStop, Since(4)] = ""
+    """Set while it is stopped and is not to run again: node.state.jobs."""
+    completions: Annotated[int, Since(4)] = 0
+    """How often it has ended by itself with 0 soon after its start, as a job does."""
+
+    @property
+    def starts_by_itself(self) -> bool:
+        """Whether its service starts it when it is stopped."""
+        return self.launch.start_on_create and self.job_stop != "by-hand"
 
     @property
     def title(self) -> str:

@@ -19,9 +19,10 @@ from node.model import (
     StackConfig,
 )
 from node.state.history import Notes, is_moving
+from node.state.jobs import START_ONCE
 from node.state.service_states import STAGES, UNFINISHED
 from node.state.tables.drains import runs_nothing
-from node.state.tables.health import START_ONCE, complaint, container_health
+from node.state.tables.health import complaint, container_health
 from node.state.txn import Mark, Txn
 
 _COMPARED: Mapping[type[Any], tuple[str, ...]] = {

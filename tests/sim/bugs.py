@@ -1145,6 +1145,21 @@ BUGS: tuple[Bug, ...] = (
         "sum(outdated.values(), [])",
         ONLY_STATE,
     ),
+    # Jobs.
+    Bug(
+        "job runs again when its host is away",
+        "node.plan.leader.services.steps",
+        "why_unit_stays(plan, row) or why_job_waits(row)",
+        "why_unit_stays(plan, row)",
+        SERVICES,
+    ),
+    Bug(
+        "job runs again in a rollback",
+        "node.state.jobs",
+        '"after-end" if has_ended(row) else ""',
+        '""',
+        SERVICES,
+    ),
     # Units.
     Bug(
         "sidekicks left when their container goes",

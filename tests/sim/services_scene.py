@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader.rounds import ClusterView, Planner
+from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.tables.health import START_ONCE
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done
 from tests.sim.cluster import run_seeded
@@ -69,7 +69,7 @@ class ServicesStory:
         self.rng = Random(f"{seed} services")
         self.world = World(self.rng, show)
         self.kind = self.rng.choice(list(KINDS))
-        last_acts = (self._rotate, self._crowd, self._return, self._give_up, self._drain_server)
+        last_acts = (self._rotate, self._crowd, self._return, self._give_up, self._drain_server, self._run_job)
         self._last_act = last_acts[seed % len(last_acts)]
         """They take turns, so that a few seeds play all of them."""
         self._promise = Promise()
@@ -77,6 +77,8 @@ class ServicesStory:
         self._act = "start"
         self._known: dict[str, Container] = {}
         """By uuid, also those that the state has forgotten."""
+        self._job_runs: dict[tuple[Slot, str], tuple[str, int]] = {}
+        """Slot and image of a job → uuid and start time of its run."""
 
     @property
     def trace(self) -> str:
@@ -400,6 +402,34 @@ class ServicesStory:
         self._ask(c.SetHostState(id=machine.id, state="active"))
         self._ask(c.RemoveService(id=other))
 
+    async def _run_job(self) -> None:
+        """Whatever happens to a job or its host, no slot runs twice with one image: `_check_jobs` counts."""
+        world, job = self.world, self._create_other(labels={START_ONCE: "true"}, health_check=None)
+        self._begin(0, 1000, may_storm=False)
+        self._ask(c.UpdateService(id=job, scale=3))
+        await self._until(lambda: world.state.services[job].state == "active", "the job does not start")
+        ended, stopped, running = self.rng.sample([row for row in world.rows() if row.service_id == job], 3)
+        engine = world.machines[(ended.host_id or 0) - 1].engine
+        engine.exit(ended.seen.external_id or "", self.rng.choice([0, 3]))
+        self._by_hand(stopped, "stopped")
+        await self._wait(5)
+        if self.rng.random() < 0.5:
+            await engine.remove(ended.seen.external_id or "")
+        for row in (ended, running):
+            world.afflict(world.machines[(row.host_id or 0) - 1], self.rng.choice(sorted(AWAY)), 45)
+            await self._wait(55)
+        world.machines[(running.host_id or 0) - 1].engine.exit(running.seen.external_id or "", 0)
+        await self._wait(2)
+        self._ask(c.DrainHost(id=ended.host_id or 0, deadline_ms=2000))
+        await self._wait(8)
+        self._ask(c.SetHostState(id=ended.host_id or 0, state="active"))
+        self._ask(c.UpgradeService(id=job, launch=replace(ended.launch, image_uuid=f"docker:{IMAGES[1]}")))
+        await self._wait(self.rng.randint(1, 40))
+        self._ask(c.RollBackUpgrade(id=job))
+        await self._until(lambda: world.state.services[job].state == "active", "the rollback of a job does not end")
+        await self._wait(8)
+        self._ask(c.RemoveService(id=job))
+
     # What acts have in common.
 
     def _set_secret(self) -> None:
@@ -479,6 +509,7 @@ class ServicesStory:
                 rows = (row for row in self.world.rows() if row.host_id in silent)
                 self._promise.harmed.update(map(_slot, rows))
             self._check()
+            self._check_jobs()
 
     async def _until(self, holds: Callable[[], bool], otherwise: str, ticks: int = PATIENCE) -> None:
         for _ in range(ticks):
@@ -530,6 +561,13 @@ class ServicesStory:
             now = self._known[row.uuid]
             is_kept = now.desired != "removed" and now.address == row.address and row.uuid in held
             self._require(is_kept and held[row.uuid].external_id == row.seen.external_id, f"{row.name} is lost")
+
+    def _check_jobs(self) -> None:
+        for _, one in self.world.held():
+            row = self._known[one.uuid]
+            if START_ONCE in row.launch.labels and row.launch.restart_policy is None and one.started is not None:
+                first = self._job_runs.setdefault((_slot(row), row.launch.image), (one.uuid, one.started))
+                self._require(first == (one.uuid, one.started), f"the job {row.name} runs twice")
 
     def _is_at_rest(self) -> bool:
         """Whether the hosts are well, and run one unit for each slot and nothing else."""

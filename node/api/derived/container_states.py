@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from node.api.definitions.common import api_name
 from node.model import Container
+from node.state.jobs import START_ONCE, has_ended
 from node.state.rules.engine import DNS_LABEL, uses_names
-from node.state.tables.health import START_ONCE, has_ended
 
 _RUNNING = {"none": "creating", "pulling": "creating", "gone": "creating", "created": "starting"}
 
@@ -17,7 +17,7 @@ def container_state(row: Container) -> str:
         return "removed"
     if row.desired == "removed":
         return "stopping" if seen == "running" else "removing"
-    if row.host_id is None:
+    if row.host_id is None and row.service_id is None:
         # It is placed as soon as a host fits, but its owner must hear of it now.
         return "requested" if row.message is None else "error"
     if seen == "error":
@@ -41,7 +41,7 @@ def _state_of_started(row: Container) -> str:
 
 def container_message(row: Container, state: str) -> str | None:
     """Return why a container is not in its desired state, or how it exited."""
-    if row.host_id is None:
+    if row.host_id is None and row.service_id is None:
         return row.message
     if row.desired == "stopped" and row.seen.status == "exited":
         return None  # What the host said of an earlier end is over.

@@ -6,8 +6,8 @@ from typing import Any, Literal
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, State
 from node.plan.leader.placement.staying import AwaitedJobs, why_none_moves
+from node.state.jobs import has_ended
 from node.state.service_states import RESTING
-from node.state.tables.health import has_ended
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
 """`waiting`: it cannot move now.  `stopped`: the deadline has passed."""

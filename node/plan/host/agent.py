@@ -41,8 +41,9 @@ from node.plan.host.shared_namespaces import (
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
+from node.state.jobs import has_ended, is_job, starts_again
 from node.state.tables.drains import as_its_host_runs_it
-from node.state.tables.health import starts_again
+from node.state.units import uses_of
 
 STEADY_MS = 30_000
 """After a run of this length, earlier quick exits no longer count."""
@@ -59,6 +60,7 @@ LEFTOVER_MS = 60_000
 MAX_OBSERVATIONS = 128
 """Containers in one report."""
 ENDED_UNSEEN = "ended while Docker did not answer"
+VANISHED = "was deleted in Docker while it ran"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
 PULL_LABEL = "io.rancher.container.pull_image"
 _FOR_ALL_HOSTS = frozenset(
@@ -167,7 +169,7 @@ def host_steps(
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(answering.delay(step, row, now)))
-            seen = observe(row, there, attempt, _warning(state, row, host, attempt))
+            seen = _deleted_job(state, row, there) or observe(row, there, attempt, _warning(state, row, host, attempt))
             seen = _with_backoff(seen, row, there, attempt)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
@@ -392,7 +394,9 @@ def _away(key: str, there: EngineContainer, why: str) -> AnyAction:
     return Remove(key=key, external_id=there.external_id, why=why)
 
 
-def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> AnyAction:
+def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> AnyAction | None:
+    if _deleted_job(state, row, None):
+        return None
     image = row.launch.image
     if _needs_pull(row, attempt):
         is_missing = attempt.missing_image is not None
@@ -400,6 +404,20 @@ def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> An
         return Pull(key=row.uuid, image=image, platform=row.launch.platform, why=f"{row.title} {why}")
     spec = render_spec(row, state, by_uuid=attempt.name_taken)
     return Create(key=row.uuid, spec=spec, starts=starts, why=f"{row.title} is placed here and absent")
+
+
+def _deleted_job(state: State, row: Container, there: EngineContainer | None) -> ContainerStatus | None:
+    """Return the status of a job that has run and is not made again, although Docker has it no more, as after a prune.
+
+    One whose volumes or network a sidekick needs is made again.
+    """
+    if there is not None or not is_job(row) or row.desired == "removed" or row.removed is not None:
+        return None
+    seen = msgspec.structs.replace(row.seen, external_id=None)
+    if seen.status == "running":
+        seen = ContainerStatus(status="exited", message=VANISHED, started=seen.started, starts=seen.starts)
+    is_needed = any(uses_of(each.launch) for each in state.services[row.service_id or 0].sidekicks)
+    return seen if has_ended(msgspec.structs.replace(row, seen=seen)) and not is_needed else None
 
 
 def _with_details(

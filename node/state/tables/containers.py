@@ -25,6 +25,7 @@ from node.model import (
     ContainerStatus,
     Done,
     Host,
+    JobStop,
     LaunchConfig,
     PortBinding,
     RefusedError,
@@ -32,6 +33,7 @@ from node.model import (
     Stack,
 )
 from node.state.handlers import handles
+from node.state.jobs import kind_of_stop
 from node.state.resources.addresses import next_address, parse_subnet
 from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import NOTHING, amounts_of, reserved_by, reserved_on
@@ -46,7 +48,7 @@ from node.state.rules.configs import (
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import find_twice, fits, own_port_name, port_text, wanted_ports
 from node.state.service_states import STAGES
-from node.state.tables.drains import may_take_place
+from node.state.tables.drains import as_its_host_runs_it, may_take_place
 from node.state.tables.environments import live_environment
 from node.state.tables.hosts import host_by_node
 from node.state.tables.registries import check_pull_login
@@ -54,6 +56,9 @@ from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
 from node.state.txn import Txn
 from node.state.units import check_alone, part_named
+
+SHORT_RUN_MS = 600_000
+"""Servers end with 0 too, when their host shuts down: only a shorter run counts as a completion."""
 
 
 def live_container(txn: Txn, container_id: int) -> Container:
@@ -207,7 +212,7 @@ def _may_replace(service: Service, holder: Container) -> bool:
 @handles(PlaceContainer)
 def place_container(txn: Txn, command: PlaceContainer) -> Done:
     row = live_container(txn, command.id)
-    if row.host_id is not None or row.desired == "removed":
+    if row.host_id is not None or row.service_id is not None or row.desired == "removed":
         raise RefusedError("Conflict", f"container {row.title} is placed already or to be removed")
     if command.placement is None:
         txn.put(msgspec.structs.replace(row, message=command.why))
@@ -302,22 +307,32 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
     for each in unit:
         # A sidekick that is started by hand only does not start with the others.
         if each is row or command.desired != "running" or each.launch.start_on_create:
-            txn.put(_with_desired(txn, each, command.desired))
+            txn.put(_with_desired(txn, each, command.desired, _job_stop(txn, unit, each, command.desired)))
     for each in sorted(unit, key=lambda each: each.id):
         _remember_volumes(txn, txn.table(Container)[each.id])
     return Done("container", row.id)
 
 
-def _with_desired(txn: Txn, row: Container, desired: Literal["running", "stopped", "removed"]) -> Container:
+def _job_stop(txn: Txn, unit: Collection[Container], row: Container, desired: str) -> JobStop:
+    if desired != "stopped" or row.service_id is None or txn.feature_level < 4:
+        return ""
+    return row.job_stop if row.desired == "stopped" else kind_of_stop(txn.table(Service)[row.service_id], unit, row)
+
+
+def _with_desired(
+    txn: Txn, row: Container, desired: Literal["running", "stopped", "removed"], job_stop: JobStop
+) -> Container:
     wanted = row.restarts_wanted
     ended = row.seen.status == "exited"
-    if desired == "running" and (row.desired == "stopped" or ended):
+    if desired == "running" and (row.desired == "stopped" or ended) and row.job_stop != "after-end":
         # The agent starts a container only while its starts do not exceed this; else it would look finished.
         wanted = max(wanted, row.seen.starts)
     host = None if row.host_id is None else txn.table(Host)[row.host_id]
     is_absent = host is None or _is_out_of_reach(row, host)
     ends = desired == "removed" and is_absent
-    return msgspec.structs.replace(row, desired=desired, restarts_wanted=wanted, removed=txn.at if ends else None)
+    return msgspec.structs.replace(
+        row, desired=desired, restarts_wanted=wanted, job_stop=job_stop, removed=txn.at if ends else None
+    )
 
 
 def _is_out_of_reach(row: Container, host: Host) -> bool:
@@ -355,6 +370,8 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         seen = observation.seen
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
+        if txn.feature_level >= 4 and _has_completed(host, row, seen):
+            row = msgspec.structs.replace(row, completions=row.completions + 1)
         observed = _observed(row, seen, txn.at)
         txn.put(observed)
         if row.seen.starts or seen.starts:
@@ -364,6 +381,14 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         if observed.removed is not None:
             _retain_address(txn, observed)
     return Done("host", host.id)
+
+
+def _has_completed(host: Host, row: Container, seen: ContainerStatus) -> bool:
+    """Whether a report is the first to say that a run has ended with 0, and no one has asked for that."""
+    is_news = (row.seen.status, row.seen.starts) != (seen.status, seen.starts)
+    is_wanted = as_its_host_runs_it(host, row).desired == "running" and seen.starts > row.restarts_wanted
+    is_short = (seen.finished or 0) - (seen.started or 0) < SHORT_RUN_MS
+    return is_news and is_wanted and is_short and seen.status == "exited" and seen.exit_code == 0
 
 
 def _remember_volumes(txn: Txn, row: Container) -> None:

@@ -13,8 +13,9 @@ from typing import Literal
 import msgspec
 
 from node.commands import HealthVerdict, ReportHealth
-from node.model import Container, Done, Health, Host, LaunchConfig, RefusedError, ServiceHealth
+from node.model import Container, Done, Health, Host, RefusedError, ServiceHealth
 from node.state.handlers import handles
+from node.state.jobs import has_ended
 from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
@@ -25,7 +26,6 @@ MAX_VERDICTS = 256
 MAX_WHY = 120
 POINTS = 16
 """Of each host on the ring: with more, hosts get more equal shares."""
-START_ONCE = "io.rancher.container.start_once"
 
 HealthState = Literal["initializing", "reinitializing", "healthy", "unhealthy"]
 
@@ -121,31 +121,6 @@ def complaint(row: Container) -> str:
     """Return why a container is unhealthy."""
     inside = row.seen.message if row.seen.health == "unhealthy" else None
     return (inside or "").removeprefix("unhealthy: ") or health_now(row).why or "no answer"
-
-
-def runs_once(launch: LaunchConfig) -> bool:
-    """Whether a service leaves such a container alone when it has done its work."""
-    return launch.labels.get(START_ONCE) == "true"
-
-
-def starts_again(row: Container, exit_code: int | None, starts: int) -> bool:
-    """Whether the agent starts a container again that has ended by itself after so many starts.
-
-    Retries of `on-failure:n` are counted from the last start that was asked for; as in Docker, 0 is no limit.
-    """
-    if row.service_id is None:
-        return False
-    if not runs_once(row.launch):
-        return True
-    policy, _, count = (row.launch.restart_policy or "").partition(":")
-    return policy == "on-failure" and exit_code != 0 and not 0 < int(count or 0) < starts - row.restarts_wanted
-
-
-def has_ended(row: Container) -> bool:
-    """Whether a container has exited and the cluster will not start it again."""
-    seen = row.seen
-    is_over = seen.status == "exited" and seen.starts > row.restarts_wanted
-    return is_over and not starts_again(row, seen.exit_code, seen.starts)
 
 
 def service_health(rows: Iterable[Container]) -> ServiceHealth:

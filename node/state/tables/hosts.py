@@ -17,6 +17,7 @@ from node.commands import (
 )
 from node.model import SILENT_ENGINE, Container, Done, Host, RefusedError
 from node.state.handlers import handles
+from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
@@ -208,6 +209,10 @@ def set_host_state(txn: Txn, command: SetHostState) -> Done:
 def remove_host(txn: Txn, command: RemoveHost) -> Done:
     """Remove the host; its containers count as gone at once, since no one is left to report them."""
     row = live_host(txn, command.id)
+    there = txn.allocations.rows_on_host.get(row.id, {}).values()
+    jobs = [each for each in there if txn.feature_level >= 4 and outlives_host(txn.allocations.unit_of(each))]
+    for job in sorted(jobs, key=lambda each: each.id):
+        txn.put(without_host(job))
     for container in list(txn.table(Container).values()):
         if container.host_id == row.id and container.removed is None:
             txn.put(

@@ -200,7 +200,16 @@ def move_service(txn: Txn, row: Service, move: Move) -> Done:
     if following != row.state:
         over = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
         txn.put(msgspec.structs.replace(row, state=following, **over))
+        if move in ("deactivate", "restart"):
+            _release_jobs(txn, row)
     return Done("service", row.id)
+
+
+def _release_jobs(txn: Txn, service: Service) -> None:
+    """Let the jobs that are stopped start with the other containers of their service."""
+    for row in sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id):
+        if row.job_stop:
+            txn.put(msgspec.structs.replace(row, job_stop=""))
 
 
 @handles(ActivateService)

@@ -37,13 +37,14 @@ from node.model import (
     UpgradePace,
 )
 from node.state.handlers import handles
+from node.state.jobs import has_ended
 from node.state.launch_history import with_launch
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
-from node.state.tables.health import container_health, has_ended
+from node.state.tables.health import container_health
 from node.state.tables.service_links import lead_links_to
 from node.state.tables.services import (
     changeable_service,
@@ -168,9 +169,9 @@ def _give_rollback_up(txn: Txn, service: Service) -> Service:
 
 def _does_its_work(txn: Txn, row: Container) -> bool:
     if row.desired != "running":
-        return not row.launch.start_on_create
+        return not row.starts_by_itself
     runs = row.seen.status == "running" and container_health(row) in (None, "healthy")
-    return txn.table(Host)[row.host_id or 0].up and (runs or has_ended(row))
+    return row.host_id is None or (txn.table(Host)[row.host_id].up and (runs or has_ended(row)))
 
 
 def _changed(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, ...]:

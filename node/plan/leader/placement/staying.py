@@ -4,9 +4,9 @@ from collections.abc import Collection, Mapping
 from functools import cached_property
 
 from node.model import Container, LaunchConfig, Service, State
+from node.state.jobs import has_ended, is_job, is_over, may_repeat, runs_once
 from node.state.resources.volumes import MOVE_LABEL, is_on_network
 from node.state.rules.affinity import is_global
-from node.state.tables.health import has_ended, runs_once
 
 _OF_THE_SYSTEM = ("/dev", "/etc", "/lib/modules", "/proc", "/run", "/sys", "/usr", "/var/run")
 """Folders of a host that are the same on every host: mounting them is no reason to stay."""
@@ -25,6 +25,15 @@ def why_it_stays(row: Container) -> str | None:
     if data is not None and label != "always":
         return f"it has data there in {data}; the label {MOVE_LABEL}=always would start it elsewhere without"
     return None
+
+
+def why_job_waits(row: Container) -> str | None:
+    """Return why a job does not begin again on another host.  One that was not seen to start may run all the same."""
+    if is_over(row):
+        return "it is a job that has ended"
+    if not is_job(row) or may_repeat(row.launch) or row.launch.labels.get(MOVE_LABEL) == "always":
+        return None
+    return f"it runs only once, and may have done its work: `node container rm {row.title}` runs it again elsewhere"
 
 
 class AwaitedJobs:
@@ -69,7 +78,7 @@ def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[
 def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str | None:
     """A container with the policy `on-failure` can begin again, and many servers have it: it moves unless it is known
     to be a job."""
-    if has_ended(row) or not (row.launch.restart_policy or "").startswith("on-failure"):
+    if has_ended(row) or not may_repeat(row.launch):
         return "it runs only once, and would begin again elsewhere"
     other = jobs.waiter_of(service)
     return None if other is None else f"it is a job that {other.name} waits for, and would begin again elsewhere"

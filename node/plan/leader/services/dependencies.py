@@ -7,9 +7,10 @@ from collections.abc import Sequence
 
 from node.model import Container, DependencyCondition, Service
 from node.plan.leader.builder import PlanBuilder, Steps
+from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
 from node.state.service_states import STAGES
-from node.state.tables.health import START_ONCE, container_health, has_ended, runs_once
+from node.state.tables.health import container_health
 from node.state.units import part_named
 
 _GOALS = {"started": "start", "healthy": "be healthy", "completed": "complete"}

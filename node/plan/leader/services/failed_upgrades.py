@@ -10,7 +10,8 @@ from node.commands import RollBackFailedUpgrade
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import find_problem, has_settled, is_reachable
-from node.state.tables.health import container_health, has_ended
+from node.state.jobs import has_ended
+from node.state.tables.health import container_health
 
 STUCK_MS = 60_000
 """A rollback may wait for ever for a container that is not ready after this time."""

@@ -68,5 +68,5 @@ def _end_upgrade(plan: PlanBuilder, service: Service, row: Container) -> None:
         plan.emit(removal(row, f"the upgrade of {service.name} is finished"))
     elif service.state == "rolling-back" and is_new:
         plan.emit(removal(row, f"{service.name} is rolled back"))
-    elif service.state == "rolling-back" and row.desired == "stopped" and row.launch.start_on_create:
+    elif service.state == "rolling-back" and row.desired == "stopped" and row.starts_by_itself:
         plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"{service.name} is rolled back"))

@@ -13,9 +13,9 @@ from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_none_moves
 from node.plan.leader.services.recovery import SHARE
 from node.plan.leader.services.steps import Requeue, add, has_settled, is_reachable, removal
+from node.state.jobs import has_ended
 from node.state.service_states import RESTING
 from node.state.tables.drains import is_leaving
-from node.state.tables.health import has_ended
 
 
 def migrate(

@@ -8,11 +8,15 @@ from node.model import Container, Host, Service
 from node.plan.engine_health import is_given_up
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.services.steps import Requeue, has_settled, removal, why_unit_stays
+from node.plan.leader.services.steps import Requeue, has_settled, removal, why_unit_waits
+from node.state.jobs import is_over
 
 
 def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
     """Give up containers that their hosts cannot run; return when to look again if some have to wait, else None."""
+    for row in rows:
+        if row.host_id is None and row.desired == "running" and not is_over(row):
+            plan.emit(removal(row, f"{row.title} is to run again, and its host was removed"))
     lost = [row for row in rows if row.host_id is not None and _is_away(plan, plan.state.hosts[row.host_id])]
     if not lost:
         return None
@@ -26,7 +30,7 @@ def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> 
             continue
         if row.desired == "removed":
             plan.emit(removal(row, f"{what}, and removes it when it returns"))
-        elif row.desired != "running" or not _must_move(plan, row, host) or why_unit_stays(plan, row) is not None:
+        elif row.desired != "running" or not _must_move(plan, row, host) or why_unit_waits(plan, row) is not None:
             continue
         elif isinstance(search.place(), NoPlace):
             requeue = requeue or "room"

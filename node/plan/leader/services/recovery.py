@@ -7,6 +7,7 @@ from node.model import Container, Service
 from node.plan.host.agent_steps import backoff_ms
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, has_settled, is_reachable, removal, why_unit_stays
+from node.state.jobs import is_job, is_over, may_repeat
 from node.state.service_states import RESTING
 from node.state.tables.health import complaint, container_health, health_now
 
@@ -52,7 +53,9 @@ def _is_too_soon(plan: PlanBuilder, row: Container) -> bool:
 
 
 def _sick_parts(plan: PlanBuilder, row: Container) -> list[Container]:
-    """Return what is unhealthy of a container and its sidekicks."""
+    """Return what is unhealthy of a container and its sidekicks; nothing of a job that must not begin again."""
+    if is_job(row) and (is_over(row) or not may_repeat(row.launch)):
+        return []
     return [part for part in plan.allocations.unit_of(row) if _is_sick(part)]
 
 

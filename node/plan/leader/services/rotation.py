@@ -12,9 +12,9 @@ from node.commands import RestartContainer
 from node.model import Container, Secret, Service
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, find_problem, has_settled, is_reachable
+from node.state.jobs import may_repeat
 from node.state.service_states import RESTING
 from node.state.tables.drains import runs_nothing
-from node.state.tables.health import START_ONCE
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 
 PAUSE_MS = 2000
@@ -70,8 +70,7 @@ def _is_in_service(plan: PlanBuilder, row: Container) -> bool:
 def _is_outdated(row: Container, secrets: Mapping[str, Secret]) -> bool:
     """A container that is started only once is left to finish its work.  With `on-failure` it can begin again, and
     many servers have that policy."""
-    is_retried = (row.launch.restart_policy or "").startswith("on-failure")
-    may_restart = row.seen.status == "running" and (is_retried or row.launch.labels.get(START_ONCE) != "true")
+    may_restart = row.seen.status == "running" and may_repeat(row.launch)
     return may_restart and row.seen.secrets_version < secrets_version(row.launch, secrets)
 
 

@@ -11,10 +11,11 @@ from node.model import Container, Host, Service, ServiceState
 from node.plan.engine_health import GRACE, answers, describe_engine, is_given_up
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.placement.staying import why_it_stays
+from node.plan.leader.placement.staying import why_it_stays, why_job_waits
+from node.state.jobs import has_ended, is_over
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import runs_nothing
-from node.state.tables.health import complaint, container_health, has_ended, service_health
+from node.state.tables.health import complaint, container_health, service_health
 
 Requeue = Literal["change", "room", "stack", "next plan"]
 """When to look again: after a change of the service itself or its hosts ("change"), when its environment has something
@@ -111,14 +112,14 @@ def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> St
         plan.emit(removal(extra, f"scale of {service.name} is {service.scale}: the newest go first"))
     staying = staying[: service.scale]
     for row in staying:
-        if row.desired == "stopped" and row.launch.start_on_create:
+        if row.desired == "stopped" and row.starts_by_itself:
             plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"service {service.name} is active"))
     kept = {row.id for row in staying}
     leaving = [row for row in rows if row.id not in kept and is_reachable(plan, row)]
     missing = service.scale - len(staying)
     # A removed container is replaced once its host reports it gone, or at once if that host is down.
     problem = (yield from fill(plan, service, missing - len(leaving))) if missing > len(leaving) else None
-    is_lacking = bool(missing or leaving) or any(map(plan.is_lost, staying))
+    is_lacking = bool(missing or leaving) or any(plan.is_lost(row) and not is_over(row) for row in staying)
     settled = not is_lacking and all(has_settled(plan, row) for row in staying)
     return Kept(staying, is_lacking, problem, settled)
 
@@ -144,12 +145,14 @@ def settle(
 
 def has_settled(plan: PlanBuilder, row: Container) -> bool:
     """Whether a container and its sidekicks do what they should, as far as anyone can see."""
-    return not plan.is_lost(row) and all(map(_part_has_settled, plan.allocations.unit_of(row)))
+    if plan.is_lost(row):
+        return is_over(row)
+    return all(map(_part_has_settled, plan.allocations.unit_of(row)))
 
 
 def _part_has_settled(row: Container) -> bool:
     if row.desired == "stopped":
-        return not row.launch.start_on_create
+        return not row.starts_by_itself
     if row.seen.status == "running":
         return container_health(row) in (None, "healthy")
     return has_ended(row)
@@ -205,13 +208,18 @@ def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:
     return next(filter(None, map(why_it_stays, plan.allocations.unit_of(row))), None)
 
 
+def why_unit_waits(plan: PlanBuilder, row: Container) -> str | None:
+    """Return why a unit is not made again elsewhere while its host is away."""
+    return why_unit_stays(plan, row) or why_job_waits(row)
+
+
 def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     for row in rows:
         if row.host_id is not None and not is_reachable(plan, row):
             host = plan.state.hosts[row.host_id]
             if said := describe_engine(host):
                 return f"{row.title} is on {host.name}: {said}; {_describe_grace(plan, row, host)}"
-            why = why_unit_stays(plan, row) or "no other host has a place for it"
+            why = why_unit_waits(plan, row) or "no other host has a place for it"
             remedy = f"bring it back or remove it with `node host rm {host.name}`"
             return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
     return None
@@ -219,7 +227,7 @@ def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
 
 def _describe_grace(plan: PlanBuilder, row: Container, host: Host) -> str:
     """Say whether a container will leave a host without Docker."""
-    if why := why_unit_stays(plan, row):
+    if why := why_unit_waits(plan, row):
         return f"it waits there: {why}"
     if is_given_up(host, plan.now):
         return "no other host has a place for it"

@@ -135,7 +135,7 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
 def _classify(
     plan: PlanBuilder, service: Service, wanted: Container | None, other: Container | None, *, is_ending: bool
 ) -> Phase:
-    if wanted is None or (wanted.desired != "running" and wanted.launch.start_on_create):
+    if wanted is None or (wanted.desired != "running" and wanted.starts_by_itself):
         return "waiting" if other is not None and other.desired == "running" else "lost"
     is_alone = not is_ending and not _has_to_go(service, other)
     return "done" if is_alone and _serves(plan, wanted) else "swapping"

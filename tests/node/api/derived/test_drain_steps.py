@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from node.api.derived.drains import drain_values
 from node.model import Drain
-from node.state.tables.health import START_ONCE
+from node.state.jobs import START_ONCE
 from tests.fakes.crowds import crowd, make_host, make_service, make_slot
 from tests.fakes.steps import LONGEST, processor_time
 

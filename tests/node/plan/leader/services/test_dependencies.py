@@ -11,7 +11,7 @@ from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.rounds import Planner
 from node.state import apply
-from node.state.tables.health import START_ONCE
+from node.state.jobs import START_ONCE
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.host.test_agent import make
 from tests.node.plan.leader.services.test_lifecycle import ALL_UP, NOW, live, planned, report, settled, shop

@@ -10,8 +10,8 @@ from node.commands import AddContainer, Command, DrainHost, Placement, SetContai
 from node.model import Container
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.state import apply
+from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.tables.health import START_ONCE
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import admit, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import report

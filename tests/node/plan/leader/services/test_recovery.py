@@ -10,7 +10,8 @@ import pytest
 from node.commands import Batch, RollBackUpgrade, SetContainerDesired, UpgradeService
 from node.model import Container, ContainerStatus, EngineHealth, Quorum, Sidekick, State
 from node.plan.leader.rounds import Planner
-from node.state.tables.health import START_ONCE, container_health, service_health
+from node.state.jobs import START_ONCE
+from node.state.tables.health import container_health, service_health
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services import test_lifecycle as services

@@ -9,7 +9,7 @@ from node import commands as c
 from node.model import LaunchConfig, SealedSecret, SecretMount, State
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.sealing import file_purpose, seal_secret
-from node.state.tables.health import START_ONCE
+from node.state.jobs import START_ONCE
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
 from tests.node.host.test_join_secrets import make_state

@@ -1,0 +1,84 @@
+"""Jobs: containers of services that run once, by the label of Rancher.
+
+A job that is over starts again only if a person starts or restarts it, or its service.  An upgrade makes a new job.
+"""
+
+from collections.abc import Collection
+
+import msgspec
+
+from node.model import Container, ContainerStatus, JobStop, LaunchConfig, Service
+from node.state.rules.affinity import is_global
+from node.state.service_states import STAGES
+
+START_ONCE = "io.rancher.container.start_once"
+
+
+def runs_once(launch: LaunchConfig) -> bool:
+    """Whether a service leaves such a container alone when it has done its work."""
+    return launch.labels.get(START_ONCE) == "true"
+
+
+def is_job(row: Container) -> bool:
+    """Whether a container is the primary of a unit that runs once; a sidekick of a server is no job."""
+    return row.service_id is not None and not row.sidekick and runs_once(row.launch)
+
+
+def may_repeat(launch: LaunchConfig) -> bool:
+    """Whether a run that was cut short may begin again."""
+    return not runs_once(launch) or (launch.restart_policy or "").startswith("on-failure")
+
+
+def starts_again(row: Container, exit_code: int | None, starts: int) -> bool:
+    """Whether the agent starts a container again that has ended by itself after so many starts.
+
+    Retries of `on-failure:n` are counted from the last start that was asked for; as in Docker, 0 is no limit.
+    """
+    if row.service_id is None:
+        return False
+    if not runs_once(row.launch):
+        return True
+    policy, _, count = (row.launch.restart_policy or "").partition(":")
+    return policy == "on-failure" and exit_code != 0 and not 0 < int(count or 0) < starts - row.restarts_wanted
+
+
+def has_ended(row: Container) -> bool:
+    """Whether a container has exited and the cluster will not start it again."""
+    seen = row.seen
+    is_final = seen.status == "exited" and seen.starts > row.restarts_wanted
+    return is_final and not starts_again(row, seen.exit_code, seen.starts)
+
+
+def is_over(row: Container) -> bool:
+    """Whether a container is a job that has ended, or that a person has stopped: it needs its host no more."""
+    if not is_job(row) or row.desired == "removed":
+        return False
+    return bool(row.job_stop) if row.desired == "stopped" else has_ended(row)
+
+
+def kind_of_stop(service: Service, unit: Collection[Container], row: Container) -> JobStop:
+    """Return what it means for its next start that `row`, one of `unit`, is stopped now.
+
+    Planners stop only the containers of a service that is stopped, and the old ones of an upgrade: all other stops are
+    a person's.
+    """
+    if not STAGES[service.state].runs:
+        return ""
+    is_replaced = service.upgrade is not None and not service.upgrade.made(row.create_index)
+    if not is_replaced and any(is_job(each) and not has_ended(each) for each in unit):
+        return "by-hand"
+    return "after-end" if has_ended(row) else ""
+
+
+def outlives_host(unit: Collection[Container]) -> bool:
+    """Whether a unit keeps its slot when its host is removed: a new one there would do the job again."""
+    return any(is_over(row) and not is_global(row.launch.labels) for row in unit)
+
+
+def without_host(row: Container) -> Container:
+    """Return what is left of a container that outlives its host: how it has ended."""
+    left = msgspec.structs.replace(row, host_id=None, address=None, ports=(), moves_to=None, message=None)
+    if has_ended(row):
+        return msgspec.structs.replace(left, seen=msgspec.structs.replace(row.seen, external_id=None))
+    seen = ContainerStatus(starts=row.seen.starts)
+    return msgspec.structs.replace(left, desired="stopped", job_stop="by-hand", seen=seen)
