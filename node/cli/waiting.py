@@ -45,6 +45,8 @@ class Goal:
     """Whether its containers need not run afterwards."""
     undoes_itself: bool = False
     """Whether a failure takes the change back: then crashes are no reason to stop waiting."""
+    may_be_unhealthy: bool = False
+    """Whether it is enough that the containers of a service run: a rollback may bring back unhealthy ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,8 @@ class GoalStatus:
     """Those that should run."""
     undo: str = ""
     """What to add to advice: the command that takes the change back, if there is one."""
+    lacks_only_health: bool = False
+    """Whether it would be done if its containers were healthy."""
 
 
 class Display(Protocol):
@@ -221,8 +225,25 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     if row.get("transitioning") == "error" and not goal.is_removal:
         return GoalStatus(False, text, reason, message or state, undo=undo)
     containers = () if goal.is_removal or goal.may_end else _containers_in(goal, row)
-    is_done = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
-    return GoalStatus(is_done, text, reason, containers=_staying(containers, row), undo=undo)
+    is_stable = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
+    waits = is_stable and _waits_for_health(goal, row)
+    staying = _staying(containers, row)
+    return GoalStatus(is_stable and not waits, text, reason, containers=staying, undo=undo, lacks_only_health=waits)
+
+
+def _waits_for_health(goal: Goal, row: Json) -> bool:
+    """A service is `active` once its containers run.  An upgrade that undoes itself is active only after it failed."""
+    if goal.noun != "service" or row.get("state") != "active":
+        return False
+    if goal.may_be_unhealthy or goal.may_end or goal.undoes_itself:
+        return False
+    running = (each for each in row.get("instances") or () if each.get("state") == "running")
+    return row.get("healthState") == "unhealthy" or any(map(lacks_health, running))
+
+
+def lacks_health(container: Json) -> bool:
+    """Whether a container has a health check, and has not passed it."""
+    return container.get("healthState") not in (None, "healthy")
 
 
 def _staying(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:

@@ -128,7 +128,8 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
     is_upgraded_again = old.state in UNFINISHED and new.state == "upgrading" and old.launch_number != new.launch_number
     has_moved = old.state != new.state or is_upgraded_again
     if not has_moved and not notes.who:
-        if new.message and new.message != old.message:
+        only_starts = notes.txn.feature_level >= 4 and (new.state, new.health) == ("active", "initializing")
+        if new.message and new.message != old.message and not only_starts:
             _note_problem(notes, new, new.message)
         return
     is_changed = notes.who or old.launch != new.launch

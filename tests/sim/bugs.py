@@ -946,6 +946,13 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "service shrinks before its successor is healthy",
+        "node.plan.leader.services.to_service_upgrades",
+        ' == "active" and all(has_settled(plan, row) for row in wanted)',
+        ' == "active"',
+        SERVICES,
+    ),
+    Bug(
         "successor grows before the old service has shrunk",
         "node.plan.leader.services.to_service_upgrades",
         "if new < final and old + new <= final:",

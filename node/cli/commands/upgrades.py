@@ -277,7 +277,8 @@ def _take_step(session: ApiSession, noun: str, name: str, names: Sequence[str], 
     confirm(session, "changes the upgrade of", noun, found, names, yes=yes, only_short=True)
     for each in found:
         act(session, each, action, noun=noun)
-    wait_for(session, [goal for each in found for goal in _goals_of(noun, each)])
+    goals = (goal for each in found for goal in _goals_of(noun, each))
+    wait_for(session, [replace_fields(goal, may_be_unhealthy=True) for goal in goals])
     for each in found:
         session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
 

@@ -21,6 +21,8 @@ from node.state.units import launches_of
 
 Json = dict[str, Any]
 
+_NOT_HEALTHY = ("initializing", "degraded", "unhealthy")
+
 
 def choose_services(project: Project, texts: Sequence[str]) -> list[str]:
     """Return the services that the user has named, or all."""
@@ -98,7 +100,7 @@ class Deployment:
         name, wanted = planned.name, planned.wanted
         undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
         steps = self._announced(name, "Starting", "Started", self._up_steps(planned))
-        return Job(name, steps, planned.after, may_end=undoes_itself)
+        return Job(name, steps, planned.after, may_end=undoes_itself, may_be_unhealthy="rollback" in planned.steps)
 
     def _up_steps(self, planned: Planned) -> Iterator[None]:
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
@@ -114,7 +116,8 @@ class Deployment:
             stack.act(name, "rollback")
         if wanted and "scale" in steps:
             self._set_scale(name, wanted.config.scale)
-        if stack.require(name)["transitioning"] == "yes" or "scale" in steps:
+        row = stack.require(name)
+        if row["transitioning"] == "yes" or "scale" in steps or row.get("healthState") in _NOT_HEALTHY:
             yield
         if "upgrade" in steps and stack.require(name)["state"] == "active":
             raise CliError("the upgrade was rolled back", clean(message_of(stack.require(name))))

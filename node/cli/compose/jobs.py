@@ -6,7 +6,7 @@ A job is a generator that sends a request and yields; it goes on when its servic
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from node.cli.compose.report import Report
@@ -14,7 +14,7 @@ from node.cli.compose.stack import RemoteStack
 from node.cli.crashes import CrashWatch, describe_end, is_completed, last_lines
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.output import clean, message_of
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, progress_of
+from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, lacks_health, progress_of
 
 Json = dict[str, Any]
 
@@ -33,10 +33,11 @@ class Job:
     name: str
     steps: Iterator[None]
     after: Collection[str] = ()
-    """Services whose jobs end first."""
+    """Services whose jobs end first, or wait only for health: that may take this service."""
     is_removal: bool = False
     may_end: bool = False
     """Whether ended containers are no failure, or one that the cluster deals with."""
+    may_be_unhealthy: bool = False
     is_begun: bool = False
     is_done: bool = False
     seen: GoalStatus = field(default_factory=lambda: GoalStatus(False, "asked"))
@@ -99,7 +100,8 @@ def run_jobs(
 
 
 def _look(stack: RemoteStack, job: Job, now: float) -> None:
-    job.seen = progress_of(Goal("service", job.name, "", job.is_removal, may_end=job.may_end), stack.find(job.name))
+    goal = Goal("service", job.name, "", job.is_removal, may_end=job.may_end, may_be_unhealthy=job.may_be_unhealthy)
+    job.seen = progress_of(goal, stack.find(job.name))
     job.watch.note(job.seen.containers, now)
     broken = (str(row["id"]) for row in job.seen.containers if row["state"] == "error")
     job.errors_since = {each: job.errors_since.get(each, now) for each in broken}
@@ -110,10 +112,10 @@ def _advance(jobs: Sequence[Job]) -> None:
     due = [job for job in jobs if job.is_begun and not job.is_done and job.seen.is_done and job.watch.crashed is None]
     while True:
         for job in due:
-            job.is_begun = True
+            job.is_begun, job.seen = True, replace(job.seen, lacks_only_health=False)
             with about("service", job.name):
                 job.is_done = next(job.steps, True) is True
-        open_ = {job.name for job in jobs if not job.is_done}
+        open_ = {job.name for job in jobs if not job.is_done and not (job.is_begun and job.seen.lacks_only_health)}
         new = [job for job in jobs if not job.is_begun]
         due = [job for job in new if open_.isdisjoint(job.after)] or (new if len(new) == len(open_) else [])
         if not due:
@@ -176,9 +178,7 @@ def _not_begun(jobs: Sequence[Job]) -> str:
 
 def _stuck(stack: RemoteStack, jobs: Sequence[Job], waiting: Sequence[Job]) -> NotConverged:
     late = [job for job in waiting if job.is_begun]
-    ill = (
-        row for job in jobs for row in job.seen.containers if row.get("healthState") in ("unhealthy", "initializing")
-    )
+    ill = (row for job in jobs for row in job.seen.containers if lacks_health(row))
     culprit = next((job.watch.crashed for job in late if job.watch.crashed is not None), next(ill, None))
     return NotConverged(
         f"accepted, but nothing has moved for {stack.session.settings.wait_timeout:g} s",

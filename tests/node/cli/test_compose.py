@@ -325,6 +325,17 @@ def test_wait_that_is_over_says_why_and_what_was_not_begun(compose: Compose) -> 
     assert "not begun: web" in result.err
 
 
+def test_up_waits_for_health_also_the_second_time_and_starts_linked_services_meanwhile(
+    compose: Compose, served: Served
+) -> None:
+    """The check of `a` may pass only when `b` runs."""
+    write("a: {image: a, health_check: {port: 80}}\nb: {image: b, links: [a]}")
+    for _ in range(2):
+        result = compose("up -d --wait-timeout 0.01")
+        assert (result.code, states(served)) == (3, {"a": "active", "b": "active"})
+        assert "shop_a_1 is not healthy yet" in result.err
+
+
 def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compose, served: Served) -> None:
     def interrupt(seconds: float) -> None:
         raise KeyboardInterrupt

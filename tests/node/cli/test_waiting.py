@@ -93,6 +93,14 @@ class Upgraded(Node):
         return {"state": "upgraded", "transitioning": "no", "scale": self.scale, "instances": rows}
 
 
+@pytest.mark.parametrize("health", ["initializing", "reinitializing", "unhealthy", "healthy", None])
+def test_active_service_is_waited_for_until_it_is_healthy_unless_it_is_rolled_back(health: str | None) -> None:
+    box = {"id": "1i1", "state": "running", "healthState": health}
+    row = {"state": "active", "transitioning": "no", "scale": 1, "instances": [box]}
+    assert progress_of(GOAL, row).is_done == (health in ("healthy", None))
+    assert progress_of(replace(GOAL, may_be_unhealthy=True), row).is_done
+
+
 def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> ApiSession:
     settings = SimpleNamespace(
         wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False, steady=steady

@@ -144,8 +144,9 @@ def _run(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Re
         settle(plan, service, unfinished, kept.problem or rotation.message)
         if rotation.requeue is not None:
             return rotation.requeue
-    elif kept.has_settled:
-        settle(plan, service, "active", None)
+    elif kept.has_started:
+        # As in Rancher.  Its clients start the next service only then, and this one may need that one to get healthy.
+        settle(plan, service, "active", None if kept.has_settled else find_problem(plan, kept.staying))
     else:
         state = "updating-active" if service.state == "active" and kept.is_lacking else service.state
         settle(plan, service, state, kept.problem or find_problem(plan, kept.staying))

@@ -102,6 +102,8 @@ class Kept(msgspec.Struct, frozen=True):
     """Whether containers are missing, too many, or lost with their host."""
     problem: str | None
     """Why some could not be added."""
+    has_started: bool
+    """Whether all of them run or have done their work, healthy or not."""
     has_settled: bool
 
 
@@ -121,7 +123,9 @@ def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> St
     problem = (yield from fill(plan, service, missing - len(leaving))) if missing > len(leaving) else None
     is_lacking = bool(missing or leaving) or any(plan.is_lost(row) and not is_over(row) for row in staying)
     settled = not is_lacking and all(has_settled(plan, row) for row in staying)
-    return Kept(staying, is_lacking, problem, settled)
+    parts = (part for row in staying for part in plan.allocations.unit_of(row))
+    started = settled or (not is_lacking and all(map(_part_has_started, parts)))
+    return Kept(staying, is_lacking, problem, started, settled)
 
 
 def removal(row: Container, why: str) -> SetContainerDesired:
@@ -156,6 +160,10 @@ def _part_has_settled(row: Container) -> bool:
     if row.seen.status == "running":
         return container_health(row) in (None, "healthy")
     return has_ended(row)
+
+
+def _part_has_started(row: Container) -> bool:
+    return row.desired == row.seen.status == "running" or _part_has_settled(row)
 
 
 def is_reachable(plan: PlanBuilder, row: Container) -> bool:

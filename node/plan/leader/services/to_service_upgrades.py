@@ -8,7 +8,16 @@ from node.commands import UpdateService
 from node.model import Container, Service, ToServiceUpgrade
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.services.failed_upgrades import find_way_out
-from node.plan.leader.services.steps import Kept, Requeue, find_problem, is_reachable, keep_scale, settle, units_of
+from node.plan.leader.services.steps import (
+    Kept,
+    Requeue,
+    find_problem,
+    has_settled,
+    is_reachable,
+    keep_scale,
+    settle,
+    units_of,
+)
 from node.state.service_states import STAGES
 
 
@@ -56,7 +65,7 @@ def _step(plan: PlanBuilder, service: Service, successor: Service, upgrade: ToSe
     going, coming = (successor, service) if goes_back else (service, successor)
     final = upgrade.previous_scale if goes_back else upgrade.final_scale
     scales = next_scales(going.scale, coming.scale, final, upgrade.batch_size)
-    is_ready = kept.has_settled if goes_back else successor.state == "active"
+    is_ready = kept.has_settled if goes_back else _serves(plan, successor)
     if not is_ready or _shrinks(plan, going):
         problem = kept.problem or find_problem(plan, kept.staying) if goes_back else successor.message
         told = f"{service.name} has {service.scale}, {successor.name} {successor.scale}"
@@ -74,6 +83,12 @@ def _step(plan: PlanBuilder, service: Service, successor: Service, upgrade: ToSe
             if row.scale != scale:
                 plan.emit(UpdateService(id=row.id, scale=scale))
     return "next plan"
+
+
+def _serves(plan: PlanBuilder, service: Service) -> bool:
+    """Whether all containers of a service run and are healthy: it is active before that."""
+    wanted = (row for row in units_of(plan, service) if row.desired == "running" and is_reachable(plan, row))
+    return service.state == "active" and all(has_settled(plan, row) for row in wanted)
 
 
 def _shrinks(plan: PlanBuilder, service: Service) -> bool:

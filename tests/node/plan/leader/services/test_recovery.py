@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.commands import Batch, RollBackUpgrade, SetContainerDesired, UpgradeService
+from node.commands import Batch, RollBackUpgrade, SetContainerDesired, UpgradeService, UpgradeToService
 from node.model import Container, ContainerStatus, EngineHealth, Quorum, Sidekick, State
 from node.plan.leader.rounds import Planner
 from node.state.jobs import START_ONCE
@@ -35,13 +35,26 @@ def wanted(state: State) -> list[Container]:
     return [row for row in live(state) if row.desired == "running"]
 
 
-def test_service_is_active_once_its_containers_are_healthy_and_says_what_it_waits_for() -> None:
+def test_service_is_active_once_its_containers_run_and_says_what_health_it_waits_for() -> None:
     state = checked(scale=1)
     service = state.services[1]
-    assert (service.state, service.health) == ("activating", "initializing")
+    assert (service.state, service.health) == ("active", "initializing")
     assert "not healthy yet: no good answer from port 80" in str(service.message)
     service = settled(judged(state, healthy=True)).services[1]
     assert (service.state, service.health, service.message) == ("active", "", None)
+
+
+def test_service_hands_over_to_its_successor_only_when_that_is_healthy() -> None:
+    state = settled(with_service(healthy_shop(1), "next", scale=1, launch=launch(health_check=CHECK)))
+    state = settled(done(state, UpgradeToService(id=1, to_id=2, final_scale=1)))
+    assert (state.services[2].state, state.services[1].scale) == ("active", 1)
+    assert settled(judged(state, healthy=True, row=2)).services[1].scale == 0
+
+
+def test_history_takes_the_wait_for_health_for_no_problem() -> None:
+    state = settled(judged(checked(scale=2), healthy=True, row=1))
+    assert "shop_web_2 is not healthy yet" in str(state.services[1].message)
+    assert "reconcile" not in {event.what for row in state.histories.values() for event in row.events}
 
 
 def test_unhealthy_container_is_replaced_in_its_slot() -> None:
@@ -159,9 +172,9 @@ def test_unhealthy_sidekick_is_replaced_with_its_unit() -> None:
     sidekick = Sidekick(name="logs", launch=launch(health_check=CHECK))
     state = settled(with_service(with_stack(grown(4)), scale=1, sidekicks=(sidekick,)))
     (ill,) = [row for row in live(state) if row.sidekick]
-    assert state.services[1].state == "activating"
+    assert (state.services[1].state, state.services[1].health) == ("active", "initializing")
     state = settled(judged(state, healthy=True, row=ill.id))
-    assert state.services[1].state == "active"
+    assert (state.services[1].state, state.services[1].health) == ("active", "")
     before = {row.id for row in live(state)}
     state = settled(judged(state, healthy=False, row=ill.id))
     assert len(live(state)) == 2
