@@ -25,6 +25,8 @@ from node.state.rules.options import is_alias
 CPU_PERIOD = 100_000
 """Microseconds; Docker's default."""
 ROLL_BACK_AFTER_MS = 120_000
+LEGACY_BATCH_SIZE = 2
+"""Files of version 1 keep the default of rancher-compose."""
 _AFFINITY = "io.rancher.scheduler.affinity:"
 _CONSTRAINT = re.compile(r"([^=!]++)([=!])=(.+)\Z")
 _TEMPLATE = re.compile(r"\{\{ ?\.(?:Node|Service|Task)\.")
@@ -211,6 +213,8 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEn
     own = known(value, "service")
     said = own | known(rancher, "rancher-compose.yml")
     entry = ServiceEntry(value, said, service_name(value.key), places=dict(said), sets_scale="scale" in own)
+    if value.source.is_legacy:
+        entry.strategy["batch_size"] = LEGACY_BATCH_SIZE
     _read_image(entry)
     entry.take(entry.launch, said, LAUNCH_KEYS)
     entry.take(entry.launch, said, RANCHER_LAUNCH_KEYS)

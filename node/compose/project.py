@@ -35,9 +35,9 @@ class ComposeFiles(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class UpgradeStrategy:
-    """How a service is upgraded; the defaults are those of rancher-compose."""
+    """How a service is upgraded."""
 
-    batch_size: int = 2
+    batch_size: int = 1
     interval_ms: int = 1000
     start_first: bool = False
     roll_back_after_ms: int | None = None

@@ -56,7 +56,7 @@ def _pace(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
         type=click.IntRange(1, MAX_SCALE),
         metavar="N",
         default=batch_size,
-        help=f"Containers at a time; default: {batch_size or 'as in the files, or 2'}.",
+        help=f"Containers at a time; default: {batch_size or 'as in the files, or 1 (2 in files of version 1)'}.",
     )
     pause = click.option(
         "--interval",

@@ -20,7 +20,7 @@ def outcome(text: str) -> str:
     lines = [f"stack {project.name}"]
     for each in project.services.values():
         lines.append(json.dumps(plain(each)))
-        lines += [f"  {each.strategy}"] if each.strategy != UpgradeStrategy() else []
+        lines += [f"  {each.strategy}"] if each.strategy not in (UpgradeStrategy(1), UpgradeStrategy(2)) else []
         lines += ["  sets its scale"] if each.sets_scale else []
     lines += [f"placeholder {name}" for name in project.placeholders]
     lines += [f"secret {name} {value!r}" for name, value in project.secrets.items()]
@@ -179,3 +179,17 @@ def test_file_that_is_cut_off_anywhere_is_read_or_refused() -> None:
         for end in range(0, len(text), 5):
             with suppress(ComposeError):
                 read(text[:end])
+
+
+@pytest.mark.parametrize(
+    ("text", "batch_size"),
+    [
+        ("web: {image: a}", 2),
+        ("version: '2'\nservices: {web: {image: a}}", 1),
+        ("services: {web: {image: a, deploy: {replicas: 2, update_config: {delay: 1s}}}}", 1),
+        ("services: {web: {image: a, deploy: {update_config: {parallelism: 2}}}}", 2),
+        ("services: {web: {image: a}}\n# file: rancher-compose.yml\nweb: {scale: 2}", 1),
+    ],
+)
+def test_files_of_version_2_and_later_upgrade_one_container_at_a_time(text: str, batch_size: int) -> None:
+    assert read(text).services["web"].strategy.batch_size == batch_size
