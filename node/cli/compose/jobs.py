@@ -13,6 +13,7 @@ from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.crashes import CrashWatch, describe_end, is_completed, last_lines
 from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.names import LEAVING
 from node.cli.output import clean, message_of
 from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, lacks_health, progress_of
 
@@ -125,8 +126,13 @@ def _advance(jobs: Sequence[Job]) -> None:
 def _marks(jobs: Sequence[Job]) -> Iterator[object]:
     """Yield what shows progress when it is new.  A container that is replaced again and again shows none."""
     for job in jobs:
-        yield job.name, job.is_begun, _status(job), len(job.seen.containers)
-        yield from ((row["name"], row["state"], message_of(row)) for row in job.seen.containers)
+        rows = [row for row in job.seen.containers if row["state"] not in LEAVING]
+        yield job.name, job.is_begun, job.seen.text, len(rows)
+        yield from ((row["name"], row["state"], row.get("healthState")) for row in rows)
+        # What a check that fails prints may be new each time.
+        if not any(row.get("healthState") == "unhealthy" for row in job.seen.containers):
+            yield job.name, job.seen.reason
+            yield from ((row["name"], message_of(row)) for row in rows)
 
 
 def _status(job: Job) -> str:

@@ -14,7 +14,7 @@ import trio
 from node.cli.compose.jobs import Job, run_jobs
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.errors import Interrupted
+from node.cli.errors import Interrupted, NotConverged
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.model import Service
@@ -25,6 +25,7 @@ from tests.node.cli.conftest import Result, Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import VARIABLES, files_of
 from tests.node.compose.test_round_trip import ACCEPTED
+from tests.node.state.tables.test_health import judged
 
 SHOP = "web: {image: 'web:1', links: [my_db], ports: [80]}\nmy_db: {image: 'db:1'}\n"
 
@@ -334,6 +335,30 @@ def test_up_waits_for_health_also_the_second_time_and_starts_linked_services_mea
         result = compose("up -d --wait-timeout 0.01")
         assert (result.code, states(served)) == (3, {"a": "active", "b": "active"})
         assert "shop_a_1 is not healthy yet" in result.err
+
+
+def test_wait_ends_although_unhealthy_containers_are_replaced_again_and_again(compose: Compose, served: Served) -> None:
+    looks: list[float] = []
+
+    def fail_check() -> None:
+        replica = served.replica
+        for row in running(served):
+            replica.restore(judged(replica.state, healthy=False, row=row, why=f"no answer at {len(looks)}"))
+        replica.settle()
+
+    def sleep(seconds: float) -> None:
+        looks.append(seconds)
+        assert len(looks) < 40, "it does not end"
+        served.do(fail_check)
+
+    write("web: {image: a, health_check: {port: 80}}")
+    compose("up -d --wait-timeout 0.01")
+    with closing(ApiSession(Settings(socket=str(served.socket), wait_timeout=10), {})) as session:
+        report = Report(session, verbose=False)
+        stack, jobs = RemoteStack(session, report, "shop"), [Job("web", iter([None]))]
+        with pytest.raises(NotConverged, match="nothing has moved"):
+            run_jobs(stack, report, jobs, clock=lambda: len(looks), sleep=sleep)
+    assert len(served.replica.state.containers) > 3
 
 
 def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compose, served: Served) -> None:
