@@ -141,6 +141,16 @@ def _finish(work: Deployment, names: Sequence[str], *, follows: bool = False) ->
         _print_logs(work, names, LOG_LINES, follow=True)
 
 
+def _warn_of_unapplied(work: Deployment, plan: Sequence[Planned], *flags: str) -> None:
+    """End with the services that still differ from the files: a warning before all progress is overlooked."""
+    if names := [each.name for each in plan if each.warning]:
+        options: FileOptions = click.get_current_context().obj
+        again = options.command("up", "-d", "--upgrade", *flags, *names)
+        work.report.warn(
+            f"The changes of {', '.join(names)} are not applied: `diff` shows them, `{again}` applies them"
+        )
+
+
 def _print_logs(work: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False) -> None:
     services = candidates_of(row for row in work.stack.rows(names) if row["kind"] == "service")
     body = {"follow": follow, "lines": lines}
@@ -177,6 +187,7 @@ def _shown(value: Any) -> str:
         "node compose up -d",
         "node compose up --upgrade --prune --plan",
         "node compose up -d --upgrade --pull web",
+        "node compose up -d --upgrade --no-deps web",
         "node compose up -d --confirm-upgrade",
     ),
 )
@@ -187,6 +198,7 @@ def _shown(value: Any) -> str:
 @click.option("--force-upgrade", "--force-recreate", is_flag=True, help="Upgrade services even if they do not differ.")
 @click.option("--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades: no way back.")
 @click.option("--rollback", "-r", is_flag=True, help="Go back to the old containers, and do nothing else.")
+@click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
 @_pace(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
@@ -209,6 +221,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
         return
     work.up(plan, pull=pull)
+    _warn_of_unapplied(work, plan, *(["--no-deps"] if options.no_deps else []))
     _finish(work, choose_services(work.project, services), follows=not detach)
 
 
@@ -219,7 +232,8 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
     work = _open(session, services, warns=True)
-    work.up(work.plan(services, PlanOptions("create")), starts=False)
+    work.up(plan := work.plan(services, PlanOptions("create")), starts=False)
+    _warn_of_unapplied(work, plan)
     _finish(work, choose_services(work.project, services))
 
 

@@ -10,7 +10,7 @@ from node.cli.commands.pulls import check_pulled, watch
 from node.cli.compose.jobs import Job, about, run_jobs
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack, launch_bodies, service_body, way_out
-from node.cli.errors import CliError, Interrupted
+from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.output import clean, message_of
 from node.cli.waiting import is_global
 from node.compose.document import suggest
@@ -62,8 +62,6 @@ class Deployment:
         for each in plan:
             if each.warning:
                 self.report.warn(each.warning)
-        if any(each.warning for each in plan):
-            self.report.warn("`diff` shows the changes, and `up --upgrade` applies them")
         if pull:
             self.pull([each.name for each in services], cached=False)
         self._create(plan, self.report.debug if starts else self.report.info)
@@ -72,7 +70,13 @@ class Deployment:
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
         self._run([self._removal(each.name) for each in plan if "remove" in each.steps])
-        self._run([self._starting(each) for each in services])
+        jobs = [self._starting(each) for each in services]
+        try:
+            self._run(jobs)
+        except NotConverged as error:
+            if not all(job.is_begun for job in jobs):
+                error.try_ = f"{error.try_}; `up --no-deps SERVICE` waits for no other service"
+            raise
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
     def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:

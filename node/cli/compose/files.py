@@ -1,6 +1,7 @@
 """Finds and reads the files of a project on this machine."""
 
 import os
+import shlex
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -27,6 +28,18 @@ class FileOptions:
     project_name: str | None
     profiles: Sequence[str]
     verbose: bool
+
+    def command(self, *words: str) -> str:
+        """Return a command for the same files and stack, quoted for a shell."""
+        given = {
+            "-f": self.files,
+            "-r": [self.rancher_file],
+            "-e": self.env_files,
+            "-p": [self.project_name],
+            "--profile": self.profiles,
+        }
+        options = (word for flag, values in given.items() for value in values if value for word in (flag, value))
+        return shlex.join(["node", "compose", *options, *words])
 
 
 def load_project(

@@ -50,6 +50,8 @@ class SettlingReplica(FakeReplica):
         state = done(found(), msgspec.structs.replace(admit(1), node=ME))
         super().__init__(done(done(state, admit(2)), admit(3)))
         self.settles = True
+        self.view = ClusterView()
+        """Which hosts are dead."""
         self.round_ms = 0
         """How much time passes in each round of `settle`."""
         self.known = {
@@ -76,7 +78,7 @@ class SettlingReplica(FakeReplica):
         """Plan and carry out until nothing is left to do, or as long as time passes."""
         for _ in range(ROUNDS):
             self.now += self.round_ms
-            planned = plan(self.state, ClusterView(dead_for={}), self.now, self.rng)
+            planned = plan(self.state, self.view, self.now, self.rng)
             if planned:
                 self.apply(Batch(commands=tuple(planned)))
             before = self.state

@@ -18,6 +18,7 @@ from node.cli.errors import Interrupted, NotConverged
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.model import Service
+from node.plan.leader.rounds import ClusterView
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire
 from tests.fakes.sealed import give_key
@@ -193,6 +194,34 @@ def test_named_service_brings_what_it_needs_and_upgrades_only_itself(compose: Co
     lines(compose("up -d web"))
     lines(compose("up -d --force-upgrade web"))
     assert states(served) == {"web": "upgraded", "my-db": "active"}
+
+
+def test_last_line_names_changes_that_were_not_applied_and_the_command_that_would(compose: Compose) -> None:
+    compose("-p other up -d")
+    write(SHOP.replace("web:1", "web:2"))
+    again = "-p other up -d --upgrade web"
+    assert lines(compose("-p other up -d"))[-1] == (
+        f"WARN The changes of web are not applied: `diff` shows them, `node compose {again}` applies them"
+    )
+    assert lines(compose(again))[-1] == "INFO Project [other]: Project started"
+    assert compose("-p other diff").code == 0
+
+
+@pytest.mark.parametrize("need", ["links: [db]", "depends_on: {db: {condition: service_healthy}}"])
+def test_no_deps_upgrades_a_service_while_the_host_of_its_database_is_down(
+    compose: Compose, served: Served, need: str
+) -> None:
+    text = f"services: {{db: {{image: db, volumes: ['/srv/db:/db']}}, web: {{image: 'web:1', {need}}}}}"
+    write(text)
+    lines(compose("up -d"))
+    [db] = [row for row in served.replica.state.containers.values() if row.name == "shop_db_1"]
+    node = served.replica.state.hosts[db.host_id or 0].node
+    served.replica.view = ClusterView(dead_for={node: 100.0}, lost=frozenset({node}))
+    served.do(served.replica.settle)
+    write(text.replace("web:1", "web:2"))
+    assert "(not begun: web); `up --no-deps" in compose("up -d --upgrade --wait-timeout 0.01 web").err
+    lines(compose("up -d --upgrade --no-deps web"))
+    assert states(served) == {"db": "updating-active", "web": "upgraded"}
 
 
 def test_services_are_stopped_started_restarted_scaled_and_removed(compose: Compose, served: Served) -> None:
