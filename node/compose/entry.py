@@ -372,7 +372,7 @@ def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: b
     if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
         raise value.expected("no, always, unless-stopped or on-failure[:TIMES]")
     if "condition" in deploy:
-        policy = values.one_of("none", "on-failure", "any")(deploy["condition"])
+        policy = values.one_of("none", "on-failure", "any", "always", "unless-stopped")(deploy["condition"])
     if "max_attempts" in deploy and policy == "on-failure":
         policy = f"on-failure:{values.integer(deploy['max_attempts'])}"
     elif "max_attempts" in deploy:

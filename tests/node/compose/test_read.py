@@ -193,3 +193,9 @@ def test_file_that_is_cut_off_anywhere_is_read_or_refused() -> None:
 )
 def test_files_of_version_2_and_later_upgrade_one_container_at_a_time(text: str, batch_size: int) -> None:
     assert read(text).services["web"].strategy.batch_size == batch_size
+
+
+@pytest.mark.parametrize("condition", ["always", "unless-stopped"])
+def test_restart_policy_takes_the_words_of_restart(condition: str) -> None:
+    text = "services: {web: {image: a, restart: 'no', deploy: {restart_policy: {condition: %s}}}}"
+    assert read(text % condition).services == read(text % "any").services
