@@ -36,11 +36,28 @@ def check_health_check(launch: LaunchConfig) -> None:
             code = "MinLimitExceeded" if value < least else "MaxLimitExceeded"
             raise RefusedError(code, f"{name} of a health check is from {least} to {most}, got {value}", "healthCheck")
     if check.request_line and (len(check.request_line) > MAX_REQUEST or read_request_line(check.request_line) is None):
-        message = f"expected a requestLine such as GET /ping HTTP/1.0, got {check.request_line[:80]!a}"
-        raise RefusedError("InvalidFormat", message, "healthCheck")
+        raise _no_request_line(check.request_line)
     if launch.network_mode not in ("managed", "host"):
         message = f"other hosts cannot reach a container in the network mode {launch.network_mode}: use managed or host"
         raise RefusedError("InvalidOption", message, "healthCheck")
+
+
+def check_request_line_level(launch: LaunchConfig, feature_level: int) -> None:
+    """Refuse a request line that hosts of level 3 cannot read, while the cluster may have some."""
+    line = "" if launch.health_check is None else launch.health_check.request_line
+    if feature_level < 4 and _spelled_out(line) != line:
+        raise _no_request_line(line)
+
+
+def _no_request_line(line: str) -> RefusedError:
+    message = f"expected a requestLine such as GET /ping HTTP/1.0, got {line[:80]!a}"
+    return RefusedError("InvalidFormat", message, "healthCheck")
+
+
+def _spelled_out(line: str) -> str:
+    """Return a request line with its method, and with its line breaks in letters."""
+    line = line.replace("\r\n", "\n").replace("\n", "\\r\\n")
+    return f"GET {line}" if line.lstrip('" ').startswith("/") else line
 
 
 class HealthRequest(msgspec.Struct, frozen=True):
@@ -59,8 +76,9 @@ class HealthRequest(msgspec.Struct, frozen=True):
 
 
 def read_request_line(text: str) -> HealthRequest | None:
-    """Read a request line as HAProxy did: `GET /ping`, `GET "/ping" "HTTP/1.0"`, or with headers behind
-    `HTTP/1.1`, each after `\\r\\n` in letters and with `\\ ` for a space.  Return None if it is none."""
+    """Read a request line as HAProxy did: `/ping`, `GET /ping`, `GET "/ping" "HTTP/1.0"`, or with headers behind
+    `HTTP/1.1`, each after a line break or `\\r\\n` in letters, with `\\ ` for a space.  Return None if it is none."""
+    text = _spelled_out(text)
     request, *headers = text.replace("\\ ", "\0").split("\\r\\n")
     words = [word.strip('"') for word in request.split()]
     if not 2 <= len(words) <= 3 or not _METHOD.match(words[0]) or not words[1].startswith(("/", "*")):

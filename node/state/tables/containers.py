@@ -46,6 +46,7 @@ from node.state.rules.configs import (
     check_launch,
 )
 from node.state.rules.engine import check_for_engine
+from node.state.rules.health_checks import check_request_line_level
 from node.state.rules.published import find_twice, fits, own_port_name, port_text, wanted_ports
 from node.state.service_states import STAGES
 from node.state.tables.drains import as_its_host_runs_it, may_take_place
@@ -84,6 +85,7 @@ def create_container(txn: Txn, command: CreateContainer) -> Done:
     if command.name:
         check_container_name(command.name)
     check_launch(command.launch)
+    check_request_line_level(command.launch, txn.feature_level)
     check_image_name(command.launch.image, "imageUuid")
     check_for_engine(command.launch)
     check_published(txn, command.launch, command.environment_id)

@@ -25,6 +25,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
+from node.state.rules.health_checks import check_request_line_level
 from node.state.rules.published import HOW_TO_SERVE_NAMES, has_address, meets_names, port_text, wanted_ports
 from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
@@ -144,6 +145,7 @@ def check_launches(txn: Txn, launches: Iterable[LaunchConfig], environment_id: i
     """Refuse launch configs that cannot run in the environment."""
     for launch in launches:
         check_launch(launch)
+        check_request_line_level(launch, txn.feature_level)
         check_image_name(launch.image, "imageUuid")
         check_requested_host(txn, launch, environment_id)
         check_pull_login(txn, launch, environment_id)

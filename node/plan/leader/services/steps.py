@@ -205,7 +205,8 @@ def _describe_health(row: Container) -> str | None:
         return f"{row.title} is paused: `docker unpause` lets it go on"
     asked = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
     if check is not None and row.seen.health in ("", "healthy"):
-        asked = f"{check.request_line} on port {check.port}" if check.request_line else f"port {check.port}"
+        line = check.request_line.replace("\\r\\n", "\n").partition("\n")[0].strip()  # Headers may hold a password.
+        asked = f"{line} on port {check.port}" if line else f"port {check.port}"
     if health != "unhealthy":
         return f"{row.title} is not healthy yet: no good answer from {asked}"
     return f"{row.title} is unhealthy: {asked}: {complaint(row)}"

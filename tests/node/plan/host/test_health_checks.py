@@ -115,6 +115,9 @@ def test_health_that_no_longer_follows_from_the_verdicts_is_reported_again() -> 
     [
         ("GET /ping", "GET /ping HTTP/1.0\r\nHost: web\r\nConnection: close\r\n\r\n"),
         ('GET "/ping" "HTTP/1.0"', "GET /ping HTTP/1.0\r\nHost: web\r\nConnection: close\r\n\r\n"),
+        ("/ping", "GET /ping HTTP/1.0\r\nHost: web\r\nConnection: close\r\n\r\n"),
+        ("GET / HTTP/1.1\r\nHost: shop", "GET / HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n"),
+        ("GET /\nHost: shop\n", "GET / HTTP/1.0\r\nHost: shop\r\nConnection: close\r\n\r\n"),
         (r"HEAD / HTTP/1.1\r\nHost:\ shop", "HEAD / HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n"),
     ],
 )
@@ -125,7 +128,8 @@ def test_request_lines_are_read_as_haproxy_read_them(line: str, sent: str) -> No
 
 
 @pytest.mark.parametrize(
-    "line", ["GET", "/ping", "GET ping", "GET / HTTP/2", "GET /\r\nX: y", "GET /ä", r"GET / HTTP/1.1\r\nx"]
+    "line",
+    ["GET", "ping", "GET ping", "GET / HTTP/2", "GET /\rX: y", "GET /\r\n\r\nPUT /", "GET /ä", r"GET / HTTP/1.1\r\nx"],
 )
 def test_other_texts_are_no_request_lines(line: str) -> None:
     assert read_request_line(line) is None
