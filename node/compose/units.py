@@ -20,6 +20,7 @@ from node.model import LaunchConfig, RefusedError, ServiceConfig, Sidekick
 from node.state.jobs import START_ONCE
 from node.state.rules.configs import check_image_name, check_labels, check_launch, check_name, check_scale
 from node.state.rules.engine import check_for_engine
+from node.state.rules.published import check_dns_port
 from node.state.service_kinds import NO_LAUNCH
 from node.state.tables.secret_files import check_mounts
 from node.state.units import MAX_SIDEKICKS, check_unit
@@ -208,6 +209,7 @@ def _launch(entry: ServiceEntry) -> LaunchConfig:
         check_image_name(launch.image, "imageUuid")
         check_launch(launch)
         check_for_engine(launch)
+        check_dns_port(launch)
         check_labels(labels)
         check_mounts(launch)
     return launch

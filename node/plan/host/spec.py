@@ -11,6 +11,7 @@ from node.model import Container, LaunchConfig, State
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
 from node.state.rules.engine import MAX_HOSTNAME, uses_names
+from node.state.rules.published import bound_on
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 
 OVERLAY_NETWORK = "corral"
@@ -32,7 +33,7 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
         launch=_decide_launch(container, state),
         network=OVERLAY_NETWORK if is_managed else container.launch.network_mode,
         address=container.address,
-        ports=container.ports,
+        ports=tuple(bound_on(state.hosts[container.host_id or 0], port) for port in container.ports),
         resolv_conf=resolv_conf_of(container, state) if uses_names(container.launch) else None,
         ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
     )

@@ -5,13 +5,13 @@ Only parses and compares text; the scheduler chooses public ports.
 
 import re
 from collections.abc import Iterable
-from ipaddress import AddressValueError, IPv4Address, IPv6Address
+from ipaddress import AddressValueError, IPv4Address, IPv4Network, IPv6Address
 from typing import Literal
 
 import msgspec
 
 from dns.zone import NAMESERVER_ADDRESS
-from node.model import Host, LaunchConfig, PortBinding
+from node.model import Host, LaunchConfig, PortBinding, RefusedError
 from node.state.resources.ports import ANY_ADDRESS, LAST_PORT, HostPorts
 
 _PORT = re.compile(
@@ -19,6 +19,7 @@ _PORT = re.compile(
 )
 
 DNS_PORT = 53
+_ANY_IPV4 = frozenset({"", "0.0.0.0"})
 HOW_TO_SERVE_NAMES = f"publish it on one address of the host, ADDRESS:{DNS_PORT}:{DNS_PORT}/udp"
 
 
@@ -108,9 +109,26 @@ def own_ports(host: Host) -> dict[tuple[str, int], str]:
     }
 
 
-def meets_names(spec: PortSpec) -> bool:
-    """Whether a port cannot be published on any host, because the DNS server has it there, on an address of its own."""
-    return spec.public == DNS_PORT and spec.bind in (*ANY_ADDRESS, NAMESERVER_ADDRESS)
+def check_dns_port(launch: LaunchConfig, *, binds_host: bool = True) -> None:
+    """Refuse a port that the DNS server has on every host; `binds_host` says whether all hosts know `bound_on`."""
+    taken = {*ANY_ADDRESS, NAMESERVER_ADDRESS} - (_ANY_IPV4 if binds_host else set())
+    for spec in wanted_ports(launch):
+        if spec.public == DNS_PORT and spec.bind in taken:
+            message = f"port {port_text(spec)} of every host is in use as the DNS server of Corral"
+            raise RefusedError("InvalidOption", f"{message}: {HOW_TO_SERVE_NAMES}", "ports")
+
+
+def bound_on(host: Host, port: PortBinding) -> PortBinding:
+    """Return a port as Docker opens it: 53 only on the host's own address, since the DNS server has it on another.
+
+    A host behind NAT lacks the address that the cluster knows it by; then its first own one counts.
+    """
+    if port.public != DNS_PORT or port.bind not in _ANY_IPV4:
+        return port
+    of_bridge = (NAMESERVER_ADDRESS, str(IPv4Network(host.subnet)[1]))
+    own = (each for each in host.facts.addresses if each not in of_bridge)
+    address = host.address if host.address in host.facts.addresses else next(own, host.address)
+    return msgspec.structs.replace(port, bind=address)
 
 
 def has_address(host: Host, bind: str) -> bool:

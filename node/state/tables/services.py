@@ -26,7 +26,7 @@ from node.state.rules.configs import (
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.health_checks import check_request_line_level
-from node.state.rules.published import HOW_TO_SERVE_NAMES, has_address, meets_names, port_text, wanted_ports
+from node.state.rules.published import check_dns_port, has_address, wanted_ports
 from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
 from node.state.tables.registries import check_pull_login
@@ -122,14 +122,8 @@ def _addresses_of(host: Host) -> str:
 
 def check_published(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
     """Refuse to publish ports that no host of the environment can publish now or later."""
-    specs = wanted_ports(launch)
-    for spec in specs:
-        if meets_names(spec):
-            message = (
-                f"port {port_text(spec)} of every host is in use as the DNS server of Corral: {HOW_TO_SERVE_NAMES}"
-            )
-            raise RefusedError("InvalidOption", message, "ports")
-    binds = {spec.bind for spec in specs if spec.bind}
+    check_dns_port(launch, binds_host=txn.feature_level >= 4)
+    binds = {spec.bind for spec in wanted_ports(launch) if spec.bind}
     if not binds:
         return
     hosts = [row for row in txn.table(Host).values() if row.environment_id == environment_id and row.removed is None]

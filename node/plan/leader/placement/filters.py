@@ -25,10 +25,8 @@ from node.state.resources.ports import (
 )
 from node.state.resources.reservations import NOTHING, Amounts, amounts_of, reserved_by, reserved_on
 from node.state.rules.published import (
-    HOW_TO_SERVE_NAMES,
     PortSpec,
     has_address,
-    meets_names,
     own_ports,
     port_text,
     wanted_ports,
@@ -254,17 +252,6 @@ _NO_PORTS = HostPorts()
 
 
 @dataclass(frozen=True)
-class NotNames(Filter):
-    """No public port takes the port of the DNS server, which has it on one address of every host."""
-
-    remedy = HOW_TO_SERVE_NAMES
-    taken: str
-
-    def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"port {self.taken} in use as the DNS server of Corral"
-
-
-@dataclass(frozen=True)
 class FreeAddress(Filter):
     """The host's overlay subnet has a free address for each container of the unit."""
 
@@ -298,7 +285,6 @@ def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostP
     if specs:
         must_choose = any(spec.public is None for spec in specs)
         filters.append(FreePorts(joined.ports, specs, named_ports() if must_choose else _NO_PORTS))
-        filters += [NotNames(port_text(spec)) for spec in specs if meets_names(spec)][:1]
     if managed := sum(each.network_mode == "managed" for each in launches):
         filters.append(FreeAddress(managed))
     return tuple(filters)

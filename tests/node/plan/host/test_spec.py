@@ -1,5 +1,8 @@
 """What the engine is told: Docker's name, labels, network and files."""
 
+import pytest
+from msgspec.structs import replace
+
 from node.commands import UpdateStack
 from node.plan.host.spec import render_spec
 from tests.fakes.states import CLUSTER_ID, done, grown, launch, with_service, with_stack
@@ -81,3 +84,14 @@ def test_labels_of_a_new_container_have_the_stacks_present_name() -> None:
     state = planned(shop(hosts=1, scale=1))
     state = done(state, UpdateStack(id=1, name="store"))
     assert render_spec(state.containers[1], state).launch.labels["io.rancher.stack.name"] == "store"
+
+
+@pytest.mark.parametrize(
+    ("addresses", "bind"),
+    [((), "192.0.2.1"), (("10.0.0.5", "192.0.2.1"), "192.0.2.1"), (("10.42.0.1", "172.31.0.5"), "172.31.0.5")],
+)
+def test_port_53_is_opened_on_the_hosts_own_address(addresses: tuple[str, ...], bind: str) -> None:
+    state = planned(shop(hosts=1, scale=1, launch=launch(ports=("53:53/udp", "0.0.0.0:53:53", "80:80"))))
+    host = replace(state.hosts[1], facts=replace(state.hosts[1].facts, addresses=addresses))
+    spec = render_spec(state.containers[1], replace(state, hosts={1: host}))
+    assert [port.bind for port in spec.ports] == [bind, bind, ""]

@@ -107,14 +107,7 @@ def test_place_says_that_corral_itself_uses_a_port() -> None:
     assert "8080/tcp in use as the API of Corral" in refused(grown(1), config=launch(ports=("8080:80",)))
 
 
-@pytest.mark.parametrize("port", ["53:53/udp", "53:5353/tcp", "0.0.0.0:53:53/udp", "169.254.169.250:53:53/udp"])
-def test_port_of_the_dns_server_is_refused_with_the_way_that_works(port: str) -> None:
-    why = refused(grown(2), config=launch(ports=("80:80", port)))
-    assert "in use as the DNS server of Corral (h1, h2)" in why
-    assert "ADDRESS:53:53/udp" in why
-
-
-@pytest.mark.parametrize("port", ["192.0.2.1:53:53/udp", "5353:53/udp", "53"])
+@pytest.mark.parametrize("port", ["53:53/udp", "192.0.2.1:53:53/udp", "5353:53/udp", "53"])
 def test_port_53_is_free_on_one_address_and_inside_a_container(port: str) -> None:
     assert chosen(grown(1), config=launch(ports=(port,))).host_id == 1
 
