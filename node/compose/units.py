@@ -16,17 +16,31 @@ from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
 from node.compose.keys import known
 from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeService, NamedLink, UpgradeStrategy, service_name
-from node.model import LaunchConfig, RefusedError, ServiceConfig, Sidekick
+from node.model import LaunchConfig, RefusedError, ServiceConfig, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
-from node.state.rules.configs import check_image_name, check_labels, check_launch, check_name, check_scale
+from node.state.rules.clashes import check_start_first, find_shared_port
+from node.state.rules.configs import (
+    check_image_name,
+    check_labels,
+    check_launch,
+    check_metadata,
+    check_name,
+    check_scale,
+)
 from node.state.rules.engine import check_for_engine
-from node.state.rules.published import check_dns_port
+from node.state.rules.published import check_dns_port, port_text
 from node.state.service_kinds import NO_LAUNCH
 from node.state.tables.secret_files import check_mounts
-from node.state.units import MAX_SIDEKICKS, check_unit
+from node.state.tables.upgrades import check_pace
+from node.state.units import MAX_SIDEKICKS, check_unit, launches_of
 
 CONDITIONS = {"service_started": "started", "service_healthy": "healthy", "service_completed_successfully": "completed"}
-_KEY_OF_FIELD = {"data_volumes": "volumes", "volume_options": "volumes", "log_config": "log_options"}
+_KEY_OF_FIELD = {
+    "data_volumes": "volumes",
+    "volume_options": "volumes",
+    "log_config": "log_options",
+    "interval_millis": "interval_ms",
+}
 
 
 class Units:
@@ -57,7 +71,9 @@ class Units:
         if cycle := _find_cycle(linked):
             where = cycle[0].said.get("links", cycle[0].value)
             where.warn(f"links form a cycle, so these services start in any order: {_arrows(cycle)}")
-        return {unit[0].name: _service(unit, tuple(links[unit[0]]), needs[unit[0]]) for unit in self._units}
+        found = {unit[0]: _service(unit, tuple(links[unit[0]]), needs[unit[0]]) for unit in self._units}
+        _check_shared_ports({entry: each.config for entry, each in found.items() if each.config.scale})
+        return {entry.name: each for entry, each in found.items()}
 
     def _find(self, name: str, where: Value) -> ServiceEntry:
         if name in self._off:
@@ -175,6 +191,7 @@ def _arrows(cycle: Sequence[ServiceEntry]) -> str:
 def _service(unit: Sequence[ServiceEntry], links: tuple[NamedLink, ...], needs: dict[str, Any]) -> ComposeService:
     primary, *others = unit
     fields: dict[str, Any] = {"name": primary.name, "depends_on": needs, **primary.service}
+    strategy = UpgradeStrategy(**primary.strategy)
     with _placed(primary):
         check_name(primary.name, "service")
         if not others and primary.said["image"].text() == ALIAS_IMAGE:
@@ -183,8 +200,28 @@ def _service(unit: Sequence[ServiceEntry], links: tuple[NamedLink, ...], needs: 
         config = ServiceConfig(launch=_launch(primary), sidekicks=sidekicks, **fields)
         check_scale(config.scale)
         check_unit(config.name, config.launch, sidekicks)
+        check_metadata(config.metadata)
+        _check_strategy(config, strategy)
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.said}
-    return ComposeService(with_hashes(config, checks), links, UpgradeStrategy(**primary.strategy), primary.sets_scale)
+    return ComposeService(with_hashes(config, checks), links, strategy, primary.sets_scale)
+
+
+def _check_strategy(config: ServiceConfig, strategy: UpgradeStrategy) -> None:
+    """Refuse now what the next upgrade of the service could not do."""
+    pace = UpgradePace(
+        batch_size=strategy.batch_size, interval_ms=strategy.interval_ms, start_first=strategy.start_first
+    )
+    check_pace(config, pace)
+    if pace.start_first:
+        launches = launches_of(config.launch, config.sidekicks)
+        check_start_first(config.name, launches, launches)
+
+
+def _check_shared_ports(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
+    if found := find_shared_port([launches_of(each.launch, each.sidekicks) for each in configs.values()]):
+        holder, other, port = list(configs)[found[0]], list(configs)[found[1]], port_text(found[2])
+        message = f"{holder.name} runs on every host and has port {port} there: give {other.name} another one"
+        raise other.said.get("ports", other.value).key_error(message)
 
 
 def _health_keys(entry: ServiceEntry) -> dict[str, Any]:

@@ -30,6 +30,7 @@ from node.model import (
     RefusedError,
     RollingRestart,
     Service,
+    ServiceConfig,
     Sidekick,
     StackFiles,
     ToServiceUpgrade,
@@ -41,6 +42,7 @@ from node.state.jobs import has_ended
 from node.state.launch_history import with_launch
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
+from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
@@ -63,7 +65,8 @@ MIN_ROLLBACK_AFTER_MS = 1000
 """No container starts faster on a busy host."""
 
 
-def _check_pace(service: Service, pace: UpgradePace) -> None:
+def check_pace(service: ServiceConfig, pace: UpgradePace) -> None:
+    """Raise RefusedError for batches that the service cannot have."""
     if not 1 <= pace.batch_size <= MAX_SCALE:
         raise RefusedError("InvalidOption", f"expected a batch of 1 to {MAX_SCALE}, got {pace.batch_size}", "batchSize")
     if not 0 <= pace.interval_ms <= MAX_INTERVAL_MS:
@@ -79,7 +82,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     """A service that runs keeps its old containers; one that is stopped has none to take back, and loses them."""
     row = changeable_service(txn, command.id)
     refuse_without_containers(row.name, row.kind)
-    _check_pace(row, command)
+    check_pace(row, command)
     rollback_after = command.roll_back_after_ms
     if rollback_after is not None and not MIN_ROLLBACK_AFTER_MS <= rollback_after <= MAX_INTERVAL_MS:
         message = f"expected 1 s to a day until an upgrade rolls back, got {rollback_after} ms"
@@ -101,6 +104,9 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         raise RefusedError("Conflict", message)
     launch = keep_public_ports(command.launch, row.launch)
     launch, sidekicks = choose_public_ports(txn, launch, sidekicks, row.environment_id)
+    if command.start_first and STAGES[row.state].runs and txn.feature_level >= 4:
+        old = (unfinished.previous, unfinished.previous_sidekicks) if unfinished else (row.launch, row.sidekicks)
+        check_start_first(row.name, launches_of(*old), launches_of(launch, sidekicks))
     done = move_service(txn, row, "upgrade")
     moved = txn.table(Service)[row.id]
     if not STAGES[moved.state].upgrades:
@@ -199,7 +205,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("InvalidReference", message, "toServiceId")
     if not 1 <= command.final_scale <= MAX_SCALE:
         raise RefusedError("InvalidOption", f"expected a scale of 1 to {MAX_SCALE}", "finalScale")
-    _check_pace(row, command)
+    check_pace(row, command)
     if row.state == "rolling-back":
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
@@ -222,7 +228,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
 def restart_service(txn: Txn, command: RestartService) -> Done:
     row = changeable_service(txn, command.id)
     refuse_without_containers(row.name, row.kind)
-    _check_pace(row, command)
+    check_pace(row, command)
     done = move_service(txn, row, "restart")
     restart = RollingRestart(batch_size=command.batch_size, interval_ms=command.interval_ms, at=txn.at)
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], restart=restart))

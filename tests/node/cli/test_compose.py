@@ -29,6 +29,7 @@ from tests.node.compose.test_round_trip import ACCEPTED
 from tests.node.state.tables.test_health import judged
 
 SHOP = "web: {image: 'web:1', links: [my_db], ports: [80]}\nmy_db: {image: 'db:1'}\n"
+NEVER = "z: {image: a, ports: [81:80], deploy: {mode: global, update_config: {order: start-first}}}"
 
 Compose = Callable[[str], Result]
 
@@ -301,6 +302,9 @@ def test_link_to_a_service_that_depends_on_it_holds_up_neither(compose: Compose,
         ("z: {imag: a}", "up -d", 1, "compose.yaml:3:5: unknown key 'imag'"),
         ("z: {imag: a}", "diff", 2, "compose.yaml:3:5"),
         ("z: {image: a, external_links: [no/db]}", "up -d", 1, "Failed to find service to link to: no/db"),
+        (NEVER, "up -d", 1, "let the old ones stop first"),
+        (NEVER, "up --plan", 1, "let the old ones stop first"),
+        (NEVER, "config", 1, "let the old ones stop first"),
         ("z:", "up -d", 1, "Failed to find z"),
         ("", "up -d wep", 1, "No such service: wep: did you mean web?"),
         ("", "-f missing.yml up", 1, "cannot read missing.yml"),

@@ -199,3 +199,29 @@ def test_files_of_version_2_and_later_upgrade_one_container_at_a_time(text: str,
 def test_restart_policy_takes_the_words_of_restart(condition: str) -> None:
     text = "services: {web: {image: a, restart: 'no', deploy: {restart_policy: {condition: %s}}}}"
     assert read(text % condition).services == read(text % "any").services
+
+
+FIRST = "upgrade_strategy: {start_first: true}"
+GLOBAL = "deploy: {mode: global}"
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [
+        ("ports: [81:80], deploy: {mode: global, update_config: {order: start-first}}", "order: a runs on every host"),
+        (f"ports: [80], {GLOBAL}, {FIRST}", "the public side of port 80: let the old ones stop first"),
+        (f"ports: [81:80], labels: [corral.move=no], {FIRST}", "start_first: a stays on its host"),
+        (f"retain_ip: true, {FIRST}", "start_first: the containers of a keep their addresses"),
+        ("upgrade_strategy: {batch_size: 0}", "batch_size: expected a batch of 1"),
+        ("deploy: {update_config: {delay: 25h}}", "delay: expected an interval of at most a day"),
+        ("ports: ['169.254.169.250:53:53/udp']", "in use as the DNS server"),
+        (f"ports: [82:80], {GLOBAL}", "a runs on every host and has port 82/tcp there: give b another one"),
+        (f"{GLOBAL}, {FIRST}", None),
+        (f"ports: [82:80, 53:53/udp], {FIRST}", None),
+        ("ports: [82:80], deploy: {mode: global, placement: {constraints: [node.labels.edge==yes]}}", None),
+    ],
+)
+def test_what_can_never_work_is_refused_with_its_place(keys: str, message: str | None) -> None:
+    found = outcome(f"services:\n  b: {{image: b, ports: [82:80]}}\n  a: {{image: a, {keys}}}")
+    assert found.startswith("stack" if message is None else "error compose.yaml:")
+    assert (message or "") in found

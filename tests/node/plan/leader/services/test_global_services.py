@@ -13,7 +13,7 @@ from node.state.rules.affinity import GLOBAL_LABEL
 from tests.fakes.states import admit, done, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import live, settled
 from tests.node.plan.leader.services.test_moving import DEAD, modern
-from tests.node.plan.leader.services.test_upgrades import Cluster
+from tests.node.plan.leader.services.test_upgrades import Cluster, refused
 
 EVERYWHERE = launch(labels={GLOBAL_LABEL: "true"})
 
@@ -58,6 +58,17 @@ def test_global_service_is_upgraded_host_by_host() -> None:
         cluster.do(UpgradeService(id=1, launch=new, start_first=start_first))
         assert cluster.run() == "upgraded"
         assert sorted(row.host_id or 0 for row in cluster.rows if row.launch == new) == [1, 2, 3]
+
+
+def test_start_first_is_refused_only_if_the_new_containers_need_a_port_of_the_old_ones() -> None:
+    def upgrade(port: str) -> UpgradeService:
+        return UpgradeService(id=1, launch=msgspec.structs.replace(EVERYWHERE, ports=(port,)), start_first=True)
+
+    cluster = Cluster(scale=1, launch=upgrade("81:80").launch)
+    for port in ("81:80", "80"):
+        assert "the old container has port 81/tcp" in refused(cluster.state, upgrade(port))
+    cluster.do(upgrade("82:80"))
+    assert cluster.run() == "upgraded"
 
 
 def test_service_that_becomes_global_ends_with_one_container_on_each_host() -> None:

@@ -1,0 +1,54 @@
+"""Containers that would need the same port of the same host, so that one of them would wait for ever."""
+
+from collections.abc import Iterable, Sequence
+
+from node.model import LaunchConfig, RefusedError
+from node.state.resources.ports import HostPorts
+from node.state.resources.volumes import MOVE_LABEL
+from node.state.rules.affinity import is_global
+from node.state.rules.published import PortSpec, port_text, wanted_ports
+
+
+def check_start_first(name: str, old: Sequence[LaunchConfig], new: Sequence[LaunchConfig]) -> None:
+    """Raise RefusedError if a new unit has to start on the host of the old one, and needs a port of that one."""
+    why = _why_pinned(new)
+    if why is None or _why_pinned(old) is None:
+        return
+    held = HostPorts()
+    for spec in _ports_of(old):
+        held.add(spec.protocol, spec.public or 0, spec.bind, 0)
+    for spec in _ports_of(new):
+        if not held.is_free(spec.protocol, spec.public or 0, spec.bind):
+            port = f"port {port_text(spec)}" if spec.public else f"the public side of port {spec.private}"
+            message = f"{name} {why}, and there the old container has {port}: let the old ones stop first"
+            raise RefusedError("InvalidOption", message, "startFirst")
+
+
+def _why_pinned(launches: Sequence[LaunchConfig]) -> str | None:
+    if is_global(launches[0].labels):
+        return "runs on every host"
+    is_pinned = any(each.requested_host_id is not None or each.labels.get(MOVE_LABEL) == "no" for each in launches)
+    return "stays on its host" if is_pinned else None
+
+
+def _ports_of(launches: Iterable[LaunchConfig]) -> list[PortSpec]:
+    return [spec for launch in launches for spec in wanted_ports(launch)]
+
+
+def find_shared_port(units: Sequence[Sequence[LaunchConfig]]) -> tuple[int, int, PortSpec] | None:
+    """Return the index of a service that runs on all hosts, that of another one with one of its ports, and the port."""
+    held = HostPorts()
+    everywhere = {index for index, launches in enumerate(units) if _runs_everywhere(launches)}
+    for index in sorted(range(len(units)), key=lambda index: index not in everywhere):
+        fixed = [(spec.public, spec) for spec in _ports_of(units[index]) if spec.public is not None]
+        for public, spec in fixed:
+            if (holder := held.holder(spec.protocol, public, spec.bind)) is not None:
+                return holder, index, spec
+        for public, spec in fixed if index in everywhere else ():
+            held.add(spec.protocol, public, spec.bind, index)
+    return None
+
+
+def _runs_everywhere(launches: Sequence[LaunchConfig]) -> bool:
+    has_rules = any(label.startswith("io.rancher.scheduler.affinity:") for each in launches for label in each.labels)
+    return is_global(launches[0].labels) and not has_rules
