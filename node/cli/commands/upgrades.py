@@ -77,12 +77,23 @@ def changed_launch(old: Json, changes: Json) -> Json:
     return {**old, **changes, **merged}
 
 
+class _UpgradeCommand(CliCommand):
+    """IMAGE is optional, so click would take the first word after `--` for it."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        end = args.index("--") if "--" in args else len(args)
+        rest = super().parse_args(ctx, args[:end])
+        ctx.params["words"] = (*(ctx.params.get("words") or ()), *args[end + 1 :])
+        return rest
+
+
 @click.command(
     "upgrade",
-    cls=CliCommand,
+    cls=_UpgradeCommand,
     examples=(
         "node service upgrade web/nginx nginx:1.9-alpine",
         "node service upgrade web/nginx --env MODE=fast --batch-size 2 --start-first",
+        "node service upgrade shop/cache -- memcached -m 256",
         "node service upgrade web/nginx nginx:1.9-alpine --finish",
         "node service upgrade web/nginx nginx:1.9-alpine --auto-rollback 2m --finish",
     ),

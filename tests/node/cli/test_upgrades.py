@@ -128,3 +128,13 @@ def test_replace_with_cleanup_removes_the_old_service_and_has_to_wait_for_that(t
     assert typed(*words, *QUICK).code == 0
     left = [(row.name, row.scale) for row in served.replica.state.services.values() if row.removed is None]
     assert left == [("v2", 2)]
+
+
+@pytest.mark.parametrize(("named", "image"), [((), "cache:1"), (("cache:2",), "cache:2")])
+def test_what_follows_two_dashes_is_the_command(
+    typed: Typed, served: Served, named: tuple[str, ...], image: str
+) -> None:
+    typed("service", "create", "shop/cache", "cache:1", "--create-stack")
+    assert typed("service", "upgrade", "shop/cache", *named, "--no-wait", "--", "memcached", "-h", "--").code == 0
+    new = served.replica.state.services[1].launch
+    assert (new.image, new.command) == (image, ("memcached", "-h", "--"))
