@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from node.cli.errors import CliError
-from node.cli.names import MAX_LISTED, Ambiguous, NamedRow, NoSuch, candidates_of, is_sidekick, pick
+from node.cli.names import MAX_LISTED, Ambiguous, NamedRow, NoSuch, candidates_of, is_sidekick, pick, pick_serving
 from node.cli.session import ApiSession
 
 Json = dict[str, Any]
@@ -39,7 +39,7 @@ def _find(session: ApiSession, rows: Sequence[NamedRow], text: str) -> tuple[Nam
     missing: CliError | None = None
     container = None
     try:
-        container = pick(rows, text, "container", session.where)
+        container = pick_serving(rows, text, session.where)
     except (NoSuch, Ambiguous) as error:
         missing = error
     if container is not None and container.is_full(text):

@@ -92,6 +92,24 @@ def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") 
     raise _not_found(candidates, text, noun, where)
 
 
+def pick_serving(containers: Sequence[NamedRow], text: str, where: str = "") -> NamedRow:
+    """As `pick`, for commands that only look into a container.
+
+    In an upgrade or a move two containers of a service have one name.  It means the one that runs, else the one that is
+    to run, else the newer one.
+    """
+    twins = [each for each in containers if text in each.names]
+    services = {each.row.get("serviceId") for each in twins}
+    if len(services) != 1 or None in services:
+        return pick(containers, text, "container", where)
+    return max(twins, key=lambda each: _rank(each.row))
+
+
+def _rank(container: Json) -> tuple[bool, bool, int]:
+    state = container.get("state")
+    return state == "running", state not in (*LEAVING, "stopping", "stopped"), container.get("createIndex") or 0
+
+
 def _not_found(candidates: Sequence[NamedRow], text: str, noun: str, where: str) -> NoSuch:
     shown = {name: each.names[0] for each in candidates for name in each.names}
     near = list(dict.fromkeys(shown[name] for name in difflib.get_close_matches(text, shown, n=3)))

@@ -11,7 +11,7 @@ from node.cli.confirming import confirm, yes_option
 from node.cli.errors import CliError, typed
 from node.cli.inputs import check_name, launch_config, launch_options, read_restart
 from node.cli.lazy import CliGroup
-from node.cli.names import AWAY, LEAVING, NamedRow, service_candidates
+from node.cli.names import AWAY, LEAVING, Ambiguous, NamedRow, pick_serving, service_candidates
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, message_of
 from node.cli.session import ApiSession, pass_session
@@ -146,7 +146,11 @@ def _check_unused(session: ApiSession, name: str) -> None:
 @pass_session
 def inspect(session: ApiSession, container: str) -> None:
     """Print all fields of a container, as JSON."""
-    session.printer.one(session.find("container", container).row)
+    try:
+        found = session.find("container", container)
+    except Ambiguous:
+        found = pick_serving(session.candidates("container"), container, session.where)
+    session.printer.one(found.row)
 
 
 def _label(row: Json, name: str) -> object:

@@ -3,7 +3,7 @@
 import pytest
 
 from node.cli.errors import CliError
-from node.cli.names import NoSuch, candidates_of, pick, service_candidates
+from node.cli.names import NoSuch, candidates_of, pick, pick_serving, service_candidates
 
 STACKS = [{"id": "1e1", "name": "web"}, {"id": "1e2", "name": "shop"}]
 SERVICES = [
@@ -52,6 +52,24 @@ def test_name_means_the_one_that_stays_while_its_twin_is_removed() -> None:
     rows = candidates_of([{"id": "1i1", "name": "box", "state": "removing"}, {"id": "1i2", "name": "box"}])
     assert pick(rows, "box", "container").id == "1i2"
     assert pick(rows[:1], "box", "container").id == "1i1"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "meant"),
+    [
+        ("running", "creating", "1i1"),
+        ("stopped", "running", "1i2"),
+        ("running", "running", "1i2"),
+        ("stopped", "starting", "1i2"),
+        ("starting", "stopping", "1i1"),
+    ],
+)
+def test_name_of_a_slot_in_an_upgrade_means_the_container_that_runs(old: str, new: str, meant: str) -> None:
+    rows = candidates_of(
+        {"id": f"1i{number}", "name": "web_1", "serviceId": "1s1", "createIndex": number, "state": state}
+        for number, state in ((1, old), (2, new))
+    )
+    assert [pick_serving(rows, text).id for text in ("web_1", "1i1", "1i2")] == [meant, "1i1", "1i2"]
 
 
 def test_id_goes_before_a_name_that_looks_like_one() -> None:

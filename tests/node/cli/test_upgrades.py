@@ -1,11 +1,15 @@
 """Upgrades of services by typing, against the real API on a replica in memory."""
 
 import json
+from contextlib import closing
 
 import msgspec
 import pytest
 
 from node.api.definitions.launch import NEWER_FIELDS
+from node.cli.finding import find_running
+from node.cli.session import ApiSession
+from node.cli.settings import Settings
 from node.model import VolumeOptions
 from tests.fakes.states import launch
 from tests.node.cli.conftest import Typed
@@ -138,3 +142,13 @@ def test_what_follows_two_dashes_is_the_command(
     assert typed("service", "upgrade", "shop/cache", *named, "--no-wait", "--", "memcached", "-h", "--").code == 0
     new = served.replica.state.services[1].launch
     assert (new.image, new.command) == (image, ("memcached", "-h", "--"))
+
+
+def test_name_of_two_containers_shows_the_one_that_runs_and_removes_neither(typed: Typed, served: Served) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    typed("service", "upgrade", "web/nginx", "nginx:1.9", *QUICK)
+    assert typed("container", "inspect", "web_nginx_1").json["imageUuid"] == "docker:nginx:1.9"
+    with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session:
+        assert find_running(session, "web_nginx_1").row["state"] == "running"
+    assert "use the id" in typed("container", "rm", "web_nginx_1", "--yes").err
