@@ -22,7 +22,8 @@ from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import Response
 from node.model import Container, Environment, Service, Stack
 
-LOGS, WISH = "logs", "query"
+LOGS, QUERY_CLAIM = "logs", "wish"
+"""Claims of tickets; hosts of the earlier release read them under these names."""
 """The claims of a ticket: the first as Rancher's clients know it, the second for our own frames."""
 MAX_LINES = 100_000
 MAX_CONTAINERS = 100
@@ -93,12 +94,12 @@ def _container_logs(call: Call, row: Container, data: Input) -> SocketAccess:
     query = _query("container", row, data)
     since = None if query.later_than is None else (query.later_than + 1) // 1_000_000
     opened = {"Container": row.seen.external_id, "Lines": query.lines, "Follow": query.follow, "Since": since}
-    return SocketAccess("logs/", {**claims_of(call, row), LOGS: opened, WISH: to_claim(query)}, longest="after")
+    return SocketAccess("logs/", {**claims_of(call, row), LOGS: opened, QUERY_CLAIM: to_claim(query)}, longest="after")
 
 
 def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], SocketAccess]:
     def access(call: Call, row: Service | Stack, data: Input) -> SocketAccess:
-        return SocketAccess("logs/", {LOGS: None, WISH: to_claim(_query(kind, row, data))}, longest="after")
+        return SocketAccess("logs/", {LOGS: None, QUERY_CLAIM: to_claim(_query(kind, row, data))}, longest="after")
 
     return access
 
@@ -108,7 +109,7 @@ def _project_logs(call: Call, row: Environment, data: Input) -> SocketAccess:
     containers, services = (_ids(data.get(field) or (), field, MAX_NAMED) for field in ("instanceIds", "serviceIds"))
     query = _query("project", row, data)
     query = msgspec.structs.replace(query, containers=frozenset(containers), services=frozenset(services))
-    return SocketAccess("logs/", {LOGS: None, WISH: to_claim(query)}, longest="after", environment_id=row.id)
+    return SocketAccess("logs/", {LOGS: None, QUERY_CLAIM: to_claim(query)}, longest="after", environment_id=row.id)
 
 
 def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAccess], **more: Any) -> Action:

@@ -18,7 +18,7 @@ import trio
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.logs import LOGS, WISH
+from node.api.definitions.logs import LOGS, QUERY_CLAIM
 from node.api.definitions.streams import DOCKER, EXEC, STATS, find_stats_sources, is_there, why_lost, why_no_docker
 from node.api.derived.logs import Frame, LogQuery, encode_frames, from_claim
 from node.api.http_server.websocket import Socket, SocketClosed
@@ -106,7 +106,7 @@ class _Serving:
     async def logs(self, call: Call, socket: Socket, params: Params) -> None:
         claims = call.ticket or {}
         if claims[LOGS] is None or dict(params).get("format") == "json":
-            await self._send_frames(socket, from_claim(claims[WISH]))
+            await self._send_frames(socket, from_claim(claims[QUERY_CLAIM]))
             return
         wanted, row = claims[LOGS], container_of(call.state, claims)
         if row is None or row.host_id is None:
