@@ -3,8 +3,10 @@
 A new decoder goes in here; tests/protocol/test_decoders_fuzz.py says which one is missing.
 """
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from random import Random
 from tempfile import gettempdir
@@ -58,10 +60,11 @@ def _read_stream(data: bytes) -> list[wire.Frame]:
 
 
 def _load_zone(body: bytes) -> Any:
-    """Keep bytes under a right checksum, so that what is behind it is tried too."""
-    path = Path(gettempdir()) / f"corral-zone-{crc32(body):08x}"
+    """Keep bytes under a right checksum after a zone's first part, so that what is behind it is tried too."""
+    path = Path(gettempdir()) / f"corral-zone-{os.getpid()}"
+    head = b"".join(islice(keep.encode_kept(make_shop()), 2))
     try:
-        path.write_bytes(keep.MAGIC + len(body).to_bytes(4, "big") + crc32(body).to_bytes(4, "big") + body)
+        path.write_bytes(head + len(body).to_bytes(4, "big") + crc32(body).to_bytes(4, "big") + body)
         return list(keep.load_in_steps(path)), keep.load_zone(path)
     finally:
         path.unlink(missing_ok=True)
@@ -240,6 +243,7 @@ def _dns_decoders() -> tuple[Decoder, ...]:
         bytes.fromhex("123481800001000100000000") + question[12:-11] + bytes.fromhex("c00c00010001000000010004c0000201")
     )
     body = dns_messages.encode_body(Full(make_shop()))
+    _, rest = map(dns_messages.encode_body, dns_messages.parts_of(make_shop()))
     frame_error, malformed = dns_messages.FrameError, dns_wire.MalformedError
     return (
         Decoder("dns.wire.parse_query", dns_wire.parse_query, (question, ask("a.b"))),
@@ -252,8 +256,8 @@ def _dns_decoders() -> tuple[Decoder, ...]:
             (frame_error,),
         ),
         Decoder("dns.messages.decode_body", dns_messages.decode_body, (body,), (frame_error,)),
-        Decoder("dns.keep.load_zone", _load_zone, (body,), (keep.StateError,)),
-        Decoder("dns.keep.load_in_steps", _load_zone, (body,), (keep.StateError,)),
+        Decoder("dns.keep.load_zone", _load_zone, (rest,), (keep.StateError,)),
+        Decoder("dns.keep.load_in_steps", _load_zone, (rest,), (keep.StateError,)),
     )
 
 

@@ -74,4 +74,4 @@ def test_founding_and_what_follows_may_come_in_one_piece() -> None:
     assert [type(result).__name__ for result in state.results] == ["Refused", "Done", "Done"]
     assert state.state is not None
     assert list(map(list, state.state.recent)) == [["found", "later"]]
-    assert {change.table for change in state.changes} == {"environments", "stacks"}
+    assert {change.table for change in state.changes} == {"environments", "stacks", "histories"}
