@@ -120,7 +120,7 @@ def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAc
 CONTAINER_LOG_ACTION = _action(CONTAINER_STATES, _container_logs, when=has_process)
 SERVICE_LOG_ACTION = _action(SERVICE_STATES, _merged_logs("service"))
 STACK_LOG_ACTION = _action(STACK_STATES, _merged_logs("environment"))
-PROJECT_LOG_ACTION = _action(("active", "inactive"), _project_logs)
+PROJECT_LOG_ACTION = _action(("active",), _project_logs)
 
 
 class _Kept:

@@ -40,11 +40,14 @@ from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
 from node.peers.streams import StreamFailed
 from node.state.tables.drains import as_its_host_runs_it
+from node.state.units import launches_of
 
 MAX_FOLLOWED = 64
 """Containers that one client reads at the same time: each needs a connection to its host."""
 REPLY_TIMEOUT = 3.0
 """How long lines of other containers wait for a host that says nothing."""
+PATIENT_TIMEOUT = 30.0
+"""The same for a client that has asked for all lines of what it names."""
 LOOK_AGAIN = 1.0
 """The least time between two looks for new containers."""
 LOOK_ANYWAY = 10.0
@@ -150,9 +153,15 @@ class _Reading:
     async def run(self) -> None:
         found = await self._find_new()
         if not self.query.follow or len(found) > 1:
-            await self._send_past(found)
+            for start in range(0, len(found), MAX_FOLLOWED):
+                await self._send_past(found[start : start + MAX_FOLLOWED])
         if self.query.follow:
             await self._follow_all(found)
+
+    @property
+    def _is_complete(self) -> bool:
+        """Whether all that was named is read, however much it is: one batch of containers after the other."""
+        return self.query.kind == "project" and not self.query.follow
 
     async def _find_new(self) -> list[_Source]:
         """Return the containers that were not read before, as far as there is room for them."""
@@ -160,7 +169,7 @@ class _Reading:
         if self.newest is None:
             self.newest = max((row.id for row in rows), default=0)
         new = [row for row in rows if has_log(row) and row.id not in self.sources and row.id not in self.done]
-        count, room = len(self.sources) + len(new), MAX_FOLLOWED - len(self.sources)
+        count, room = len(self.sources) + len(new), len(new) if self._is_complete else self._room_for(new)
         if len(new) > room and not self.is_limited:
             await self.give([LogEvent("limited", f"these are the logs of {MAX_FOLLOWED} of {count} containers")])
         self.is_limited = len(new) > room
@@ -173,6 +182,12 @@ class _Reading:
             self.sources[row.id] = source
             found.append(source)
         return found
+
+    def _room_for(self, new: Sequence[Container]) -> int:
+        """Return how many more can be read.  Stopped containers need no connection, and keep out none that runs."""
+        running = sum(row.seen.status == "running" for row in filter(None, map(self._row, self.sources.values())))
+        waiting = sum(row.seen.status == "running" for row in new)
+        return max(0, MAX_FOLLOWED - len(self.sources), min(waiting, MAX_FOLLOWED - running))
 
     async def _send_past(self, sources: Sequence[_Source]) -> None:
         """Give what there is now, the oldest line first."""
@@ -200,7 +215,7 @@ class _Reading:
 
     async def _merge(self, pasts: Sequence[_Past]) -> None:
         """Give the lines of all in order.  The only container may take its time: no other one waits for it."""
-        timeout = REPLY_TIMEOUT if len(pasts) > 1 else inf
+        timeout = inf if len(pasts) == 1 else PATIENT_TIMEOUT if self._is_complete else REPLY_TIMEOUT
         async with trio.open_nursery() as nursery:
             for past in pasts:
                 nursery.start_soon(past.has_more, timeout)
@@ -273,14 +288,16 @@ class _Reading:
             return is_there(state, self.query)
         services = filter(None, map(state.services.get, self.query.services))
         containers = filter(None, map(state.containers.get, self.query.containers - self.done))
-        unread: list[Service | Container] = [*services]
+        unread: list[Service | Container] = [row for row in services if not _is_mute(row)]
         unread += (row for row in containers if has_log(row) or not _is_at_rest(state, row))
         return any(row.removed is None and row.environment_id == self.query.id for row in unread)
 
     def _is_done(self, row: Container) -> bool:
-        """Whether a container was named itself, and adds no more to its log."""
+        """Whether a container that a project's query names adds no more to its log."""
+        if row.launch.log_driver == "none":
+            return self.query.kind == "project"
         is_named = row.id in self.query.containers and row.service_id not in self.query.services
-        return is_named and (row.launch.log_driver == "none" or _is_at_rest(self.replica.state, row))
+        return is_named and _is_at_rest(self.replica.state, row)
 
     async def _send_end(self, source: _Source, starts: int) -> bool:
         """After a log has ended, tell how its container has, and wait for its next start; return whether it is done."""
@@ -338,6 +355,10 @@ class _Reading:
         except* StreamClosed:
             pass
         return ended.error
+
+
+def _is_mute(service: Service) -> bool:
+    return all(launch.log_driver == "none" for launch in launches_of(service.launch, service.sidekicks))
 
 
 def _is_at_rest(state: State, row: Container) -> bool:

@@ -114,10 +114,16 @@ def _frames(session: ApiSession, body: Json) -> Iterator[Json]:
 
 def _read(session: ApiSession, body: Json) -> Iterator[Json]:
     """Yield the frames of one connection, with the pieces of long lines joined; raise SocketEnded at its end."""
+    from node.cli.client import ApiFailure
     from node.cli.sockets import connect_with
 
     begun: dict[tuple[str, str], str] = {}
-    access = session.client.post(f"{session.scope}/?action=logs", body)
+    try:
+        access = session.client.post(f"{session.scope}/?action=logs", body)
+    except ApiFailure as error:
+        if error.code == "InvalidAction":
+            error.why, error.try_ = "this node runs a release before 0.4.0", "upgrade it, or ask another with --url"
+        raise
     with closing(connect_with(session.target, access)) as socket:
         while True:
             for frame in json.loads(socket.receive()):
@@ -164,7 +170,7 @@ def _print(session: ApiSession, frames: Iterator[Json], prefixes: _Prefixes, tim
             if follow or error:  # The first is the error that the command ends with.
                 session.note(f"{what}: {frame['detail']}")
             else:
-                error = CliError(what, frame["detail"], WHERE_TO_LOOK if name else "name fewer")
+                error = CliError(what, frame["detail"], WHERE_TO_LOOK if name else None)
         last[name] = event
     if error:
         raise error

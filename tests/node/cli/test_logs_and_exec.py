@@ -135,6 +135,15 @@ def test_container_without_a_log_driver_says_so_once_and_ends(typed: Typed, foll
     assert (result.code, result.out, result.err.count("its log driver is none")) == (1, "", 1)
 
 
+def test_service_without_a_log_driver_says_so_once_and_ends(typed: Typed) -> None:
+    assert typed("stack", "create", "quiet").code == 0
+    launch = '{"imageUuid": "docker:alpine", "logConfig": {"driver": "none"}}'
+    body = f'{{"name": "mute", "environmentId": "1e1", "startOnCreate": true, "launchConfig": {launch}}}'
+    assert typed("api", "POST", "services", "-d", body).code == 0
+    result = typed("logs", "-f", "quiet/mute")
+    assert (result.code, result.out, result.err.count("its log driver is none")) == (1, "", 1)
+
+
 def test_followed_log_goes_on_after_its_last_line_when_the_node_is_back(tmp_path: Path, away: Typed) -> None:
     def run_box(served: Served, *lines: bytes) -> None:
         for line in lines:

@@ -210,6 +210,31 @@ async def test_only_some_of_very_many_containers_are_read(
     assert MAX_FOLLOWED > 2
 
 
+async def test_stopped_containers_keep_out_none_that_runs(
+    autojump_clock: MockClock, scene: LogScene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As in an upgrade, which keeps the old ones."""
+    monkeypatch.setattr(merged_logs, "MAX_FOLLOWED", 1)
+    old = await scene.add(1)
+    async with reading(scene) as reader:
+        await trio.sleep(1)
+        scene.exit(old, 0)
+        assert (await reader.event())[:2] == ("ended", f"1i{old}")
+        new = await scene.add(1)
+        assert await reader.event() == ("began", f"1i{new}", "")
+
+
+async def test_project_gives_the_logs_of_all_that_is_named_in_batches(
+    autojump_clock: MockClock, scene: LogScene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(merged_logs, "MAX_FOLLOWED", 2)
+    numbers = [await scene.add(1) for _ in range(3)]
+    for number in numbers:
+        scene.say(number, str(number))
+    frames = await read_all(scene, kind="project", id=5, services=frozenset({scene.service}))
+    assert texts(frames) == [*map(str, numbers)]
+
+
 @pytest.mark.parametrize("lines", [None, 0])
 async def test_slow_reader_slows_down_the_hosts(autojump_clock: MockClock, scene: LogScene, lines: int | None) -> None:
     one, two = await scene.add(1), await scene.add(2)
