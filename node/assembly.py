@@ -114,7 +114,8 @@ class Node:
             ),
             consensus.part,
             Part("voter connections", wakes_on=("group",), wake=self._connect_to_voters),
-            Part("gossip seeds", self._join_gossip),
+            Part("host address", addresses.track_own),
+            Part("first state", self._join_cluster),  # All parts below start with a state.
             self._admission.part,
             self._leader_loop.part,
             *([self._overlay_loop.part] if self._overlay_loop else []),
@@ -125,7 +126,6 @@ class Node:
             self._names.part,
             self.host_reporter.part,
             Part("host certificate", self._renewal.run),
-            Part("host address", addresses.track_own),
             Part("known hosts", addresses.track_others),
             Part("audit writer", self.audit_writer.run),
             KeyDistributor(me, identity.seal_private, consensus, rng).part,
@@ -144,7 +144,6 @@ class Node:
                 self._streams,
                 listen=adapters.open_api_listeners,
                 contexts=self._api_certificate.shown.current,
-                wait_state=consensus.wait_state,
                 stop=self.api_stop,
             ),
         ]
@@ -383,11 +382,12 @@ class Node:
         if self.me in (voters := self.consensus.raft.config.voters):
             self.link.keep_warm(voter for voter in voters if voter != self.me)
 
-    async def _join_gossip(self, *, task_status: trio.TaskStatus[None]) -> None:
-        """Contact the addresses that are saved in the identity, and those in the state on disk."""
+    async def _join_cluster(self, *, task_status: trio.TaskStatus[None]) -> None:
+        """Contact the addresses that are saved in the identity, and those in the state on disk; wait for a state."""
         hosts = self.consensus.state.hosts.values() if self.consensus.has_state else ()
         known = [(host.address, host.peer_port) for host in hosts if host.state != "removed" and host.node != self.me]
         self.gossip.join(tuple(dict.fromkeys((*self.identity.current.seeds, *known)))[:MAX_SEEDS])
+        await self.consensus.wait_state()
         task_status.started()
 
     def _host_of(self, node: NodeId) -> Host | None:

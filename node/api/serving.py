@@ -27,13 +27,11 @@ def api_part(
     *,
     listen: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]],
     contexts: Contexts | None,
-    wait_state: Callable[[], Awaitable[object]],
     stop: trio.Event,
 ) -> Part:
-    """Return the part that serves from the node's first state until `stop`; each start opens new listeners."""
+    """Return the part that serves until `stop`; each start opens new listeners."""
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
-        await wait_state()
         sockets = {"subscribe": SocketRoute(subscribing(feed)), **stream_routes(streams, context.replica)}
         routes = make_routes(Api(context, sockets), Proxying(streams, context.replica, context.keys, context.now_ms))
         await serve(

@@ -380,8 +380,7 @@ async def api_answers_on_new_listeners(folder: Path) -> None:
 
     replica = FakeReplica()
     feed, streams = Feed(now_ms, lambda: replica.applied_index), Streams(ME, replica, MemoryEngine(now_ms), NoLink())
-    context, ready = context_of(replica), trio.lowlevel.checkpoint
-    part = api_part(context, feed, streams, listen=listen, contexts=None, wait_state=ready, stop=trio.Event())
+    part = api_part(context_of(replica), feed, streams, listen=listen, contexts=None, stop=trio.Event())
     assert part.run is not None
     async with supervised(part.name, part.run):
         fault.is_armed = True
@@ -565,7 +564,7 @@ async def test_each_part_that_runs_has_a_scene(tmp_path: Path) -> None:
     """Except the two that cannot be restarted alone, and one that only starts."""
     running = [part for part in new_node(tmp_path).parts.all if part.run is not None]
     assert {part.name for part in running if not part.is_supervised} == {"link", "consensus"}
-    assert {part.name for part in running} - SCENES.keys() == {"link", "consensus", "gossip seeds"}
+    assert {part.name for part in running} - SCENES.keys() == {"link", "consensus", "first state"}
 
 
 def test_daemon_starts_nothing_besides_its_parts() -> None:
