@@ -15,7 +15,6 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.errors import CliError
-from node.model.images import find_fault, typed_image
 
 F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
@@ -164,6 +163,8 @@ def check_image(image: str) -> None:
     """Refuse what no engine takes for the name of an image."""
     if not image or any(character.isspace() for character in image):
         raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.8-alpine")
+    from node.model.images import find_fault, typed_image  # Help does not load the model.
+
     if (fault := find_fault(typed_image(image))) is not None:
         raise click.UsageError(f"{image!r} is not an image: {fault}")
 
@@ -217,6 +218,8 @@ def launch_config(
 ) -> Json:
     """Return the launchConfig for these options."""
     check_image(image)
+    from node.model.images import typed_image
+
     made: Json = {"imageUuid": f"docker:{typed_image(image)}"}
     made |= {"ports": [check_port(each) for each in ports]} if ports else {}
     pairs = read_pairs((line for file in files for line in read_file(file)), "--env-file", os.environ)
