@@ -11,7 +11,7 @@ from typing import Any, Literal, Protocol
 import msgspec
 
 from node.commands import AnyCommand
-from node.model import Done, EngineHealth, LaunchConfig, PortBinding, SecretMount, State
+from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind
 
@@ -53,6 +53,8 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     """The container's name in Docker, `r-<name>`."""
     launch: LaunchConfig
     """The user's launch config, with the cluster's labels and without the settings that the cluster handles itself."""
+    image: str | None = None
+    """The digest or id to create it from, in place of the image of `launch`."""
     network: str = "bridge"
     """`bridge`, `host`, `none`, the name of the overlay's network, or `container:` and the engine's id of another."""
     volumes_from: tuple[str, ...] = ()
@@ -96,6 +98,7 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The label io.rancher.container.name, from which `name` was derived."""
     uses: str = ""
     """The label USES_LABEL."""
+    image_id: str = ""
     status: Literal["created", "running", "exited"]
     address: str | None = None
     """On Docker's own bridge, while it runs there."""
@@ -128,6 +131,7 @@ EngineErrorCode = Literal[
     "unavailable",
     "image-missing",
     "other-platform",
+    "outdated",
     "name-taken",
     "port-taken",
     "address-taken",
@@ -138,6 +142,7 @@ EngineErrorCode = Literal[
     "failed",
 ]
 """`spoiled`: the engine keeps remains of an earlier run, and can't start this container again.
+`outdated`: the registry has another build of the image than this host.
 `no-program`: the image does not have the container's command, or that cannot be run."""
 NO_PROGRAM = 127
 """The exit code that a host reports after `no-program`, as a shell would."""
@@ -229,8 +234,17 @@ class Engine(Protocol):
 
     async def has_image(self, image: str) -> bool: ...
 
+    async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
+        """Return the build that this host has under a name or an id; error `other-platform` if it is for another."""
+
+    async def ask_registry(self, image: str, login: Login | None = None) -> str:
+        """Return the digest that the registry has for an image, without a pull."""
+
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
-        """Pull an image; without a login, anonymously or with the host's own `docker login`."""
+        """Pull an image; without a login, anonymously or with the host's own `docker login`.
+
+        A name with a tag and a digest moves the tag, too, unless that names an image from no registry.
+        """
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         """Provide the files of a container with secrets: before it is created, and before each start."""

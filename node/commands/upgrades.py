@@ -1,10 +1,11 @@
 """Commands that replace a service's containers by new ones, and take that back."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from node.commands.command import Command
 from node.commands.services import StackLinks, StackService, UpdateService
-from node.model import LaunchConfig, Sidekick, StackFiles
+from node.model import ImageBuild, LaunchConfig, Sidekick, StackFiles
+from node.model.features import Since
 from node.model.upgrades import UpgradePace
 
 UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupgrade"]
@@ -25,6 +26,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """Those that change; the others stay as they are."""
     roll_back_after_ms: int | None = None
     """As in `Upgrade`."""
+    builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
+    """By the name of the image; all other images are resolved again."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

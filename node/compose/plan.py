@@ -46,6 +46,8 @@ class PlanOptions:
     no_deps: bool = False
     upgrade: bool = False
     force_upgrade: bool = False
+    new_builds: Collection[str] = ()
+    """Services with an image that has another digest by now."""
     confirm_upgrade: bool = False
     rollback: bool = False
     prune: bool = False
@@ -184,7 +186,8 @@ def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeServ
         raise PlanError("immutable", planned.name, why)
     forced = "the upgrade is forced" if options.force_upgrade else ""
     is_unhashed = options.upgrade_unhashed and HASH not in old.launch.labels and "upgrade" in running.actions
-    upgrade = _changed(found, "upgrade") or forced or ("it has no hash" if is_unhashed else "")
+    rebuilt = "its image has a new digest" if planned.name in options.new_builds else ""
+    upgrade = _changed(found, "upgrade") or rebuilt or forced or ("it has no hash" if is_unhashed else "")
     upgrade = upgrade if new.kind == "service" else ""
     # A user who may not change the service has no such actions at all, and still gets a plan.
     if upgrade and not options.is_atomic and "upgrade" not in running.actions and "update" in running.actions:

@@ -43,7 +43,7 @@ def create_container(
         )
     exposed = {(b.private, b.protocol) for b in spec.ports} | {_port(each) for each in launch.expose}
     created = client.create_container(
-        launch.image,
+        spec.image or launch.image,
         environment=launch.environment,
         ports=sorted(exposed),
         volumes=[volume for volume in launch.data_volumes if ":" not in volume],

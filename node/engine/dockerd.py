@@ -17,17 +17,17 @@ import docker
 import docker.errors
 import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERSION
-from docker.utils import parse_repository_tag
 
 from node.engine.creating import UUID_LABEL, create_container
-from node.engine.errors import engine_error, pull_error
+from node.engine.errors import engine_error
+from node.engine.images import ask_digest, find_build, pull_image
 from node.engine.processes import find_containers
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
 from node.engine.volumes import kept_by, remove_unused
 from node.error_groups import first_error
-from node.model import EngineHealth
+from node.model import EngineHealth, ImageBuild
 from node.ports import (
     USES_LABEL,
     Connection,
@@ -81,6 +81,8 @@ class DockerEngine:
         self._client: docker.APIClient | None = None
         self._calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         self._pulls = trio.CapacityLimiter(PULLS_AT_ONCE)
+        self._questions = trio.CapacityLimiter(CALLS_AT_ONCE)
+        """For registries: one that hangs must not take the threads of other calls."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
@@ -137,29 +139,20 @@ class DockerEngine:
 
     async def has_image(self, image: str) -> bool:
         """Return whether the image is on this host."""
-        try:
-            await self._call(lambda client: client.inspect_image(image))  # type: ignore[no-untyped-call]
-        except EngineError as error:
-            if error.code in ("image-missing", "not-found"):
-                return False
-            raise
-        return True
+        return await self.find_image(image) is not None
+
+    async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
+        """Return the build that this host has under a name or an id."""
+        return await self._call(lambda client: find_build(client, image, platform))
+
+    async def ask_registry(self, image: str, login: Login | None = None) -> str:
+        """Return the digest that the registry has for an image."""
+        return await self._call(lambda client: ask_digest(client, image, login), limiter=self._questions)
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         """Pull an image; `image-missing` with the registry's reason if that fails."""
-        auth = None if login is None else {"username": login.username, "password": login.password}
-        repository, tag = parse_repository_tag(image)
-
-        def pull(client: docker.APIClient) -> None:
-            lines = client.pull(
-                repository, tag or "latest", stream=True, decode=True, auth_config=auth, platform=platform
-            )
-            for line in lines:
-                if "error" in line:
-                    raise pull_error(str(line["error"]))
-
         try:
-            await self._call(pull, limiter=self._pulls)
+            await self._call(lambda client: pull_image(client, image, login, platform), limiter=self._pulls)
         except EngineError as error:
             # Registries name hosts and digests in their errors, but rarely the image.
             what = (
@@ -462,6 +455,7 @@ def never_started(row: Mapping[str, Any]) -> EngineContainer:
         uses=labels.get(USES_LABEL, ""),
         # Names such as `/other/alias` come from links of other containers.
         name=next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), ""),
+        image_id=str(row.get("ImageID", "")),
         status="created",
         exit_code=None,
         started=None,
@@ -504,6 +498,7 @@ def _inspect(client: docker.APIClient, external_id: str, secrets: SecretFolder) 
         given_name=labels.get(NAME_LABEL, ""),
         uses=labels.get(USES_LABEL, ""),
         name=found["Name"].lstrip("/"),
+        image_id=str(found.get("Image", "")),
         status=status,  # type: ignore[arg-type]
         address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
         is_paused=state["Status"] == "paused",

@@ -4,6 +4,7 @@ It has the same rules as Docker (names, addresses and published ports are unique
 have what the commands of node.engine.memory_shell print.  Tests can request errors by name.
 """
 
+import hashlib
 import itertools
 import os
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
@@ -17,7 +18,7 @@ import trio
 
 from node.engine.memory_shell import Exit, Print, Sleep, Step, run_script
 from node.engine.memory_streams import MemoryExec, MemoryLog, MemoryServer, make_stats, read_log
-from node.model import EngineHealth
+from node.model import EngineHealth, ImageBuild
 from node.ports import (
     BOTH,
     USES_LABEL,
@@ -44,6 +45,16 @@ PRIVATE_REGISTRY = "private.invalid"
 """A registry that has every image, but only for users.  At all registries the password is the user's name reversed."""
 
 
+def first_digest(text: str) -> str:
+    """Return the digest that an image has until another build is pushed."""
+    return f"sha256:{hashlib.sha256(text.encode(errors='replace')).hexdigest()}"
+
+
+def build_with(digest: str) -> ImageBuild:
+    """Return the build that has this digest."""
+    return ImageBuild(id=first_digest(digest), digest=digest)
+
+
 @dataclass(frozen=True, slots=True)
 class _Held:
     spec: ContainerSpec
@@ -58,6 +69,10 @@ class MemoryEngine:
     images: Collection[str] | None = None
     pullable: set[str] = field(default_factory=set)
     is_up: bool = True
+    pushed: dict[str, str] = field(default_factory=dict)
+    """The digests that tags have in the registry, where they are not the first."""
+    builds: dict[str, ImageBuild] = field(default_factory=dict)
+    """What was pulled, by each of its names and by its id."""
     _held: dict[str, _Held] = field(default_factory=dict)
     _numbers: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
     _logs: dict[str, MemoryLog] = field(default_factory=dict)
@@ -84,21 +99,42 @@ class MemoryEngine:
 
     async def has_image(self, image: str) -> bool:
         await self._reach()
-        return self.images is None or image in self.images
+        return self._build_of(image) is not None
 
-    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
+    async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
         await self._reach()
+        return self._build_of(image)
+
+    def _build_of(self, image: str) -> ImageBuild | None:
+        if image in self.builds:
+            return self.builds[image]
+        if self.images is None:
+            return build_with(image.partition("@")[2] or first_digest(image))
+        return ImageBuild(id=build_with(first_digest(image)).id) if image in self.images else None
+
+    async def ask_registry(self, image: str, login: Login | None = None) -> str:
+        await self._reach()
+        return self._digest_of(image, login)
+
+    def _digest_of(self, image: str, login: Login | None) -> str:
+        name, _, digest = image.partition("@")
         if login is None and image.startswith(f"{PRIVATE_REGISTRY}/"):
             raise EngineError("image-missing", f"{image} cannot be pulled: unauthorized: authentication required")
         if login is not None and login.password != login.username[::-1]:
             raise EngineError(
                 "image-missing", f"{image} cannot be pulled: unauthorized: incorrect username or password"
             )
-        is_there = self.images is None or image in self.pullable or image.startswith(f"{PRIVATE_REGISTRY}/")
-        if not is_there:
+        is_pullable = not self.pullable.isdisjoint((image, name, name.removesuffix(":latest")))
+        if not (self.images is None or is_pullable or image.startswith(f"{PRIVATE_REGISTRY}/")):
             raise EngineError("image-missing", f"manifest for {image} not found")
+        return digest or self.pushed.get(image) or first_digest(image)
+
+    async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
+        await self._reach()
+        build, name = build_with(self._digest_of(image, login)), image.partition("@")[0]
+        self.builds |= dict.fromkeys((image, name, build.reference(name), build.id), build)
         if self.images is not None:
-            self.images = {*self.images, image}
+            self.images = {*self.images, name}
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         self.secrets[uuid] = secrets
@@ -108,8 +144,9 @@ class MemoryEngine:
 
     async def create(self, spec: ContainerSpec) -> str:
         await self._reach()
-        if not await self.has_image(spec.launch.image):
-            raise EngineError("image-missing", f"no such image: {spec.launch.image}")
+        image = spec.image or spec.launch.image
+        if (build := await self.find_image(image)) is None:
+            raise EngineError("image-missing", f"no such image: {image}")
         network = spec.network.removeprefix("container:") if spec.network.startswith("container:") else None
         for other in (*spec.volumes_from, *filter(None, (network,))):
             self._find(other)
@@ -122,6 +159,7 @@ class MemoryEngine:
             given_name=spec.launch.labels.get(NAME_LABEL, ""),
             uses=spec.launch.labels.get(USES_LABEL, ""),
             name=spec.name,
+            image_id=build.id,
             status="created",
             exit_code=None,
             started=None,

@@ -10,12 +10,14 @@ from contextlib import nullcontext, suppress
 from math import inf
 
 import trio
+from msgspec.structs import replace
 
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
+from node.host.builds import name_of, resolve
 from node.logs import describe_error
-from node.model import Host, RefusedError, State, host_of_node
+from node.model import Host, ImageBuild, RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids
 from node.plan.host.agent_steps import (
@@ -26,8 +28,10 @@ from node.plan.host.agent_steps import (
     Launch,
     Pull,
     Remove,
+    Resolve,
     Restart,
     Start,
+    StepResult,
     Stop,
     awaited_images,
     has_other_way,
@@ -194,7 +198,7 @@ class Agent:
 
     async def _wait_last_steps(self) -> None:
         """Wait for steps that create or start a container.  A pull does neither, and may take long."""
-        while any(one.busy not in (None, Pull) for one in self._memory.attempts.values()):
+        while any(one.busy not in (None, Pull, Resolve) for one in self._memory.attempts.values()):
             await trio.sleep(0.1)
 
     async def _list_own(self) -> tuple[EngineContainer, ...]:
@@ -288,14 +292,15 @@ class Agent:
         if isinstance(action, Stop | Restart) and action.after:
             await trio.sleep(action.after)
         # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
-        is_slow = isinstance(action, Pull) or (isinstance(action, Stop | Restart) and action.timeout > STOP_TIMEOUT)
+        stops_slowly = isinstance(action, Stop | Restart) and action.timeout > STOP_TIMEOUT
+        is_slow = isinstance(action, Pull | Resolve) or stops_slowly
         async with nullcontext() if is_slow else self._limit:
-            warning = None
+            result = None
             try:
                 with trio.CancelScope() as scope:
                     if isinstance(action, Pull):
                         self._pulls[action.key] = scope
-                    warning = await carry_out(self._engine, action, self._seal_private)
+                    result = await carry_out(self._engine, action, self._seal_private)
             except EngineError as error:
                 level = logging.DEBUG if has_other_way(self._memory, action, error.code) else logging.WARNING
                 log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
@@ -305,7 +310,7 @@ class Agent:
                 log.exception("%s; %s failed", action.why, type(action).__name__.lower())
                 self._memory = note_failed(self._memory, action, "failed", describe_error(error), self._now_ms())
             else:
-                self._memory = note_done(self._memory, action, without_login=warning is not None)
+                self._memory = note_done(self._memory, action, result)
             finally:
                 self._pulls.pop(action.key, None)
         self.wakeup.set()
@@ -323,11 +328,8 @@ class Agent:
                 self.wakeup.set()
 
 
-async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b"") -> str | None:
-    """Carry out one step, or raise EngineError; `seal_private` opens registry passwords and secrets.
-
-    Return a warning if an image could only be pulled without its login.
-    """
+async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b"") -> StepResult:
+    """Carry out one step, or raise EngineError; `seal_private` opens registry passwords and secrets."""
     # First of all: a container whose new secrets cannot be opened keeps running with the old ones.
     secrets = await _open_files(action.secrets, seal_private) if isinstance(action, Launch) and action.secrets else None
     if isinstance(action, Restart):
@@ -336,11 +338,11 @@ async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b""
         await engine.write_secrets(action.key, secrets)
     match action:
         case Pull():
-            return await _pull(engine, action, seal_private)
-        case Create(spec=spec, starts=starts):
-            made = await engine.create(spec)
-            if starts:
-                await _start_new(engine, made)
+            return await pull_image(engine, action, seal_private)
+        case Resolve():
+            return await _resolve(engine, action, seal_private)
+        case Create():
+            await _create(engine, action)
         case Start(external_id=external_id) | Restart(external_id=external_id):
             await engine.start(external_id)
         case Stop(external_id=external_id, timeout=timeout):
@@ -350,8 +352,27 @@ async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b""
     return None
 
 
-async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
-    """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too."""
+async def _resolve(engine: Engine, action: Resolve, seal_private: bytes) -> ImageBuild:
+    login = None
+    with suppress(EngineError):  # A pull says what is wrong with the login, if one is needed.
+        login = None if action.login is None else open_login(action.login, seal_private)
+    return await resolve(engine, action, login)
+
+
+async def _create(engine: Engine, action: Create) -> None:
+    spec = action.spec
+    if action.build is not None:
+        spec = replace(spec, image=await name_of(engine, spec.launch.image, action.build))
+    made = await engine.create(spec)
+    if action.starts:
+        await _start_new(engine, made)
+
+
+async def pull_image(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
+    """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too.
+
+    Return a warning in the second case.  Raises EngineError.
+    """
     image, login = action.image, action.login
     try:
         await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)

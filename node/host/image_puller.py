@@ -4,13 +4,14 @@ Level-triggered.  An interrupted pull is started again after a restart.
 """
 
 import logging
+from contextlib import suppress
 from typing import Protocol
 
 import trio
 from msgspec.structs import replace
 
 from node.commands import AnyCommand, ReportPull
-from node.host.agent import carry_out
+from node.host.agent import pull_image
 from node.logs import name_error
 from node.model import Done, PullTask, RefusedError, State, host_of_node
 from node.parts import Part
@@ -78,6 +79,8 @@ class ImagePuller:
             # By then the leader has given up this pull; it must not delay others.
             with trio.move_on_after(LONGEST_MS / 1000):
                 report = await self._try(task)
+                with suppress(EngineError):
+                    report = replace(report, build=await self._engine.find_image(task.image))
         await self._report(report)
         self._busy.discard(task.id)
 
@@ -92,7 +95,7 @@ class ImagePuller:
                 host = host_of_node(state, self._me)
                 login = None if host is None else find_login(state, task.environment_id, task.image, host)
                 pull = Pull(key=task.uuid, image=task.image, why=why, login=login)
-                return self._done(task, await carry_out(self._engine, pull, self._seal_private))
+                return self._done(task, await pull_image(self._engine, pull, self._seal_private))
         except EngineError as error:
             log.warning("the pull of %s failed: %s", task.image, error)
             if task.mode == "all" and await self._has(task.image):

@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.builds import ImageBuild
 from node.model.features import Since
 from node.model.health import EngineHealth, Health
 from node.model.launch import LaunchConfig
@@ -49,6 +50,8 @@ class ContainerStatus(
     """That of the files with which it has started: `secrets_version` in node.state.tables.secret_files."""
     step_failed: bool = False
     """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
+    build: Annotated[ImageBuild | None, Since(4)] = None
+    """What its host has for its image: told only while the container has no build, or if it has got another."""
 
     @property
     def has_only_exited(self) -> bool:
@@ -102,6 +105,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """None: no host has told of a health check yet."""
     anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
     """Those with data, path in the container → name: as its host last saw them, or as it is to take them over."""
+    build: Annotated[ImageBuild | None, Since(4)] = None
+    """That of its version (node.state.builds); it is not created while this is UNRESOLVED.  None: its tag counts."""
     job_stop: Annotated[JobStop, Since(4)] = ""
     """Set while it is stopped and is not to run again: node.state.jobs."""
     completions: Annotated[int, Since(4)] = 0

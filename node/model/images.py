@@ -63,6 +63,18 @@ def _is_digest(text: str) -> bool:
     return len(digits) == _DIGITS.get(algorithm) and _HEX.match(digits) is not None
 
 
+def split_image(image: str) -> tuple[str, str, str]:
+    """Return the repository as Docker lists it, the tag and the digest; a name that has neither means `latest`."""
+    name, _, digest = image.partition("@")
+    repository, colon, tag = name.rpartition(":")
+    if not colon or "/" in tag:
+        repository, tag = name, "" if digest else "latest"
+    first, slash, path = repository.partition("/")
+    if slash and first in ("docker.io", "index.docker.io"):
+        repository = path
+    return repository.removeprefix("library/") if repository.count("/") == 1 else repository, tag, digest
+
+
 def registry_of(image: str) -> str:
     """Return the registry of an image, with one name for Docker Hub."""
     first, slash, _ = image.partition("/")

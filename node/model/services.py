@@ -1,9 +1,11 @@
 """Rows of stacks and their services, and links between services."""
 
-from typing import Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
 
+from node.model.builds import ImageBuild
+from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.row import StatefulRow
@@ -128,6 +130,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     links: tuple[ServiceLink, ...] = ()
     launch_number: int = 1
     """Which version of its launch config the service has now."""
+    builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
+    """What the images of that version stand for, by their names, once a host has resolved them."""
     launch_history: tuple[LaunchVersion, ...] = ()
     """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
     upgrade: Upgrade | None = None

@@ -5,6 +5,7 @@ from typing import Annotated
 
 import msgspec
 
+from node.model.builds import ImageBuild
 from node.model.features import Since
 from node.model.launch import LaunchConfig, Sidekick
 
@@ -17,6 +18,7 @@ class LaunchVersion(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     sidekicks: tuple[Sidekick, ...] = ()
     until: int | None = None
     """When another one replaced it; None: it is the present one."""
+    builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
 
 
 class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -36,6 +38,7 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     previous: LaunchConfig
     """The launch config that a rollback restores."""
     previous_sidekicks: tuple[Sidekick, ...] = ()
+    previous_builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
     after: int
     """The service's create_index when the upgrade began: the containers made since are the new ones."""
     until: int | None = None

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from node.model import LaunchConfig, LaunchVersion, Service, Sidekick
+from node.model import ImageBuild, LaunchConfig, LaunchVersion, Service, Sidekick
 
 MAX_VERSIONS = 10
 MAX_BYTES = 32 * 1024
@@ -17,27 +17,49 @@ MAX_BYTES = 32 * 1024
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def with_launch(row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...], at: int) -> Service:
-    """Return the service with this launch config and these sidekicks; those that it has now go into its history."""
-    if (launch, sidekicks) == (row.launch, row.sidekicks):
+def with_launch(
+    row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...], builds: dict[str, ImageBuild], at: int
+) -> Service:
+    """Return the service with this version; the one that it has now goes into its history."""
+    if (launch, sidekicks, builds) == _version(row):
         return row
     history = row.launch_history
-    known = next((each for each in history if (each.launch, each.sidekicks) == (launch, sidekicks)), None)
+    known = next((each for each in history if _version(each) == (launch, sidekicks, builds)), None)
     highest = max(row.launch_number, *(each.number for each in history), 0)
-    now = LaunchVersion(number=row.launch_number, launch=row.launch, sidekicks=row.sidekicks, until=at)
+    now = _present(row, until=at)
     return msgspec.structs.replace(
         row,
         launch=launch,
         sidekicks=sidekicks,
+        builds=builds,
         launch_number=highest + 1 if known is None else known.number,
         launch_history=_newest([*(each for each in history if each is not known), now]),
     )
 
 
+def with_builds(row: Service, builds: dict[str, ImageBuild]) -> Service:
+    """Return the service with these builds; if that makes its version an earlier one, it has that number again."""
+    row = msgspec.structs.replace(row, builds=builds)
+    known = next((each for each in row.launch_history if _version(each) == _version(row)), None)
+    if known is None:
+        return row
+    others = tuple(each for each in row.launch_history if each is not known)
+    return msgspec.structs.replace(row, launch_number=known.number, launch_history=others)
+
+
+def _version(of: Service | LaunchVersion) -> tuple[LaunchConfig, tuple[Sidekick, ...], dict[str, ImageBuild]]:
+    return of.launch, of.sidekicks, of.builds
+
+
+def _present(row: Service, until: int | None = None) -> LaunchVersion:
+    return LaunchVersion(
+        number=row.launch_number, launch=row.launch, sidekicks=row.sidekicks, builds=row.builds, until=until
+    )
+
+
 def versions_of(row: Service) -> tuple[LaunchVersion, ...]:
     """Return what is known of a service's launch configs by number, with the present one."""
-    now = LaunchVersion(number=row.launch_number, launch=row.launch, sidekicks=row.sidekicks)
-    return tuple(sorted((*row.launch_history, now), key=lambda each: each.number))
+    return tuple(sorted((*row.launch_history, _present(row)), key=lambda each: each.number))
 
 
 def _newest(versions: Sequence[LaunchVersion]) -> tuple[LaunchVersion, ...]:

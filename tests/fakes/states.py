@@ -16,13 +16,25 @@ from node.commands import (
     ReportPull,
 )
 from node.config import FEATURE_LEVEL
-from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, Done, Host, LaunchConfig, State
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    UNRESOLVED,
+    Container,
+    ContainerStatus,
+    Done,
+    Host,
+    ImageBuild,
+    LaunchConfig,
+    State,
+)
 from node.plan.leader.pull_tasks import pulls_of_host
 from node.state import apply
 from node.state.tables.drains import as_its_host_runs_it
 from protocol.ids import NodeId, new_node_id
 
 CLUSTER_ID = "c0" * 16
+LOADED = ImageBuild(id=f"sha256:{'1' * 64}")
+"""A build that came from no registry."""
 
 
 def node_id(number: int) -> NodeId:
@@ -136,4 +148,14 @@ def carried_out(state: State, *, at: int = 2000) -> State:
     """The state after every host that is up has done what is wanted and reported it."""
     for report in reports(state):
         state = done(state, report, at=at)
+    return state
+
+
+def resolved(state: State, build: ImageBuild = LOADED) -> State:
+    """Let hosts report this build for all containers that wait for one."""
+    for row in state.containers.values():
+        if row.host_id is not None and state.containers[row.id].build == UNRESOLVED:
+            for seen in (msgspec.structs.replace(row.seen, build=build), row.seen):
+                told = (Observation(container_id=row.id, seen=seen),)
+                state = done(state, ReportContainers(node=state.hosts[row.host_id].node, observations=told))
     return state

@@ -693,7 +693,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "rollback keeps the new launch config",
         "node.state.tables.upgrades",
-        "with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)",
+        "with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, upgrade.previous_builds, txn.at)",
         "moved",
         STATE_AND_SERVICES,
     ),
@@ -1165,6 +1165,28 @@ BUGS: tuple[Bug, ...] = (
         "node.state.jobs",
         '"after-end" if has_ended(row) else ""',
         '""',
+        SERVICES,
+    ),
+    # Builds.
+    Bug(
+        "containers made from the tag, not from the digest",
+        "node.plan.host.agent",
+        "build=row.build, why",
+        "build=None, why",
+        SERVICES,
+    ),
+    Bug(
+        "later containers resolve the tag again",
+        "node.state.builds",
+        "    if is_now and image not in service.builds:\n",
+        "    if False:\n",
+        SERVICES,
+    ),
+    Bug(
+        "rollback forgets the digests",
+        "node.state.tables.upgrades",
+        "upgrade.previous_builds, txn.at",
+        "{}, txn.at",
         SERVICES,
     ),
     # Units.

@@ -16,6 +16,7 @@ import trio
 from dns.messages import StatusReply
 from dns.zone import Zone
 from node.engine.memory import MemoryEngine
+from node.model import ImageBuild
 from node.peers.link import Handler, Link, LinkDownError, PeerCaller, RequestFailedError, Taker
 from node.ports import (
     ContainerSpec,
@@ -116,6 +117,12 @@ class SimEngine:
 
     async def has_image(self, image: str) -> bool:
         return await self.memory.has_image(image)
+
+    async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
+        return await self.memory.find_image(image, platform)
+
+    async def ask_registry(self, image: str, login: Login | None = None) -> str:
+        return await self._call(lambda: self.memory.ask_registry(image, login))
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         await self._call(lambda: self.memory.pull(image, login))

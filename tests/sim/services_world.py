@@ -12,7 +12,7 @@ from random import Random
 from msgspec.structs import replace
 
 from node.commands import AddEnvironmentKey, HealthVerdict, ReportContainers, ReportHealth, ReportHost, SingleCommand
-from node.engine.memory import MemoryEngine
+from node.engine.memory import MemoryEngine, first_digest
 from node.host.agent import carry_out
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
 from node.plan.host.agent import plan_host
@@ -34,6 +34,7 @@ from node.state.tables.health import ObserverRing, health_now, observing_hosts
 from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import admit, done, grown, node_id, with_stack
+from tests.sim.services_versions import Versions
 
 TICK_MS = 1000
 START_MS = 1_460_440_800_000
@@ -41,6 +42,8 @@ HOSTS = 4
 MEMORY = 4 * 2**30
 """Of each host."""
 IMAGES = tuple(f"web:{number}" for number in range(10))
+PUSH_EVERY_MS = 7000
+"""So often each tag gets a new build."""
 WARM_MS = 6000
 """A container with a health check answers only so long after its start."""
 AWAY = frozenset({"cut off", "without power"})
@@ -117,8 +120,10 @@ class World:
     def __init__(self, rng: Random, show: Callable[[str], None]) -> None:
         self.rng, self.now = rng, START_MS
         self.state = _founded()
+        self._pushed: dict[str, str] = {}
+        self.versions = Versions()
         self.machines = [
-            Machine(each, TroubledEngine(lambda: self.now, images=(), pullable=set(IMAGES)), self.state)
+            Machine(each, TroubledEngine(lambda: self.now, (), set(IMAGES), pushed=self._pushed), self.state)
             for each in self.state.hosts
         ]
         self.kills = 0.0
@@ -139,6 +144,8 @@ class World:
         """Apply a command; return whether it was taken."""
         applied = apply(self.state, command, at=self.now)
         self.state = applied.state
+        if isinstance(applied.result, Done):
+            self.versions.note(command, self.state)
         self.note(command, "" if isinstance(applied.result, Done) else applied.result)
         return isinstance(applied.result, Done)
 
@@ -168,6 +175,8 @@ class World:
     async def tick(self) -> None:
         before = self.state
         self.now += TICK_MS
+        if self.now % PUSH_EVERY_MS == 0:
+            self._pushed.update({image: first_digest(f"{image} {self.now}") for image in IMAGES})
         for machine in self.machines:
             self._mind_trouble(machine)
         # A leader that is killed early costs an election, not a whole tick.
@@ -178,6 +187,7 @@ class World:
             if machine.trouble not in ("without power", "hanging"):
                 await self._work(machine)
         self._check_health()
+        self.versions.check(one for _, one in self.held())
         if self.state is not before:
             check_invariants(self.state)
 
@@ -207,11 +217,11 @@ class World:
         for action in due:
             self.note(f"h{machine.id}", type(action).__name__, action.key[:8], action.why)
             try:
-                await carry_out(machine.engine, action, _seal_private(machine.id))
+                result = await carry_out(machine.engine, action, _seal_private(machine.id))
             except EngineError as error:
                 machine.memory = note_failed(machine.memory, action, error.code, str(error), self.now)
             else:
-                machine.memory = note_done(machine.memory, action)
+                machine.memory = note_done(machine.memory, action, result)
         self._look(machine)
 
     def _look(self, machine: Machine) -> None:

@@ -323,11 +323,11 @@ class StateStory:
         action = seat.busy.pop(self.rng.randrange(len(seat.busy)))
         self.check.acts(seat, action)
         try:
-            await carry_out(seat.engine, action, seat.seal_private)
+            result = await carry_out(seat.engine, action, seat.seal_private)
         except EngineError as error:
             seat.memory = note_failed(seat.memory, action, error.code, str(error), self.now)
         else:
-            seat.memory = note_done(seat.memory, action)
+            seat.memory = note_done(seat.memory, action, result)
         self.check.saw_engines(self._seats)
 
     async def _restart(self, seat: Seat) -> None:

@@ -22,7 +22,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, HealthCheck, HostFacts, L
 from node.plan.host.agent import PULL_LABEL
 from node.state.service_states import Move, states_before
 from node.state.units import PRIMARY_LAUNCH_CONFIG
-from tests.fakes.states import node_id
+from tests.fakes.states import LOADED, node_id
 from tests.sim.state_parts import IMAGE, PRIVATE_IMAGE, admission
 from tests.sim.state_placement import APART, EVERYWHERE, ON_LABELLED
 from tests.sim.state_secrets import MOUNT, type_value
@@ -271,6 +271,8 @@ FIELDS: dict[str, Draw] = {
     "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
     "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
     "UpdateService.scale": some(0, 5),
+    "ImageBuild.id": one_of(LOADED.id, LOADED.id, LOADED.id, "sha256:"),
+    "ImageBuild.digest": one_of(""),
     "batch_size": some(1, 3),
     "interval_ms": one_of(0, 1000),
     "UpgradeService.roll_back_after_ms": one_of(None, None, 1000, 5000, 60_000),

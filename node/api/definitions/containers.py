@@ -36,6 +36,7 @@ from node.commands import AnyCommand, CreateContainer, RestartContainer, SetCont
 from node.model import Container, Host, Service
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.spec import render_labels
+from node.state.builds import build_in_use
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import as_its_host_runs_it, runs_nothing
 from node.state.tables.health import container_health
@@ -68,6 +69,7 @@ def _values(call: Call, row: Container) -> Values:
         "healthState": container_health(row),
         "hostId": format_id("host", row.host_id),
         "hostPrivileges": [f"{field} {text}" for field, text in shell_privileges(row.launch)],
+        "imageDigest": build.text if (build := build_in_use(row)) else None,
         "movesToHostId": format_id("host", row.moves_to),
         "labels": {**row.launch.labels, **render_labels(row, call.state)},
         "nativeContainer": False,
@@ -237,6 +239,7 @@ CONTAINER = Definition(
         "hostPrivileges": define(
             "array[string]", description="what gives a shell in it privileges on its host, such as `pidMode host`"
         ),
+        "imageDigest": define("string", "N", description="or image id; only in services", is_filter=False),
         "movesToHostId": define("reference[host]", "N"),
         "nativeContainer": define("boolean", max_length=255),
         "primaryIpAddress": define("string"),

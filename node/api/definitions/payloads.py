@@ -63,9 +63,11 @@ _SERVICES = (
     _taken(
         "inServiceUpgradeStrategy",
         **_batches(),
+        digestsOfVersion=define("int", "cN", description="a launchVersion whose digests to use, not the newest"),
         launchConfig=define("launchConfig", "cN"),
         newAfterIndex=define("int", "N", description="its new containers have a higher createIndex"),
         newUntilIndex=define("int", "N", description="and, once it is rolled back, none above this one"),
+        previousImageDigests=define("map[string]", description="those that a rollback restores"),
         previousLaunchConfig=define("launchConfig", "N"),
         previousSecondaryLaunchConfigs=define("array[secondaryLaunchConfig]"),
         rollbackAfterMillis=define("int", "cN", min=1000, description=_ROLLBACK_AFTER),

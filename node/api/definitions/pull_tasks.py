@@ -40,6 +40,8 @@ def _values(call: Call, row: PullTask) -> Values:
     return {
         **common_values(row, kind="pullTask", owner=row.environment_id, state=state, message=message),
         "image": row.image,
+        "imageDigests": {pull.name: pull.build.text for pull in row.hosts if pull.build is not None},
+        "imageIds": {pull.name: pull.build.id for pull in row.hosts if pull.build is not None},
         "labels": row.labels,
         "mode": row.mode,
         "status": {pull.name: _text(pull) for pull in row.hosts},
@@ -67,6 +69,8 @@ PULL_TASK = Definition(
     fields={
         **common_fields(DEFAULT_STATES),
         "image": define("string", "cR", is_filter=False),
+        "imageDigests": define("map[string]", description="what each host has in the end: a digest, or else an id"),
+        "imageIds": define("map[string]", description="the image id on each host"),
         "labels": define("map[string]", "c"),
         "mode": define("enum", "cR", default="all", options=("all", "cached"), is_filter=False),
         "status": define("map[string]"),

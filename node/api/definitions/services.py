@@ -31,7 +31,8 @@ from node.api.definitions.links import add_link, consumed_services, consuming_se
 from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
 from node.api.definitions.placements import PLACEMENT_LINK
 from node.api.definitions.streams import SERVICE_LINKS
-from node.api.definitions.upgrades import UPGRADE_ACTIONS, upgrade_values
+from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, upgrade_values
+from node.api.derived.builds import describe_mixed_builds, digest_values
 from node.api.derived.container_states import container_state
 from node.api.derived.reach import runs
 from node.api.http_server.errors import ApiError
@@ -76,7 +77,8 @@ def _count_running(call: Call, row: Service) -> int:
 
 
 def _values(call: Call, row: Service) -> Values:
-    message = "; ".join(filter(None, (row.upgrade_failure, row.message)))
+    mixed = describe_mixed_builds(call.state, row, containers_of(call, row))
+    message = "; ".join(filter(None, (row.upgrade_failure, row.message, mixed)))
     values = common_values(row, kind=row.kind, owner=row.environment_id, state=row.state, message=message)
     return {
         **{name: getattr(row, field) for field, name in _API_NAMES.items()},
@@ -85,7 +87,9 @@ def _values(call: Call, row: Service) -> Values:
         "currentScale": _count_running(call, row) if KINDS[row.kind].has_containers else None,
         "environmentId": format_id("environment", row.stack_id),
         "healthState": health_of(row),
+        "imageDigests": digest_values(row.builds),
         "launchConfig": launch_config_values(row.launch) if KINDS[row.kind].has_containers else None,
+        "launchVersion": row.launch_number,
         "metadata": row.metadata or None,
         "publicEndpoints": endpoints_of(call, containers_of(call, row)),
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
@@ -156,7 +160,9 @@ SERVICE = Definition(
         "externalId": define("string", "N", max_length=255),
         "fqdn": define("string", "N", is_filter=False),
         "healthState": define("string", "N", max_length=128),
+        "imageDigests": IMAGE_DIGESTS,
         "launchConfig": define("launchConfig", "cN"),
+        "launchVersion": define("int", "N", description="the number of its present version", is_filter=False),
         "metadata": define("map[json]", "cuN"),
         "name": define("string", "cuNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
         "publicEndpoints": define("array[publicEndpoint]", "N"),
@@ -225,7 +231,7 @@ def _find_alias(call: Call, text: str) -> Service | None:
 
 _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    "dependsOn",
+    *("dependsOn", "imageDigests", "launchVersion"),
 )
 
 DNS_SERVICE = replace(

@@ -1,11 +1,12 @@
 """Upgrades of services: the actions, and the `upgrade` field that shows what a rollback restores."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of
+from node.api.derived.builds import digest_values
 from node.api.derived.processes import NO_WAY_BACK
 from node.api.http_server.errors import ApiError
 from node.commands import (
@@ -18,7 +19,8 @@ from node.commands import (
     UpgradeService,
     UpgradeToService,
 )
-from node.model import LaunchVersion, Service
+from node.model import ImageBuild, LaunchVersion, Service
+from node.state.launch_history import versions_of
 from node.state.service_kinds import KINDS
 from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
 
@@ -43,6 +45,7 @@ def upgrade_values(row: Service) -> Values | None:
         "launchConfig": launch_config_values(row.launch),
         "newAfterIndex": upgrade.after,
         "newUntilIndex": upgrade.until,
+        "previousImageDigests": digest_values(upgrade.previous_builds),
         "previousLaunchConfig": launch_config_values(upgrade.previous),
         "previousSecondaryLaunchConfigs": sidekick_values(upgrade.previous_sidekicks),
         "rollbackAfterMillis": upgrade.roll_back_after_ms,
@@ -71,15 +74,29 @@ def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeT
     launch, sidekicks = strategy.get("launchConfig"), strategy.get("secondaryLaunchConfigs") or ()
     if launch is None and not sidekicks:
         raise ApiError("MissingRequired", "an upgrade needs a launchConfig with an imageUuid", field="launchConfig")
+    primary, changed = None if launch is None else launch_of(launch), sidekicks_of(sidekicks)
+    sent = {each.image for each in (primary, *(each.launch for each in changed)) if each is not None}
     return UpgradeService(
         id=row.id,
-        launch=row.launch if launch is None else launch_of(launch),
-        sidekicks=sidekicks_of(sidekicks),
+        launch=primary or row.launch,
+        sidekicks=changed,
+        builds=_kept_builds(row, strategy.get("digestsOfVersion"), sent),
         batch_size=strategy.get("batchSize") or 1,
         interval_ms=strategy.get("intervalMillis") or 2000,
         start_first=bool(strategy.get("startFirst")),
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
     )
+
+
+def _kept_builds(row: Service, number: int | None, sent: Collection[str]) -> dict[str, ImageBuild]:
+    """Return the builds of the version with this number; without one, those of the images that were not sent."""
+    if number is None:
+        return {image: build for image, build in row.builds.items() if image not in sent}
+    version = next((each for each in versions_of(row) if each.number == number), None)
+    if version is None:
+        message = f"service {row.name} has no version {number}: see `node service history`"
+        raise ApiError("InvalidReference", message, field="digestsOfVersion")
+    return version.builds
 
 
 def _restart(call: Call, row: Service, data: Input) -> RestartService:
@@ -118,6 +135,7 @@ UPGRADE_ACTIONS = (
 
 def _version_values(call: Call, row: LaunchVersion) -> Values:
     return {
+        "imageDigests": digest_values(row.builds),
         "launchConfig": launch_config_values(row.launch),
         "number": row.number,
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
@@ -125,10 +143,13 @@ def _version_values(call: Call, row: LaunchVersion) -> Values:
     }
 
 
+IMAGE_DIGESTS = define("map[string]", description="the digest of each image, or its id if it came from no registry")
+
 LAUNCH_VERSION = Definition(
     id="launchVersion",
     plural="launchVersions",
     fields={
+        "imageDigests": IMAGE_DIGESTS,
         "launchConfig": define("launchConfig"),
         "number": define("int"),
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]"),

@@ -3,6 +3,7 @@
 import json
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import click
@@ -193,7 +194,7 @@ def _shown(value: Any) -> str:
 )
 @_services
 @_detach
-@click.option("--pull", "-p", is_flag=True, help="Pull the images first.")
+@click.option("--pull", "-p", is_flag=True, help="Pull the images first; with --upgrade a new digest is a change.")
 @click.option("--upgrade", "-u", "--recreate", is_flag=True, help="Upgrade services that differ from the files.")
 @click.option("--force-upgrade", "--force-recreate", is_flag=True, help="Upgrade services even if they do not differ.")
 @click.option("--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades: no way back.")
@@ -220,7 +221,10 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     if only_plan:
         _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
         return
-    work.up(plan, pull=pull)
+    names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
+    if pull and (outdated := work.pull(names, cached=False)):
+        plan = work.plan(services, replace(options, new_builds=outdated))
+    work.up(plan)
     _warn_of_unapplied(work, plan, *(["--no-deps"] if options.no_deps else []))
     _finish(work, choose_services(work.project, services), follows=not detach)
 

@@ -14,6 +14,7 @@ from node.cli.names import NamedRow
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column, render_age
 from node.cli.session import ApiSession, pass_session
+from node.model import short_digest
 
 Json = dict[str, Any]
 
@@ -51,7 +52,10 @@ def changes_between(before: Json, after: Json, *, with_values: bool = False) -> 
 
 def _changed(before: Json, after: Json) -> list[str]:
     old, new = dict(_fields_of(before)), dict(_fields_of(after))
-    return [name for name in sorted({*old, *new}) if old.get(name) != new.get(name)]
+    names = [name for name in sorted({*old, *new}) if old.get(name) != new.get(name)]
+    # That another image has another digest says nothing.
+    implied = {f"{name.removesuffix('image')}digest" for name in names if name.rpartition(": ")[2] == "image"}
+    return [name for name in names if name not in implied]
 
 
 def _shown(fields: Mapping[str, str], name: str, with_values: bool) -> str | None:
@@ -60,9 +64,15 @@ def _shown(fields: Mapping[str, str], name: str, with_values: bool) -> str | Non
 
 
 def _fields_of(version: Json) -> Iterator[tuple[str, str]]:
-    yield from _flat("", version["launchConfig"])
-    for each in version["secondaryLaunchConfigs"]:
-        yield from _flat(f"{each['name']}: ", each)
+    sidekicks = ((f"{each['name']}: ", each) for each in version["secondaryLaunchConfigs"])
+    for prefix, config in (("", version["launchConfig"]), *sidekicks):
+        yield from _flat(prefix, config)
+        if digest := _digest_of(version, config):
+            yield f"{prefix}digest", digest
+
+
+def _digest_of(version: Json, config: Json) -> str:
+    return str((version.get("imageDigests") or {}).get(config["imageUuid"].removeprefix("docker:"), ""))
 
 
 def _flat(prefix: str, config: Json) -> Iterator[tuple[str, str]]:
@@ -120,6 +130,7 @@ def history(session: ApiSession, service: str, diff: tuple[int, int] | None, val
         columns = [
             Column("VERSION", lambda row: row["number"]),
             Column("IMAGE", lambda row: str(row["launchConfig"]["imageUuid"]).removeprefix("docker:")),
+            Column("DIGEST", lambda row: short_digest(_digest_of(row, row["launchConfig"]))),
             Column("REPLACED", lambda row: f"{render_age(row['untilTS'], now)} ago" if row["until"] else "runs now"),
             Column("CHANGES", lambda row: ", ".join(row["changes"])),
         ]

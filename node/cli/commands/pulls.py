@@ -77,6 +77,13 @@ def watch(
         display.end()
 
 
+def has_other_build(task: Json, service: Json) -> bool:
+    """Whether a pull that is over has left a host with another build of its image than the service runs."""
+    runs = (service.get("imageDigests") or {}).get(task["image"])
+    found = (task.get("imageDigests") or {}).items()
+    return runs is not None and any(runs not in (digest, task["imageIds"][host]) for host, digest in found)
+
+
 def check_pulled(row: Json) -> None:
     """Raise CliError unless every host has the image."""
     status, image = row["status"], row["image"]

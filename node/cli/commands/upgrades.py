@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.commands.launch_history import history, pick_version, versions_of
+from node.cli.commands.pulls import DONE, has_other_build, watch
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
 from node.cli.errors import CliError
@@ -15,9 +16,11 @@ from node.cli.inputs import launch_config, launch_options
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
-from node.cli.output import message_of, parse_span
+from node.cli.output import clean, message_of, parse_span
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
+from node.model import short_digest
+from node.model.images import typed_image
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -92,6 +95,7 @@ class _UpgradeCommand(CliCommand):
     cls=_UpgradeCommand,
     examples=(
         "node service upgrade web/nginx nginx:1.9-alpine",
+        "node service upgrade shop/app shop/app:latest",
         "node service upgrade web/nginx --env MODE=fast --batch-size 2 --start-first",
         "node service upgrade shop/cache -- memcached -m 256",
         "node service upgrade web/nginx nginx:1.9-alpine --finish",
@@ -130,18 +134,22 @@ def upgrade(
 
     --env and --label change the named entries; --port, --volume, --secret and --command replace what there was.  The
     old containers are stopped and kept until `service finish`, so that `service rollback` can bring them back.
+
+    With IMAGE its tag is resolved again, and a new digest is a change.  Without it the digest stays.
     """
     found = session.find("service", service)
     old = found.row.get("launchConfig") or {}
     changes = launch_config(image or str(old.get("imageUuid")), **launch)
     if changed_launch(old, changes) == old:
-        raise click.UsageError("nothing to change: give an image, or an option such as --env")
+        _require_new_build(session, found.row, image and typed_image(image))
     strategy = {
         "launchConfig": changed_launch(old, changes),
         "batchSize": batch_size,
         "intervalMillis": round(interval * 1000),
         "startFirst": start_first,
     }
+    # Sidekicks keep theirs in any case.
+    strategy |= {} if image else {"digestsOfVersion": found.row.get("launchVersion")}
     if rollback_after is not None:
         strategy["rollbackAfterMillis"] = round(rollback_after * 1000)
     name = found.names[0]
@@ -155,6 +163,17 @@ def upgrade(
     else:
         _name_next_steps(session, name)
     session.printer.one(found.row, f"{outcome(session, 'upgraded')} {name}")
+
+
+def _require_new_build(session: ApiSession, service: Json, image: str | None) -> None:
+    """Raise UsageError unless the service's image stands for another build by now."""
+    runs = (service.get("imageDigests") or {}).get(image)
+    if runs is None:
+        raise click.UsageError("nothing to change: give an image, or an option such as --env")
+    task = watch(session, session.client.post(f"{session.scope}/pulltasks", {"image": image, "mode": "cached"}))
+    if task["imageDigests"] and not has_other_build(task, service):
+        failed = next((f" ({clean(text)})" for text in task["status"].values() if text != DONE), "")
+        raise click.UsageError(f"nothing to change: {image} is still {short_digest(runs)}{failed}")
 
 
 def _fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
@@ -357,12 +376,14 @@ def rollback(
     if version["until"] is None:
         raise CliError(f"{name} has version {number} already", "", f"see `node service history {name}`")
     undone = (found.row.get("upgrade") or {}).get("inServiceStrategy") or {}
-    if undone.get("previousLaunchConfig") == launch:
+    has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
+    if undone.get("previousLaunchConfig") == launch and has_same_builds:
         _take_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
         return
     strategy = {
         "launchConfig": launch,
         "secondaryLaunchConfigs": version["secondaryLaunchConfigs"],
+        "digestsOfVersion": number,
         "batchSize": batch_size or 1,
         "intervalMillis": round((interval or 2.0) * 1000),
     }

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from node.cli.commands.pulls import check_pulled, watch
+from node.cli.commands.pulls import check_pulled, has_other_build, watch
 from node.cli.compose.jobs import Job, about, run_jobs
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack, launch_bodies, service_body, way_out
@@ -56,14 +56,12 @@ class Deployment:
         except PlanError as error:
             raise self.stack.explain(error) from None
 
-    def up(self, plan: Sequence[Planned], *, starts: bool = True, pull: bool = False) -> None:
+    def up(self, plan: Sequence[Planned], *, starts: bool = True) -> None:
         """Carry out a plan; `starts` is false for that of `create`."""
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
         for each in plan:
             if each.warning:
                 self.report.warn(each.warning)
-        if pull:
-            self.pull([each.name for each in services], cached=False)
         self._create(plan, self.report.debug if starts else self.report.info)
         if not starts:
             return
@@ -202,9 +200,9 @@ class Deployment:
         self.report.info(f"Setting scale {name}={scale}...")
         self.stack.update(name, {"scale": scale})
 
-    def pull(self, names: Sequence[str], *, cached: bool) -> None:
-        """Pull the images of services on the hosts where they may run."""
-        session = self.stack.session
+    def pull(self, names: Sequence[str], *, cached: bool) -> set[str]:
+        """Pull the images of services on the hosts where they may run; return those that run another build."""
+        session, outdated = self.stack.session, set[str]()
         configs = [self.project.services[name].config for name in names if name in self.project.services]
         pulls = {
             (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None
@@ -220,6 +218,8 @@ class Deployment:
             if message_of(task):
                 self.report.warn(message_of(task))
             self.report.info(f"Finished pulling {image}")
+            outdated |= {name for name in names if has_other_build(task, self.stack.find(name) or {})}
+        return outdated
 
     def begin_replacing(self, old: str, new: str, strategy: Json) -> None:
         """Have `new`, which is made without containers if it is missing, take over from `old`."""

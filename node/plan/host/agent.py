@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from node.commands import Observation
-from node.model import Change, Container, ContainerStatus, Host, State
+from node.model import UNRESOLVED, Change, Container, ContainerStatus, Host, ImageBuild, State
 from node.plan.host.agent_steps import (
     LEAVE_TIME,
     AgentMemory,
@@ -22,6 +22,7 @@ from node.plan.host.agent_steps import (
     Launch,
     Pull,
     Remove,
+    Resolve,
     Restart,
     Start,
     Stop,
@@ -152,6 +153,7 @@ def host_steps(
     yield
     actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
     actions.put_first(_leftovers(rows, known, strays if state_is_current else ()))
+    actions.note_resolving(rows.values())
     secrets = HostSecrets(state, host)
     observations: list[Observation] = []
     failures: list[Failure] = []
@@ -163,14 +165,14 @@ def host_steps(
                 shared = sharing.get(uuid)
                 step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), shared=shared)
                 step = _with_secrets(step, row, there, attempt, secrets)
-                if isinstance(step, Pull) and not actions.pulls(step.image):
+                if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(answering.delay(step, row, now)))
             seen = _deleted_job(state, row, there) or observe(row, there, attempt, _warning(state, row, host, attempt))
-            seen = _with_backoff(seen, row, there, attempt)
+            seen = _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
@@ -255,12 +257,19 @@ class _Actions:
                 self.leftovers[key] = until
                 self.waits.append(until)
 
+    def note_resolving(self, rows: Iterable[Container]) -> None:
+        """One answer serves all containers that wait for the build of an image: the others need not ask."""
+        for row in filter(_awaits_build, rows):
+            attempt = self._memory.attempt(row.uuid)
+            if attempt.busy is Resolve or attempt.resolved is not None:
+                self._pulling.add(row.launch.image)
+
     def has_room_for(self, key: str) -> bool:
         """Whether there is room for a step for this container; if not, it is planned when another step has ended."""
         return self._under_way < MAX_UNDER_WAY and self._memory.attempt(key).busy is None
 
     def pulls(self, image: str) -> bool:
-        """Whether the image is being pulled: one pull serves all containers that need it."""
+        """Whether the image is being pulled or resolved: that serves all containers that need it."""
         return image in self._pulling
 
     def take(self, step: AnyAction | _Wait | None) -> AnyAction | None:
@@ -276,7 +285,7 @@ class _Actions:
         if must_wait(attempt, step, self._now):
             self.waits.append(attempt.retry_at)
             return None
-        if isinstance(step, Pull):
+        if isinstance(step, Pull | Resolve):
             if self.pulls(step.image):
                 return None
             self._pulling.add(step.image)
@@ -397,13 +406,42 @@ def _away(key: str, there: EngineContainer, why: str) -> AnyAction:
 def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> AnyAction | None:
     if _deleted_job(state, row, None):
         return None
-    image = row.launch.image
+    image = _image_of(row)
     if _needs_pull(row, attempt):
         is_missing = attempt.missing_image is not None
         why = f"needs {image}, which is not here" if is_missing else "asks for a pull each time"
         return Pull(key=row.uuid, image=image, platform=row.launch.platform, why=f"{row.title} {why}")
+    if row.build == UNRESOLVED:
+        step = Resolve(
+            key=row.uuid,
+            image=image,
+            platform=row.launch.platform,
+            asks=not attempt.pulled,
+            always=row.launch.labels.get(PULL_LABEL) == "always",
+            why=f"{row.title} is of a new version",
+        )
+        return step if attempt.resolved is None else None
     spec = render_spec(row, state, by_uuid=attempt.name_taken)
-    return Create(key=row.uuid, spec=spec, starts=starts, why=f"{row.title} is placed here and absent")
+    return Create(key=row.uuid, spec=spec, starts=starts, build=row.build, why=f"{row.title} is placed here and absent")
+
+
+def _image_of(row: Container) -> str:
+    return (row.build or UNRESOLVED).reference(row.launch.image)
+
+
+def _awaits_build(row: Container) -> bool:
+    return row.build == UNRESOLVED and row.desired == "running" and row.removed is None
+
+
+def _with_build(
+    seen: ContainerStatus, row: Container, there: EngineContainer | None, attempt: Attempt
+) -> ContainerStatus:
+    """Say which build this host has for a container of a service, unless the state knows that."""
+    build = attempt.resolved if _awaits_build(row) else None
+    if there is not None and there.image_id and row.service_id is not None:
+        is_known = row.build is not None and (bool(row.build.digest) or row.build.id == there.image_id)
+        build = None if is_known else ImageBuild(id=there.image_id)
+    return seen if build == seen.build else msgspec.structs.replace(seen, build=build)
 
 
 def _deleted_job(state: State, row: Container, there: EngineContainer | None) -> ContainerStatus | None:
@@ -461,7 +499,10 @@ def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, ver
 
 def _needs_pull(row: Container, attempt: Attempt) -> bool:
     """Whether the image must be pulled before the container can be created."""
-    return attempt.missing_image is not None or (not attempt.pulled and row.launch.labels.get(PULL_LABEL) == "always")
+    if attempt.missing_image == _image_of(row):
+        return True
+    # A version has one build, so the label can ask for no newer one.
+    return row.build is None and not attempt.pulled and row.launch.labels.get(PULL_LABEL) == "always"
 
 
 def _keep_running(row: Container, there: EngineContainer, attempt: Attempt, now: int) -> AnyAction | _Wait | None:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from node.commands import Observation
-from node.model import ContainerStatus
+from node.model import ContainerStatus, ImageBuild
 from node.plan.host.logins import SealedLogin
 from node.plan.host.secret_files import SealedFiles
 from node.plan.leader.builder import MAX_MESSAGE
@@ -38,6 +38,19 @@ class Pull(AgentStep):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Resolve(AgentStep):
+    """Find the build that an image stands for now."""
+
+    image: str
+    platform: str | None = None
+    login: SealedLogin | None = None
+    asks: bool = True
+    """Whether to ask the registry; not right after a pull."""
+    always: bool = False
+    """Whether to ask it also if this host's image came from no registry."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Launch(AgentStep):
     """A step that may start a container, and so needs its secrets."""
 
@@ -50,6 +63,12 @@ class Create(Launch):
 
     spec: ContainerSpec
     starts: bool = True
+    build: ImageBuild | None = None
+
+    @property
+    def image(self) -> str:
+        """What to pull if the engine lacks it."""
+        return self.spec.launch.image if self.build is None else self.build.reference(self.spec.launch.image)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +100,9 @@ class Remove(AgentStep):
     external_id: str
 
 
-AnyAction = Pull | Create | Start | Stop | Restart | Remove
+AnyAction = Pull | Resolve | Create | Start | Stop | Restart | Remove
+StepResult = ImageBuild | str | None
+"""The build that Resolve has found, or the warning of a Pull that worked only without its login."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,8 +122,10 @@ class Attempt:
     missing_image: str | None = None
     """An image that the engine said it does not have."""
 
-    has_other_platform: bool = False
-    """The engine has an image of that name, for another platform: only a pull helps."""
+    has_other_build: bool = False
+    """The engine has an image of that name, but an outdated one or one for another platform: only a pull helps."""
+
+    resolved: ImageBuild | None = None
 
     login: SealedLogin | None = None
     """The login of the last failed pull; with another login the agent tries again at once."""
@@ -174,15 +197,17 @@ def note_leftovers(memory: AgentMemory, leftovers: Mapping[str, int]) -> AgentMe
     return replace(memory, attempts={**memory.attempts, **held}) if held else memory
 
 
-def note_done(memory: AgentMemory, action: AnyAction, *, without_login: bool = False) -> AgentMemory:
-    """The action succeeded, a pull perhaps only without its login."""
+def note_done(memory: AgentMemory, action: AnyAction, result: StepResult = None) -> AgentMemory:
+    """The action succeeded."""
     before = memory.attempt(action.key)
     after = replace(before, busy=None, failed=None, failures=0, retry_at=0, error=None)
     match action:
         case Pull(image=image, login=login):
-            refused = login if without_login else None
+            refused = login if result else None
             pulled = _with(memory, action.key, replace(after, pulled=True, refused_login=refused))
             return replace(pulled, attempts={key: _has(one, image, refused) for key, one in pulled.attempts.items()})
+        case Resolve():
+            after = replace(after, resolved=result if isinstance(result, ImageBuild) else None, pulled=False)
         case Create():
             return _with(memory, action.key, Attempt(refused_login=before.refused_login))
         case Start(quick_exits=quick_exits):
@@ -196,7 +221,7 @@ def note_done(memory: AgentMemory, action: AnyAction, *, without_login: bool = F
 
 def awaited_images(memory: AgentMemory) -> tuple[str, ...]:
     """Return the images that containers wait for."""
-    waiting = (one for one in memory.attempts.values() if not one.has_other_platform)
+    waiting = (one for one in memory.attempts.values() if not one.has_other_build)
     return tuple(sorted({one.missing_image for one in waiting if one.missing_image is not None}))
 
 
@@ -211,17 +236,19 @@ def has_other_way(memory: AgentMemory, action: AnyAction, code: EngineErrorCode)
     is_new = {
         "image-missing": not before.pulled,
         "other-platform": not before.pulled,
+        "outdated": not before.pulled,
         "name-taken": not before.name_taken,
     }
-    return isinstance(action, Create) and is_new.get(code, False)
+    return isinstance(action, Create | Resolve) and is_new.get(code, False)
 
 
 def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, message: str, now: int) -> AgentMemory:
     """The action failed; a missing image or a used name leads to another action, everything else to a retry."""
     before = replace(memory.attempt(action.key), busy=None)
-    if isinstance(action, Create) and has_other_way(memory, action, code):
-        other = {"name_taken": True} if code == "name-taken" else {"missing_image": action.spec.launch.image}
-        return _with(memory, action.key, replace(before, has_other_platform=code == "other-platform", **other))
+    if isinstance(action, Create | Resolve) and has_other_way(memory, action, code):
+        other = {"name_taken": True} if code == "name-taken" else {"missing_image": action.image}
+        has_other_build = code in ("other-platform", "outdated")
+        return _with(memory, action.key, replace(before, has_other_build=has_other_build, **other))
     failures = before.failures + 1 if _is_same(before, action) else 1
     after = replace(
         before,
@@ -236,6 +263,9 @@ def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, m
         # The pulled image did not help: the next attempt may ask the registry again.
         pulled=False,
     )
+    if isinstance(action, Pull) and ("@" in action.image or before.has_other_build):
+        # Look again before the next pull: the build may have been loaded, or the registry has gone down.
+        after = replace(after, missing_image=None)
     return _with(memory, action.key, after)
 
 

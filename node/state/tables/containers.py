@@ -32,6 +32,7 @@ from node.model import (
     Service,
     Stack,
 )
+from node.state.builds import build_for, pin_build
 from node.state.handlers import handles
 from node.state.jobs import kind_of_stop
 from node.state.resources.addresses import next_address, parse_subnet
@@ -122,6 +123,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         environment_id=service.environment_id,
         name=name,
         launch=service.launch,
+        build=build_for(txn, service, service.launch),
         service_id=service.id,
         stack_id=stack.id,
         create_index=service.create_index + 1,
@@ -167,6 +169,7 @@ def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predeces
             uuid=uuid,
             name=service_container_name(stack, service, command.number, sidekick.name),
             launch=sidekick.launch,
+            build=build_for(txn, service, sidekick.launch),
             sidekick=sidekick.name,
             desired="running" if sidekick.launch.start_on_create else "stopped",
             address=seat.address,
@@ -370,12 +373,15 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         if row is None or row.removed is not None or row.host_id != host.id:
             continue
         seen = observation.seen
+        if seen.build is not None and not seen.build.is_valid:
+            seen = msgspec.structs.replace(seen, build=None)
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
         if txn.feature_level >= 4 and _has_completed(host, row, seen):
             row = msgspec.structs.replace(row, completions=row.completions + 1)
         observed = _observed(row, seen, txn.at)
         txn.put(observed)
+        pin_build(txn, observed)
         if row.seen.starts or seen.starts:
             _remember_volumes(txn, observed)
         if seen.starts and not row.seen.starts:

@@ -6,7 +6,7 @@ from typing import Literal
 import msgspec
 
 from node.commands import CreatePullTask, GiveUpPull, ReportPull
-from node.model import Done, Host, HostPull, PullTask, RefusedError
+from node.model import Done, Host, HostPull, ImageBuild, PullTask, RefusedError
 from node.state.handlers import handles
 from node.state.rules.affinity import allows_host
 from node.state.rules.configs import check_image_name
@@ -63,7 +63,8 @@ def _make_room(txn: Txn, environment_id: int) -> None:
 @handles(ReportPull)
 def report_pull(txn: Txn, command: ReportPull) -> Done:
     host = host_by_node(txn, command.node)
-    return _end(txn, command.id, host.id, command.error, command.warning)
+    build = command.build if command.build is not None and command.build.is_valid else None
+    return _end(txn, command.id, host.id, command.error, command.warning, build=build)
 
 
 @handles(GiveUpPull)
@@ -71,7 +72,15 @@ def give_up_pull(txn: Txn, command: GiveUpPull) -> Done:
     return _end(txn, command.id, command.host_id, command.why)
 
 
-def _end(txn: Txn, task_id: int, host_id: int, error: str | None, warning: str | None = None) -> Done:
+def _end(
+    txn: Txn,
+    task_id: int,
+    host_id: int,
+    error: str | None,
+    warning: str | None = None,
+    *,
+    build: ImageBuild | None = None,
+) -> Done:
     row = txn.table(PullTask).get(task_id)
     pull = None if row is None else next((each for each in row.hosts if each.host_id == host_id), None)
     if row is None or pull is None:
@@ -80,7 +89,7 @@ def _end(txn: Txn, task_id: int, host_id: int, error: str | None, warning: str |
         raise RefusedError("Conflict", f"the pull of {row.image} on {pull.name} is over already")
     message = error or warning
     status: Literal["done", "failed"] = "done" if error is None else "failed"
-    ended = msgspec.structs.replace(pull, status=status, message=message and message[:MAX_ERROR])
+    ended = msgspec.structs.replace(pull, status=status, message=message and message[:MAX_ERROR], build=build)
     hosts = tuple(ended if each is pull else each for each in row.hosts)
     is_over = all(each.status != "pulling" for each in hosts)
     txn.put(msgspec.structs.replace(row, hosts=hosts, finished=txn.at if is_over else None))

@@ -37,6 +37,7 @@ from node.model import (
     Upgrade,
     UpgradePace,
 )
+from node.state.builds import kept_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.launch_history import with_launch
@@ -107,10 +108,11 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     if command.start_first and STAGES[row.state].runs and txn.feature_level >= 4:
         old = (unfinished.previous, unfinished.previous_sidekicks) if unfinished else (row.launch, row.sidekicks)
         check_start_first(row.name, launches_of(*old), launches_of(launch, sidekicks))
+    builds = kept_builds(command.builds, launches_of(launch, sidekicks))
     done = move_service(txn, row, "upgrade")
     moved = txn.table(Service)[row.id]
     if not STAGES[moved.state].upgrades:
-        txn.put(with_launch(moved, launch, sidekicks, txn.at))
+        txn.put(with_launch(moved, launch, sidekicks, builds, txn.at))
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):
             txn.put(msgspec.structs.replace(container, desired="removed"))
         return done
@@ -121,10 +123,11 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,
+        previous_builds=row.builds if unfinished is None else unfinished.previous_builds,
         after=row.create_index,
         roll_back_after_ms=rollback_after,
     )
-    txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, txn.at), upgrade=upgrade))
+    txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, builds, txn.at), upgrade=upgrade))
     return done
 
 
@@ -244,7 +247,7 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
         if row.upgrade.interim:
             _keep_one_in_each_slot(txn, row, row.upgrade, spares=True)
         upgrade = msgspec.structs.replace(row.upgrade, until=row.create_index)
-        moved = with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, txn.at)
+        moved = with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, upgrade.previous_builds, txn.at)
         txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
     return done
 

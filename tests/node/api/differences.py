@@ -32,6 +32,10 @@ DIFFERENCES = (
     (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"type stackPlan", "what compose files would change"),
+    (
+        r"\w+ field extra (imageDigests?|imageIds|previousImageDigests|digestsOfVersion|launchVersion)",
+        "each version of a service is one build of its images",
+    ),
     (r"service field extra currentScale", "how many containers run, as later releases of Rancher 1 tell"),
     (r"\w+ field extra (memory|milliCpu)(Reservation|Reserved)?", "what hosts have, and keep for containers"),
     (

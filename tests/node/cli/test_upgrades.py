@@ -2,6 +2,7 @@
 
 import json
 from contextlib import closing
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -10,11 +11,13 @@ from node.api.definitions.launch import NEWER_FIELDS
 from node.cli.finding import find_running
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
-from node.model import VolumeOptions
-from tests.fakes.states import launch
+from node.commands import ReportPull
+from node.model import ImageBuild, VolumeOptions
+from tests.fakes.states import launch, resolved
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.engine.given import VALUES
+from tests.node.host.test_builds import V1, V2
 
 QUICK = ("--steady", "0", "--interval", "0.1", "--wait-timeout", "10")
 
@@ -83,10 +86,56 @@ def test_history_shows_what_ran_before_and_leads_back_to_it(typed: Typed, served
     assert "--values shows" in told.err
     assert "new" in typed("service", "history", "web/nginx", "--diff", "1", "2", "--values").out
     assert typed("service", "rollback", "web/nginx", "--to", "1", *QUICK).code == 0
-    now = [line.split()[2] == "runs" for line in typed("service", "history", "web/nginx").out.splitlines()[1:]]
+    now = [line.split()[3] == "runs" for line in typed("service", "history", "web/nginx").out.splitlines()[1:]]
     assert now == [True, False]
     assert "there are: 1, 2" in typed("service", "rollback", "web/nginx", "--to", "7").err
     assert "has version 1 already" in typed("service", "rollback", "web/nginx", "--to", "1").err
+
+
+def registry_has(served: Served, monkeypatch: pytest.MonkeyPatch, build: ImageBuild) -> None:
+    """From now on hosts find this build when they resolve or pull an image."""
+    replica = served.replica
+
+    def settle() -> None:
+        for task in replica.state.pull_tasks.values():
+            for pull in (each for each in task.hosts if each.status == "pulling"):
+                replica.apply(ReportPull(node=replica.state.hosts[pull.host_id].node, id=task.id, build=build))
+        type(replica).settle(replica)
+        replica._put(resolved(replica.state, build))
+
+    monkeypatch.setattr(replica, "settle", settle)
+
+
+def test_new_digest_is_a_change_and_is_taken_only_if_the_image_is_named(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def runs_after(*words: str) -> ImageBuild:
+        assert typed("service", *words, *QUICK).code == 0
+        typed("service", "finish", "web/app")
+        return served.replica.state.services[1].builds["app:latest"]
+
+    served.replica.round_ms = 1000
+    registry_has(served, monkeypatch, V1)
+    typed("service", "create", "web/app", "app:latest", "--create-stack")
+    assert f"app:latest is still {V1.digest[:19]}" in typed("service", "upgrade", "web/app", "app:latest").err
+    registry_has(served, monkeypatch, V2)
+    assert runs_after("upgrade", "web/app", "--env", "A=b") == V1
+    assert runs_after("upgrade", "web/app", "app:latest") == V2
+    last = typed("service", "history", "web/app").out.splitlines()[-1].split()
+    assert last == ["3", "app:latest", V2.digest[:19], "runs", "now", "digest"]
+    assert runs_after("rollback", "web/app", "--to", "1") == V1
+
+
+def test_compose_takes_a_new_digest_for_a_change_if_it_pulls(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    (file := tmp_path / "docker-compose.yml").write_text("app:\n  image: app:latest\n")
+    served.replica.round_ms = 1000
+    for build, options, runs in ((V1, (), V1), (V1, ("--pull",), V1), (V2, (), V1), (V2, ("--pull",), V2)):
+        registry_has(served, monkeypatch, build)
+        assert typed("compose", "-f", str(file), "-p", "web", "up", "-d", "--upgrade", *options).code == 0
+        service = served.replica.state.services[1]
+        assert (service.builds["app:latest"], service.upgrade is not None) == (runs, runs == V2)
 
 
 def test_rollback_to_the_version_before_an_upgrade_brings_back_its_containers(typed: Typed, served: Served) -> None:

@@ -73,6 +73,22 @@ class EngineContract:
             for each in (runs, waits):
                 await engine.remove(each)
 
+    async def test_build_of_an_image_is_that_of_its_containers(self, engine: Engine, image: str) -> None:
+        build = await engine.find_image(image)
+        assert build is not None
+        assert build.is_valid
+        external_id = await engine.create(self.spec(image))
+        created = await self.find(engine, external_id)
+        await engine.start(external_id)
+        running = await self.find(engine, external_id)
+        await engine.remove(external_id)
+        assert [each and each.image_id for each in (created, running)] == [build.id] * 2
+
+    async def test_image_that_is_nowhere_has_no_build_and_no_digest(self, engine: Engine) -> None:
+        assert await engine.find_image("nowhere.invalid/none:1") is None
+        with pytest.raises(EngineError):
+            await engine.ask_registry("nowhere.invalid/none:1")
+
     async def test_running_container_can_be_removed(self, engine: Engine, image: str) -> None:
         external_id = await engine.create(self.spec(image))
         await engine.start(external_id)

@@ -10,7 +10,7 @@ from node.commands import MarkHostDown
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import CATCH_UP_TIMEOUT, CATCH_UP_WITH_LEADER, Agent
-from tests.fakes.states import grown, node_id, with_service, with_stack
+from tests.fakes.states import grown, node_id, resolved, with_service, with_stack
 from tests.node.host.test_image_puller import Replica
 from tests.node.plan.leader.services.test_lifecycle import planned
 
@@ -31,7 +31,7 @@ class Returning(Replica):
 async def test_first_container_starts_when_the_host_is_up_in_the_latest_state_or_has_waited(
     autojump_clock: MockClock, is_current: bool, is_up: bool, has_leader: bool, waits: float
 ) -> None:
-    replica, ready = Returning(planned(with_service(with_stack(grown(1)), scale=1))), trio.Event()
+    replica, ready = Returning(resolved(planned(with_service(with_stack(grown(1)), scale=1)))), trio.Event()
     if not is_up:
         replica.apply(MarkHostDown(id=1, why="test"))
     replica.is_current, replica.leaderless_since = is_current, None if has_leader else 1

@@ -43,7 +43,7 @@ def test_history_has_the_last_ones_within_its_limits(steps: list[tuple[int, int]
     for at, (tag, size) in enumerate(steps):
         sidekicks = (Sidekick(name="logs", launch=launch(environment={"A": "x" * size})),)
         ran.append((tagged(tag), sidekicks))
-        row = with_launch(row, *ran[-1], at)
+        row = with_launch(row, *ran[-1], {}, at)
         assert (row.launch, row.sidekicks) == ran[-1]
         before = [(each.launch, each.sidekicks) for each in reversed(row.launch_history)]
         assert before == _last(ran, len(before))

@@ -5,6 +5,10 @@ import type { Container, LaunchConfig, PublicEndpoint, Service } from "./types.t
 export const imageOf = (config: LaunchConfig | null | undefined): string =>
   (config?.imageUuid ?? "").replace(/^docker:/, "");
 
+/** The digest of the image of a service or a version, with as many digits as Docker shows; empty until it is known. */
+export const digestOf = (row: Pick<Service, "launchConfig" | "imageDigests">): string =>
+  (row.imageDigests?.[imageOf(row.launchConfig)] ?? "").slice(0, "sha256:".length + 12);
+
 /** Whether it is only a name that leads to other services, without containers of its own. */
 export const isAlias = (service: Service): boolean => service.launchConfig === null;
 

@@ -301,6 +301,7 @@ export interface Container extends Resource {
   readonly hostId: string | null;
   readonly hostPrivileges: readonly string[];
   readonly hostname: string | null;
+  readonly imageDigest: string | null;
   readonly imageUuid: string | null;
   readonly instanceLinks: Readonly<Record<string, string>> | null;
   readonly ipcMode: "host" | "private" | "shareable" | "none" | null;
@@ -671,10 +672,12 @@ export interface Image extends Resource {
 
 export interface InServiceUpgradeStrategy extends Resource {
   readonly batchSize: number | null;
+  readonly digestsOfVersion: number | null;
   readonly intervalMillis: number | null;
   readonly launchConfig: LaunchConfig | null;
   readonly newAfterIndex: number | null;
   readonly newUntilIndex: number | null;
+  readonly previousImageDigests: Readonly<Record<string, string>>;
   readonly previousLaunchConfig: LaunchConfig | null;
   readonly previousSecondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly rollbackAfterMillis: number | null;
@@ -901,6 +904,7 @@ export interface LaunchConfig extends Resource {
 }
 
 export interface LaunchVersion extends Resource {
+  readonly imageDigests: Readonly<Record<string, string>>;
   readonly launchConfig: LaunchConfig;
   readonly number: number;
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
@@ -1184,6 +1188,8 @@ export interface PullTask extends Resource {
   readonly createdTS: number | null;
   readonly description: string | null;
   readonly image: string;
+  readonly imageDigests: Readonly<Record<string, string>>;
+  readonly imageIds: Readonly<Record<string, string>>;
   readonly kind: string | null;
   readonly labels: Readonly<Record<string, string>>;
   readonly mode: "all" | "cached";
@@ -1443,8 +1449,10 @@ export interface Service extends Resource {
   readonly externalId: string | null;
   readonly fqdn: string | null;
   readonly healthState: string | null;
+  readonly imageDigests: Readonly<Record<string, string>>;
   readonly kind: string | null;
   readonly launchConfig: LaunchConfig | null;
+  readonly launchVersion: number | null;
   readonly metadata: Readonly<Record<string, unknown>> | null;
   readonly name: string | null;
   readonly publicEndpoints: readonly PublicEndpoint[] | null;

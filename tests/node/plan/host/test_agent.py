@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from node.commands import (
+    CreateContainer,
     DrainHost,
     MarkHostDown,
     MarkHostUp,
@@ -47,13 +48,19 @@ from node.plan.host.agent_steps import (
 from node.plan.host.spec import HEALTHCHECK_LABEL, render_spec
 from node.plan.leader.builder import MAX_MESSAGE
 from node.ports import EngineContainer
-from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
-from tests.node.plan.leader.services.test_lifecycle import planned, settled, shop
+from tests.fakes.states import carried_out, done, grown, launch, resolved, with_service, with_stack
+from tests.node.plan.leader.services import test_lifecycle
+from tests.node.plan.leader.services.test_lifecycle import settled, shop
 from tests.node.state.tables.test_containers import standalone
 from tests.node.state.tables.test_registries import kept
 
 NOW = 1_000_000
 FRESH = AgentMemory()
+
+
+def planned(state: State, rng: Random | None = None) -> State:
+    """Containers are placed, and their images are resolved."""
+    return resolved(test_lifecycle.planned(state, rng))
 
 
 def make(row: Container, status: str = "running", **fields: Any) -> EngineContainer:
@@ -433,8 +440,9 @@ def test_image_that_arrives_without_a_pull_is_used_at_once() -> None:
     assert {said.seen.status for said in plan.observations} <= {"none"}, "the old error is over"
 
 
-def test_image_is_pulled_first_when_the_label_says_always() -> None:
-    state, _ = one(launch=launch(labels={"io.rancher.container.pull_image": "always"}))
+def test_image_of_a_stand_alone_container_is_pulled_first_when_the_label_says_always() -> None:
+    always = launch(labels={"io.rancher.container.pull_image": "always"})
+    state = planned(done(grown(1), CreateContainer(uuid="one", environment_id=5, name="one", launch=always)))
     pull = only(planned_steps(state))
     assert isinstance(pull, Pull)
     assert kinds(planned_steps(state, memory=note_done(FRESH, pull))) == [Create]

@@ -1,7 +1,7 @@
 /** What a service ran before: what differs from now, and the way back to it. */
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
-import { imageOf } from "../../api/services.ts";
+import { digestOf, imageOf } from "../../api/services.ts";
 import type { LaunchVersion, Service } from "../../api/types.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Ask, Dialog } from "../../parts/dialog.tsx";
@@ -89,13 +89,15 @@ export function Versions({ service }: { service: Service }) {
   );
 }
 
-function goBack(service: Service, { launchConfig, secondaryLaunchConfigs }: LaunchVersion): Promise<unknown> {
-  return post(service.actions["upgrade"] ?? "", { inServiceStrategy: { launchConfig, secondaryLaunchConfigs } });
+function goBack(service: Service, { launchConfig, secondaryLaunchConfigs, number }: LaunchVersion): Promise<unknown> {
+  const inServiceStrategy = { launchConfig, secondaryLaunchConfigs, digestsOfVersion: number };
+  return post(service.actions["upgrade"] ?? "", { inServiceStrategy });
 }
 
 const columnsOf = (service: Service, open: (window: Window) => void): readonly Column<LaunchVersion>[] => [
   { id: "number", head: words.number, class: "main", cell: (row) => row.number },
   { id: "image", head: common.image, cell: (row) => <code>{imageOf(row.launchConfig)}</code> },
+  { id: "digest", head: common.digest, cell: (row) => <code>{digestOf(row)}</code> },
   { id: "until", head: words.until, cell: (row) => (row.untilTS ? <When at={row.untilTS} /> : words.now) },
   {
     id: "tools",

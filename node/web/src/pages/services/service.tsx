@@ -1,6 +1,6 @@
 /** One service: how it is, how many containers it has, and all that can be done with it. */
 import { post } from "../../api/client.ts";
-import { endpointUrls, imageOf, isGlobal } from "../../api/services.ts";
+import { digestOf, endpointUrls, imageOf, isGlobal } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, mayUse, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
@@ -162,6 +162,14 @@ function Facts({ service }: { service: Service }) {
           <code>{imageOf(service.launchConfig)}</code>
         </dd>
       </div>
+      {digestOf(service) && (
+        <div>
+          <dt>{common.digest}</dt>
+          <dd>
+            <code>{digestOf(service)}</code>
+          </dd>
+        </div>
+      )}
       <div>
         <dt>{words.open}</dt>
         <dd>

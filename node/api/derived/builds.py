@@ -1,0 +1,26 @@
+"""What clients see of the builds of a service's images."""
+
+from collections.abc import Iterable, Mapping
+
+from node.model import Container, ImageBuild, Service, State, short_digest
+from node.state.builds import build_in_use, is_present
+
+
+def digest_values(builds: Mapping[str, ImageBuild]) -> dict[str, str]:
+    """Return the digest, or else the id, of each image."""
+    return {image: build.text for image, build in builds.items()}
+
+
+def describe_mixed_builds(state: State, service: Service, rows: Iterable[Container]) -> str | None:
+    """Return a warning if a container has another build than its version: without a registry no host can fetch it."""
+    for row in rows:
+        has, wanted = build_in_use(row), service.builds.get(row.launch.image)
+        if has is None or wanted is None or has.digest or has.id == wanted.id:
+            continue
+        if is_present(service, row) and (host := state.hosts.get(row.host_id or 0)) is not None:
+            return (
+                f"hosts have different builds of {row.launch.image}: {row.title} on {host.name} has "
+                f"{short_digest(has.id)}, not {short_digest(wanted.id)}; push one to a registry or load it on all "
+                "hosts, and upgrade the service"
+            )
+    return None

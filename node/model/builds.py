@@ -1,0 +1,43 @@
+"""The build that the name of an image stood for at one moment: tags move, builds do not."""
+
+import re
+
+import msgspec
+
+from node.model.images import split_image
+
+_HASH = re.compile(r"sha256:[0-9a-f]{64}")
+
+
+class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """One build of an image; without any field, one that is not known yet."""
+
+    id: str = ""
+    """Docker's image id, which differs between platforms."""
+    digest: str = ""
+    """That of its manifest, by which any host can pull it; empty if it came from no registry."""
+
+    @property
+    def text(self) -> str:
+        """What people are shown."""
+        return self.digest or self.id
+
+    @property
+    def is_valid(self) -> bool:
+        """Whether it is known, and has the format of Docker."""
+        return all(_HASH.fullmatch(each) for each in (self.id, self.text))
+
+    def reference(self, image: str) -> str:
+        """Return the name by which a host pulls this build of `image`; without a digest there is only the tag."""
+        if not self.digest or "@" in image:
+            return image
+        repository, tag, _ = split_image(image)
+        return f"{repository}:{tag}@{self.digest}"
+
+
+UNRESOLVED = ImageBuild()
+
+
+def short_digest(text: str) -> str:
+    """Return a digest or an image id with as many digits as Docker shows."""
+    return text[: len("sha256:") + 12]
