@@ -30,6 +30,7 @@ from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
+from node.host.disk_watch import DiskWatch
 from node.host.doctor import Doctor
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -89,29 +90,13 @@ class Node:
         self.gossip.listen(self._on_member)
 
     def _list_parts(self, identity: Identity) -> list[Part]:
-        me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
+        me, consensus, adapters = self.me, self.consensus, self._adapters
         engine, rng = adapters.engine, adapters.rng
         addresses = AddressTracker(
             self.identity, consensus, adapters.find_address, lambda: self.parts.wake("own address")
         )
         return [
-            Part("probes", self._probes.run, is_base=True),
-            Part(
-                "gossip",
-                partial(self.gossip.run, adapters.datagrams),
-                wakes_on=("own address",),
-                wake=lambda: self.gossip.update_meta(meta_of(self.identity.current)),
-                is_base=True,
-            ),
-            Part(
-                "link",
-                partial(link.run, adapters.peer_listeners),
-                wakes_on=("hosts", "group"),
-                wake=link.drop_removed,
-                alarms=lambda: removal_alarms(link.refused_by, consensus.consensus),
-                is_base=True,
-                is_supervised=False,
-            ),
+            *self._list_connections(),
             consensus.part,
             Part("voter connections", wakes_on=("group",), wake=self._connect_to_voters),
             Part("host address", addresses.track_own),
@@ -121,6 +106,7 @@ class Node:
             *([self._overlay_loop.part] if self._overlay_loop else []),
             self._agent.part,
             EngineHealth(me, consensus, engine, self._agent, self._has_lost_rules).part,
+            DiskWatch(me, consensus, engine).part,
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
             ImagePuller(me, consensus, engine, seal_private=identity.seal_private).part,
             self._names.part,
@@ -145,6 +131,28 @@ class Node:
                 listen=adapters.open_api_listeners,
                 contexts=self._api_certificate.shown.current,
                 stop=self.api_stop,
+            ),
+        ]
+
+    def _list_connections(self) -> list[Part]:
+        consensus, link, adapters = self.consensus, self.link, self._adapters
+        return [
+            Part("probes", self._probes.run, is_base=True),
+            Part(
+                "gossip",
+                partial(self.gossip.run, adapters.datagrams),
+                wakes_on=("own address",),
+                wake=lambda: self.gossip.update_meta(meta_of(self.identity.current)),
+                is_base=True,
+            ),
+            Part(
+                "link",
+                partial(link.run, adapters.peer_listeners),
+                wakes_on=("hosts", "group"),
+                wake=link.drop_removed,
+                alarms=lambda: removal_alarms(link.refused_by, consensus.consensus),
+                is_base=True,
+                is_supervised=False,
             ),
         ]
 

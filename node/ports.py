@@ -36,6 +36,21 @@ class EngineVersion(msgspec.Struct, frozen=True, kw_only=True):
     storage_driver: str = ""
 
 
+class DiskSpace(msgspec.Struct, frozen=True, kw_only=True):
+    """Of the file system on which the engine keeps images, containers and volumes."""
+
+    total_bytes: int
+    free_bytes: int
+
+
+class PulledImage(msgspec.Struct, frozen=True, kw_only=True):
+    """An image that came to this host by a pull of ours."""
+
+    id: str
+    names: tuple[str, ...]
+    """With a tag or a digest, as they are now."""
+
+
 class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
     """This host's bridge network."""
 
@@ -245,6 +260,15 @@ class Engine(Protocol):
 
         A name with a tag and a digest moves the tag, too, unless that names an image from no registry.
         """
+
+    async def list_pulled(self) -> tuple[PulledImage, ...]:
+        """Return the images that `pull` has brought here, also before a restart, unless others have tagged them."""
+
+    async def remove_pulled(self, image_id: str) -> bool:
+        """Remove an image if `list_pulled` has it and no container uses it; return whether it was removed."""
+
+    async def disk_space(self) -> DiskSpace | None:
+        """Return None if this process cannot see the engine's folder.  Once known, it needs no answer of the engine."""
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         """Provide the files of a container with secrets: before it is created, and before each start."""

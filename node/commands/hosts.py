@@ -1,9 +1,10 @@
 """Commands for hosts: the leader admits them, they report about themselves, clients change them."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from node.commands.command import Command
 from node.model import EngineProblem, HostFacts
+from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -40,6 +41,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     overlay_port: int | None = None
     facts: HostFacts | None = None
     engine_trouble: EngineProblem | None = None
+    disk_is_full: Annotated[bool | None, Since(4)] = None
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

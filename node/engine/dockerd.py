@@ -7,6 +7,7 @@ Only containers with this cluster's label are listed or changed.  A list needs o
 import hashlib
 import logging
 import math
+import shutil
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, closing, suppress
 from datetime import datetime
@@ -21,7 +22,9 @@ from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERS
 from node.engine.creating import UUID_LABEL, create_container
 from node.engine.errors import engine_error
 from node.engine.images import ask_digest, find_build, pull_image
+from node.engine.log_limits import LogLimits
 from node.engine.processes import find_containers
+from node.engine.pulled import PulledImages
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
@@ -33,6 +36,7 @@ from node.ports import (
     Connection,
     ContainerNetwork,
     ContainerSpec,
+    DiskSpace,
     EngineContainer,
     EngineError,
     EngineVersion,
@@ -41,6 +45,7 @@ from node.ports import (
     Login,
     LogLine,
     NetworkSpec,
+    PulledImage,
     SecretFiles,
     describe_holder,
 )
@@ -78,6 +83,10 @@ class DockerEngine:
         self._resolv_dir = resolv_dir
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
         self._url = url
+        self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
+        self._log_limits = LogLimits()
+        self._root: tuple[docker.APIClient, str] | None = None
+        """Docker's data folder, and the client that has asked for it."""
         self._client: docker.APIClient | None = None
         self._calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         self._pulls = trio.CapacityLimiter(PULLS_AT_ONCE)
@@ -151,8 +160,13 @@ class DockerEngine:
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         """Pull an image; `image-missing` with the registry's reason if that fails."""
+
+        def pull(client: docker.APIClient) -> None:
+            with self._pulled.pulling(client, image):
+                pull_image(client, image, login, platform)
+
         try:
-            await self._call(lambda client: pull_image(client, image, login, platform), limiter=self._pulls)
+            await self._call(pull, limiter=self._pulls)
         except EngineError as error:
             # Registries name hosts and digests in their errors, but rarely the image.
             what = (
@@ -161,6 +175,28 @@ class DockerEngine:
                 else "is not here and cannot be pulled"
             )
             raise EngineError(error.code, f"{image} {what}: {error}") from error
+
+    async def list_pulled(self) -> tuple[PulledImage, ...]:
+        """Return the images that pulls have brought here."""
+        return await self._call(self._pulled.find)
+
+    async def remove_pulled(self, image_id: str) -> bool:
+        """Remove one of them, unless it is in use."""
+        return await self._call(lambda client: self._pulled.remove(client, image_id))
+
+    async def disk_space(self) -> DiskSpace | None:
+        """Return the space in Docker's data folder."""
+        if self._root is None or self._root[0] is not self._client:
+            # A Docker that has restarted may have another folder.  While it is down, the last one counts.
+            with suppress(EngineError):
+                self._root = await self._call(lambda client: (client, str(client.info()["DockerRootDir"])))
+        if self._root is None:
+            return None
+        try:
+            found = await trio.to_thread.run_sync(shutil.disk_usage, self._root[1], abandon_on_cancel=True)
+        except OSError:
+            return None
+        return DiskSpace(total_bytes=found.total, free_bytes=found.free)
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         """Write the files that a container has mounted."""
@@ -174,7 +210,9 @@ class DockerEngine:
     async def create(self, spec: ContainerSpec) -> str:
         """Create a container."""
         return await self._call(
-            lambda client: create_container(client, spec, self._write_resolv_conf(spec), self._secrets)
+            lambda client: create_container(
+                client, self._log_limits.apply(client, spec), self._write_resolv_conf(spec), self._secrets
+            )
         )
 
     async def start(self, external_id: str) -> None:
@@ -247,7 +285,7 @@ class DockerEngine:
                 # Without events, the agent still polls the engine, so the daemon goes on.
                 log.exception("watching the engine's events failed")
             # The next engine may be another release, which does not know this client's version of the API.
-            self._client = None
+            self._client = self._log_limits.default = None
             self._known.clear()
             wake()
             await trio.sleep(RECONNECT_AFTER)

@@ -4,6 +4,7 @@ The code depends on the HTTP status and, where Docker uses one status for severa
 (Docker Engine API 1.24 to 1.47).
 """
 
+import errno
 import http.client
 import re
 
@@ -84,6 +85,8 @@ def engine_error(error: Exception) -> EngineError:
         return EngineError(code, f"{HOW_TO_CLEAN}: {text}" if code == "spoiled" else text)
     if isinstance(error, _OURS):
         return EngineError("invalid", f"Docker cannot be asked for this: {str(error)[:1000] or type(error).__name__}")
+    if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return EngineError("failed", f"a disk of this host is full ({error.strerror}): free some space there")
     if isinstance(error, _AWAY):
         return EngineError(
             "unavailable", f"Docker does not answer ({_cause(error)}): is it running? `systemctl status docker`"

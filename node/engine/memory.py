@@ -24,6 +24,7 @@ from node.ports import (
     USES_LABEL,
     ContainerNetwork,
     ContainerSpec,
+    DiskSpace,
     EngineContainer,
     EngineError,
     EngineVersion,
@@ -31,6 +32,7 @@ from node.ports import (
     Login,
     LogLine,
     NetworkSpec,
+    PulledImage,
     SecretFiles,
     describe_holder,
 )
@@ -73,6 +75,9 @@ class MemoryEngine:
     """The digests that tags have in the registry, where they are not the first."""
     builds: dict[str, ImageBuild] = field(default_factory=dict)
     """What was pulled, by each of its names and by its id."""
+    space: DiskSpace | None = None
+    _brought: set[str] = field(default_factory=set)
+    """The ids of images that were not here before their pull."""
     _held: dict[str, _Held] = field(default_factory=dict)
     _numbers: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
     _logs: dict[str, MemoryLog] = field(default_factory=dict)
@@ -132,9 +137,33 @@ class MemoryEngine:
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         await self._reach()
         build, name = build_with(self._digest_of(image, login)), image.partition("@")[0]
+        before = self._build_of(image)
+        if build.id not in self.builds and (before is None or before.id != build.id):
+            self._brought.add(build.id)
         self.builds |= dict.fromkeys((image, name, build.reference(name), build.id), build)
         if self.images is not None:
             self.images = {*self.images, name}
+
+    async def list_pulled(self) -> tuple[PulledImage, ...]:
+        await self._reach()
+        return tuple(PulledImage(id=each, names=self._names_of(each)) for each in sorted(self._brought))
+
+    def _names_of(self, image_id: str) -> tuple[str, ...]:
+        return tuple(name for name, build in self.builds.items() if build.id == image_id != name)
+
+    async def remove_pulled(self, image_id: str) -> bool:
+        await self._reach()
+        if image_id not in self._brought or any(held.seen.image_id == image_id for held in self._held.values()):
+            return False
+        if self.images is not None:
+            self.images = set(self.images).difference(self._names_of(image_id))
+        self.builds = {name: build for name, build in self.builds.items() if build.id != image_id}
+        self._brought.remove(image_id)
+        return True
+
+    async def disk_space(self) -> DiskSpace | None:
+        await trio.lowlevel.checkpoint()
+        return self.space
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         self.secrets[uuid] = secrets

@@ -87,6 +87,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     engine_trouble: EngineProblem = ""
     engine_silent_since: int | None = None
     """When its Docker ceased to answer; None while it does."""
+    disk_is_full: Annotated[bool, Since(4)] = False
+    """Whether Docker's disk is nearly full: node.plan.host.disk."""
     start: str = ""
     """The last start of its node that the cluster has granted: see node.plan.host.claims."""
     place: str = ""

@@ -17,6 +17,7 @@ WORDS: Mapping[EngineProblem, tuple[str, str]] = {
     ),
 }
 """What is wrong, and what to do."""
+FULL_DISK = ("Docker's disk is nearly full", "free some space there, see `docker system df`; it gets no new containers")
 
 
 def answers(host: Host) -> bool:
@@ -31,7 +32,10 @@ def is_given_up(host: Host, now: int) -> bool:
 
 def explain_engine(host: Host) -> tuple[str, str] | None:
     """Return what is wrong with the host's Docker and what to do; None if it works, or if the host is down."""
-    return WORDS.get(host.engine_trouble) if host.up else None
+    said = WORDS.get(host.engine_trouble)
+    if host.disk_is_full:  # First, since it may be why Docker fails.
+        said = FULL_DISK if said is None else (f"{FULL_DISK[0]}, and {said[0]}", f"free some space, then {said[1]}")
+    return said if host.up else None
 
 
 def describe_engine(host: Host) -> str | None:

@@ -28,6 +28,7 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles
 from node.host.audit_writer import AuditWriter
+from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.host.image_puller import ImagePuller
@@ -40,6 +41,7 @@ from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
+from node.ports import DiskSpace
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
@@ -204,6 +206,16 @@ async def cluster_hears_of_an_engine_that_is_down(folder: Path) -> None:
             await strike(fault)
             engine.is_up = False
             await until(lambda: [host.engine_trouble for host in consensus.state.hosts.values()] == ["down"])
+
+
+async def cluster_hears_of_a_full_disk(folder: Path) -> None:
+    fault, engine = Fault(), MemoryEngine(now_ms)
+    async with leading_alone() as consensus:
+        watch = DiskWatch(ME, consensus, fault.within(engine, "disk_space"))
+        async with supervised("disk watch", watch.run):
+            fault.is_armed = True
+            engine.space = DiskSpace(total_bytes=100, free_bytes=0)
+            await until(lambda: [host.disk_is_full for host in consensus.state.hosts.values()] == [True], seconds=60)
 
 
 async def health_of_containers_is_told(folder: Path) -> None:
@@ -516,6 +528,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "overlay": overlay_is_made_and_removed,
     "agent": agent_does_again_what_was_cut_off,
     "engine health": cluster_hears_of_an_engine_that_is_down,
+    "disk watch": cluster_hears_of_a_full_disk,
     "health checks": health_of_containers_is_told,
     "image puller": pull_that_was_cut_off_begins_again,
     "names": names_are_published,

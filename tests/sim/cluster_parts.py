@@ -20,11 +20,13 @@ from node.model import ImageBuild
 from node.peers.link import Handler, Link, LinkDownError, PeerCaller, RequestFailedError, Taker
 from node.ports import (
     ContainerSpec,
+    DiskSpace,
     EngineContainer,
     EngineError,
     EngineVersion,
     Login,
     NetworkSpec,
+    PulledImage,
     SecretFiles,
     Unavailable,
 )
@@ -126,6 +128,15 @@ class SimEngine:
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         await self._call(lambda: self.memory.pull(image, login))
+
+    async def list_pulled(self) -> tuple[PulledImage, ...]:
+        return await self.memory.list_pulled()
+
+    async def remove_pulled(self, image_id: str) -> bool:
+        return await self._call(lambda: self.memory.remove_pulled(image_id))
+
+    async def disk_space(self) -> DiskSpace | None:
+        return await self.memory.disk_space()
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         await self.memory.write_secrets(uuid, secrets)

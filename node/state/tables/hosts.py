@@ -147,7 +147,7 @@ def report_host(txn: Txn, command: ReportHost) -> Done:
     _check_said(command)
     said = {
         field: value
-        for field in ("address", "peer_port", "api_port", "overlay_port", "facts", "engine_trouble")
+        for field in ("address", "peer_port", "api_port", "overlay_port", "facts", "engine_trouble", "disk_is_full")
         if (value := getattr(command, field)) is not None
     }
     changed = msgspec.structs.replace(row, **said)

@@ -73,6 +73,13 @@ def test_hosts_are_listed_with_how_busy_they_are_unless_they_are_out_of_reach(ty
     assert "io.rancher" not in " ".join(busy)
 
 
+def test_nearly_full_host_says_so_in_the_list_also_if_docker_fails(typed: Typed, served: Served) -> None:
+    served.replica.apply(ReportHost(node=node_id(2), disk_is_full=True))
+    assert "Docker's disk is nearly full: free some space" in typed("host", "ls").out.splitlines()[2]
+    served.replica.apply(ReportHost(node=node_id(2), engine_trouble="down"))
+    assert "h2: Docker's disk is nearly full, and Docker does not run: free some space" in typed("status").out
+
+
 def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, served: Served) -> None:
     typed("container", "create", "box", "nginx", "--host", "h2", "--no-wait")
     served.replica.apply(ReportHost(node=node_id(2), engine_trouble="no-rules"))

@@ -89,6 +89,13 @@ class EngineContract:
         with pytest.raises(EngineError):
             await engine.ask_registry("nowhere.invalid/none:1")
 
+    async def test_image_that_was_not_pulled_is_never_removed(self, engine: Engine, image: str) -> None:
+        build = await engine.find_image(image)
+        assert build is not None
+        assert build.id not in {each.id for each in await engine.list_pulled()}
+        assert not await engine.remove_pulled(build.id)
+        assert await engine.has_image(image)
+
     async def test_running_container_can_be_removed(self, engine: Engine, image: str) -> None:
         external_id = await engine.create(self.spec(image))
         await engine.start(external_id)

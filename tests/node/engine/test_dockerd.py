@@ -99,7 +99,9 @@ class FakeStream:
 
 @pytest.fixture
 async def engine(tmp_path: Path) -> DockerEngine:
-    return DockerEngine(CLUSTER, resolv_dir=tmp_path)
+    made = DockerEngine(CLUSTER, resolv_dir=tmp_path)
+    made._log_limits.default = ("local", {})
+    return made
 
 
 def use(engine: DockerEngine, client: FakeClient) -> FakeClient:
@@ -452,6 +454,30 @@ def test_every_field_of_a_launch_config_is_looked_for_on_a_real_engine() -> None
     assert set(LaunchConfig.__struct_fields__) == ARRIVES.keys() | NOT_FOR_DOCKER.keys() | TRIED_ALONE.keys()
     assert VALUES.keys() == ARRIVES.keys()
     assert not [name for name, value in VALUES.items() if value == getattr(launch(image_uuid="docker:none"), name)]
+
+
+@pytest.mark.parametrize(
+    ("of_docker", "driver", "options", "sent"),
+    [
+        (("json-file", {}), None, {}, {"max-size": "20m", "max-file": "3"}),
+        (("json-file", {"max-file": "9"}), None, {"tag": "a"}, {"max-size": "20m", "max-file": "9", "tag": "a"}),
+        (("json-file", {"max-size": "1g"}), "json-file", {}, {}),
+        (("json-file", {}), None, {"max-size": "1m"}, {"max-size": "1m"}),
+        (("json-file", {}), "syslog", {}, {}),
+        (("journald", {}), None, {}, {}),
+        (("local", {"max-size": "1g"}), "json-file", {}, {"max-size": "20m", "max-file": "3"}),
+    ],
+)
+async def test_log_gets_a_limit_unless_docker_or_the_container_has_one(
+    engine: DockerEngine,
+    of_docker: tuple[str, dict[str, str]],
+    driver: str | None,
+    options: dict[str, str],
+    sent: dict[str, str],
+) -> None:
+    client, engine._log_limits.default = use(engine, FakeClient()), of_docker
+    await engine.create(ContainerSpec(name="r-a", launch=launch(log_driver=driver, log_options=options)))
+    assert client.told["host_config"]["LogConfig"]["Config"] == sent
 
 
 async def test_options_of_the_log_reach_the_default_driver(engine: DockerEngine) -> None:

@@ -1,5 +1,7 @@
 """Errors of Docker get their code from status and text."""
 
+import errno
+
 import docker.errors
 import pytest
 import requests
@@ -101,3 +103,8 @@ def test_messages_about_one_cause_are_equal_each_time(text: str, kept: str) -> N
 def test_messages_keep_what_helps(text: str) -> None:
     assert without_ids(text) == text
     assert str(pull_error(text)) == text
+
+
+def test_full_disk_is_not_taken_for_a_docker_that_does_not_answer() -> None:
+    error = engine_error(OSError(errno.ENOSPC, "No space left on device"))
+    assert (error.code, "disk of this host is full" in str(error)) == ("failed", True)

@@ -244,6 +244,14 @@ async def test_hosts_whose_docker_is_in_trouble_are_named() -> None:
         assert told["h1: docker"].try_.startswith("restart Docker")
 
 
+async def test_nearly_full_host_is_named() -> None:
+    async with ward() as hosts:
+        state = with_host(hosts.doctor(1).consensus.state, "h2", disk_is_full=True)
+        hosts.doctor(1).consensus = cast(Consensus, FakeReplica(state))
+        told = {each.check: each.detail for each in await hosts.doctor(1).examine()}
+        assert told["h2: docker"] == "Docker's disk is nearly full"
+
+
 async def test_host_that_answers_no_probe_is_the_one_that_is_named(autojump_clock: MockClock) -> None:
     autojump_clock.autojump_threshold = IDLE
     async with ward(mute=3) as hosts:

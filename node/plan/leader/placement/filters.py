@@ -104,6 +104,16 @@ class WorkingEngine(Filter):
 
 
 @dataclass(frozen=True)
+class FreeDisk(Filter):
+    """The disk of the host's Docker is not nearly full."""
+
+    remedy = "free some space there: see `docker system df`"
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return "with a nearly full disk" if host.disk_is_full else None
+
+
+@dataclass(frozen=True)
 class Room(Filter):
     """The host has no more containers than one may have."""
 
@@ -276,7 +286,7 @@ def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostP
     """
     joined = join_ports(launches)
     specs = wanted_ports(joined)
-    filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), Room()]
+    filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), FreeDisk(), Room()]
     if (amounts := reserved_by(launches)) != NOTHING:
         filters.append(Unreserved(amounts))
     requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)

@@ -1,0 +1,81 @@
+"""Remembers which images Corral has brought to this host, and removes only those.
+
+An image that was here before its pull is not ours, nor is one that has got a tag from someone else since.  If the file
+is lost, all images stay.  The methods block, and raise the client's errors.
+"""
+
+import logging
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import docker
+import docker.errors
+import msgspec
+
+from node.engine.images import inspect_image
+from node.model.images import split_image
+from node.ports import PulledImage
+from node.store.files import write_private
+
+log = logging.getLogger("corral.engine")
+
+
+class PulledImages:
+    """A file with the id of each image, and the tags under which it was pulled."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._lock = threading.Lock()
+
+    @contextmanager
+    def pulling(self, client: docker.APIClient, image: str) -> Iterator[None]:
+        """Note what the pull in the block brings."""
+        before = set(client.images(quiet=True, all=True))
+        yield
+        found, (repository, tag, _) = inspect_image(client, image), split_image(image)
+        with self._lock:
+            ours = self._read()
+            if found is not None and (found["Id"] in ours or found["Id"] not in before):
+                self._write({**ours, found["Id"]: {*ours.get(found["Id"], ()), f"{repository}:{tag}"}})
+
+    def find(self, client: docker.APIClient) -> tuple[PulledImage, ...]:
+        """Return the images that are still ours, and forget the others."""
+        with self._lock:
+            ours = self._read()
+            found = []
+            for row in client.images(all=True) if ours else ():
+                tags, digests = (_named(row.get(field)) for field in ("RepoTags", "RepoDigests"))
+                if row["Id"] in ours and all(tag in ours[row["Id"]] for tag in tags if "@" not in tag):
+                    found.append(PulledImage(id=row["Id"], names=(*tags, *digests)))
+            if len(found) != len(ours):
+                self._write({each.id: ours[each.id] for each in found})
+        return tuple(found)
+
+    def remove(self, client: docker.APIClient, image_id: str) -> bool:
+        """As `Engine.remove_pulled`."""
+        image = next((each for each in self.find(client) if each.id == image_id), None)
+        # Docker would take the tags from an image that is in use.
+        if image is None or client.containers(all=True, filters={"ancestor": image_id}):
+            return False
+        for name in (*(name for name in image.names if "@" not in name), image_id):
+            with suppress(docker.errors.NotFound):
+                client.remove_image(name, noprune=True)
+        return True
+
+    def _read(self) -> dict[str, set[str]]:
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=dict[str, set[str]])
+        except (OSError, msgspec.MsgspecError):
+            return {}
+
+    def _write(self, ours: dict[str, set[str]]) -> None:
+        try:
+            write_private(self._path, msgspec.json.encode(ours))
+        except OSError as error:
+            log.warning("the list of pulled images cannot be saved, so some may never be removed: %s", error)
+
+
+def _named(names: list[str] | None) -> list[str]:
+    return [name for name in names or () if not name.startswith("<none>")]

@@ -1,0 +1,85 @@
+"""Images and logs on a real Docker, with a real registry: what is pulled, what may be removed, and what is limited."""
+
+import json
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from scripts.demolib.cluster import eventually
+from scripts.lablib import Lab
+from tests.live.engine_lab import client_of, one_host
+from tests.node.engine.contract import EngineContract, spec_of
+
+REGISTRY = "127.0.0.1:5000"
+
+
+@pytest.fixture(scope="module")
+def lab() -> Iterator[Lab]:
+    with one_host("images") as made:
+        config = made.layout.folder / "registry.yml"
+        storage = {"filesystem": {"rootdirectory": str(made.layout.folder / "registry")}}
+        config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": REGISTRY}}))
+        served = made.spawn("h1", ["docker-registry", "serve", str(config)], made.log_path("h1", "registry"))
+        eventually(lambda: "listening on" in served.output(), "the registry listens")
+        yield made
+        served.kill()
+        served.wait(10)
+
+
+def sh(lab: Lab, script: str) -> str:
+    return lab.exec("h1", ["sh", "-ec", script], timeout=120).stdout.strip()
+
+
+def push(lab: Lab, name: str, *, stays: bool = False) -> str:
+    image = f"{REGISTRY}/{name}:1"
+    sh(lab, f"c=$(docker create busybox:latest true); docker commit $c {image}; docker rm $c; docker push {image}")
+    if not stays:
+        sh(lab, f"docker rmi {image}")
+    return image
+
+
+async def test_only_images_that_a_pull_has_brought_and_no_one_uses_are_removed(lab: Lab) -> None:
+    own, tagged, used, spare = push(lab, "own", stays=True), push(lab, "tagged"), push(lab, "used"), push(lab, "spare")
+    ids = {}
+    async with client_of(lab) as engine:
+        for image in (own, tagged, used, spare):
+            await engine.pull(image)
+            ids[image] = sh(lab, f"docker inspect -f '{{{{.Id}}}}' {image}")
+    sh(lab, f"docker tag {tagged} mine:1; docker create {used} true")
+    async with client_of(lab) as engine:
+        assert {each.id for each in await engine.list_pulled()} >= {ids[used], ids[spare]}
+        assert [image for image in ids if await engine.remove_pulled(ids[image])] == [spare]
+        assert [image for image in ids if not await engine.has_image(image)] == [spare]
+        assert not await engine.has_image(ids[spare])
+
+
+async def test_build_is_pulled_by_its_digest_after_its_tag_has_moved(lab: Lab) -> None:
+    image = push(lab, "moves")
+    async with client_of(lab) as engine:
+        digest = await engine.ask_registry(image)
+        push(lab, "moves")
+        assert await engine.ask_registry(image) != digest
+        await engine.pull(f"{image}@{digest}")
+        build = await engine.find_image(image)
+        assert build is not None
+        assert build.digest == digest
+        assert await engine.remove_pulled(build.id)
+
+
+async def test_log_has_a_limit(lab: Lab) -> None:
+    async with client_of(lab) as engine:
+        made = await engine.create(spec_of("busybox:latest", "r-limited", EngineContract.cluster))
+        assert '"max-size":"20m"' in sh(lab, f"docker inspect -f '{{{{json .HostConfig.LogConfig}}}}' {made}")
+        assert "probe" not in sh(lab, "docker ps -a")
+        await engine.remove(made)
+
+
+def test_space_is_that_of_the_folder_of_docker(lab: Lab) -> None:
+    """On the host, since the folder is in its mount namespace."""
+    script = (
+        "import pathlib, trio; from node.engine.dockerd import DockerEngine\n"
+        "print(trio.run(DockerEngine('', resolv_dir=pathlib.Path('/none')).disk_space).total_bytes)"
+    )
+    told = lab.exec("h1", [sys.executable, "-c", script]).stdout.strip()
+    assert told == sh(lab, "df -B1 --output=size $(docker info -f '{{.DockerRootDir}}')").split()[-1]
