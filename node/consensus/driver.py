@@ -15,7 +15,7 @@ from random import Random
 
 import trio
 
-from node.commands import AnyCommand, Command
+from node.commands import AnyCommand, Command, RemoveHost
 from node.consensus.caught_up import CaughtUp
 from node.consensus.clocks import Clocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -357,7 +357,10 @@ class Consensus(LocalReplica):
             if not self.is_current:
                 raise Unavailable("this host has just started and is still catching up; try again shortly")
             raise RefusedError(refused.code, refused.message)
-        return await self._proposals.submit(command, timeout=timeout)
+        done = await self._proposals.submit(command, timeout=timeout)
+        if isinstance(command, RemoveHost) and (host := self.state.hosts.get(command.id)) is not None:
+            await self._group.wait_without_vote(host.node)
+        return done
 
     def _judge(self, commands: Mapping[str, AnyCommand], at: int) -> Verdicts:
         """Return for each command what may be proposed, or why it is refused."""

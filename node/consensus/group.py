@@ -6,6 +6,8 @@ Holds these parts and passes the core's output on to them; decides nothing itsel
 import logging
 from collections.abc import Awaitable, Callable
 
+import trio
+
 from node.consensus.context import ConsensusContext
 from node.consensus.leadership_transfer import LeadershipTransfer
 from node.consensus.read_index import ReadIndex
@@ -16,6 +18,10 @@ from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
 from protocol.raft.vocabulary import ConfigChanged, LeaderChanged, LogLost, Output
+
+VOTE_TIMEOUT = 3.0
+"""Seconds that the answer to a removal waits for the host to lose its vote; it keeps it while others are dead."""
+VOTE_POLL = 0.02
 
 log = logging.getLogger("corral.group")
 
@@ -104,6 +110,15 @@ class Group:
         """Entries were applied here."""
         self.read_index.note_progress()
         self.state_check.note_applied()
+
+    async def wait_without_vote(self, node: NodeId) -> None:
+        """Wait until the group works without the vote of a removed host, at most VOTE_TIMEOUT seconds.
+
+        A client that is told of the removal may turn that host off and remove the next one.
+        """
+        with trio.move_on_after(VOTE_TIMEOUT):
+            while (raft := self._context.raft) and (node in raft.config.voters or not raft.is_config_committed):
+                await trio.sleep(VOTE_POLL)
 
     async def _replace_state(self, peer: NodeId) -> None:
         """Replace the state of `peer` by the leader's; if the leader's own state differs, let another voter lead."""

@@ -45,7 +45,7 @@ VOTE_LABEL = "corral.vote"
 TRANSFER_AGAIN = 10.0
 """Seconds between a drained leader's attempts to transfer leadership; during each it takes no changes."""
 FAREWELL = 1.0
-"""Seconds for which a removed host stays in the group, so that it learns of its removal."""
+"""Seconds for which a removed host stays in the group as a learner, so that it learns of its removal."""
 
 JOINING = 5.0
 """Seconds that a host may take from its admission to its first gossip before it counts as dead."""
@@ -237,7 +237,7 @@ class LeaderLoop:
         caught_up = {node for node, status in peers.items() if status.is_caught_up}
         drained = drained_nodes(state)
         useless = dead_since.keys() | self._read_only_since.keys()
-        transferees = [v for v in raft.config.voters if v in peers.keys() - drained - useless]
+        transferees = [v for v in raft.config.voters if v in (peers.keys() & hosts.keys()) - drained - useless]
         has_problem = self._consensus.problem is not None
         if has_problem:
             transferees = [
@@ -251,23 +251,27 @@ class LeaderLoop:
             self._transfer_at = now + TRANSFER_AGAIN
             await self._consensus.step_down(max(transferees, key=lambda v: peers[v].match))
             return True
-        wanted = hosts.keys() | self._lately_removed(raft.config, hosts.keys(), now)
-        holders = state.sealed_ca_keys.keys()
         missed = missed_since(peers, self._absent_since | dict(dead_since), now)
         config = plan_members(
-            raft.config, wanted, self._me, caught_up=caught_up, key_holders=holders, dead=missed.keys() | useless
+            raft.config,
+            hosts.keys(),
+            self._me,
+            caught_up=caught_up,
+            key_holders=state.sealed_ca_keys.keys(),
+            dead=missed.keys() | useless,
+            lately_removed=self._lately_removed(raft.config, hosts.keys(), now),
         )
         if config is None:
             view = HostView(
                 me=self._me,
-                dead_since={node: since for node, since in missed.items() if node in hosts},
+                dead_since=missed,
                 caught_up=caught_up,
                 zones={node: host.zone for node, host in hosts.items() if host.zone},
                 lost_log={node for node, status in peers.items() if status.has_lost_log},
                 drained=drained | {node for node, host in hosts.items() if host.labels.get(VOTE_LABEL) == "no"},
                 preferred={node for node, host in hosts.items() if host.labels.get(VOTE_LABEL) == "yes"},
                 wanted=self._wanted_voters,
-                leaves=self._me not in hosts,
+                removed=set(raft.config.members) - hosts.keys(),
                 read_only_since=self._read_only_since,
             )
             voters = plan_voters(raft.config, view, now)

@@ -42,8 +42,8 @@ class HostView:
     """Hosts that are preferred as voters."""
     wanted: int | None = None
     """The number of voters; None: `wanted_voters` decides."""
-    leaves: bool = False
-    """Whether `me` was removed and leads only until it can leave; then its own vote does not count."""
+    removed: Collection[NodeId] = ()
+    """Members whose host was removed, perhaps `me`: they get no vote, and one that they still have does not count."""
     read_only_since: Mapping[NodeId, float] = field(default_factory=dict)
     """Members that are alive but cannot save anything, and since when the leader knows."""
 
@@ -67,10 +67,10 @@ def plan_voters(config: Config, view: HostView, now: float, replace_after: float
     its place: dropping it before would gain nothing, and it may come back.
     """
     useless_since = view.useless_since
-    members, voters = len(config.members) - view.leaves, len(config.voters) - view.leaves
+    members, voters = (sum(node not in view.removed for node in each) for each in (config.members, config.voters))
     target = min(view.wanted or wanted_voters(members), members, MAX_VOTERS)
     fit = [n for n in config.learners if n in view.caught_up and n not in useless_since and n not in view.lost_log]
-    candidates = [node for node in fit if node not in view.drained]
+    candidates = [node for node in fit if node not in view.drained and node not in view.removed]
     lost = [v for v in config.voters if now - useless_since.get(v, now) >= replace_after and v != view.me]
     forgetful = [voter for voter in config.voters if voter in view.lost_log and voter != view.me]
     drained = [voter for voter in config.voters if voter in view.drained and voter != view.me]

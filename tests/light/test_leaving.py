@@ -1,6 +1,29 @@
 """A host that leaves: its daemon ends well, and nothing of it remains, no lock and no empty folder."""
 
+import time
+
+import pytest
+
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
+from tests.tiers import variants
+
+
+@pytest.mark.parametrize("hosts", [3, 4])
+@pytest.mark.parametrize("pause", variants([0.015], [0.0]))
+def test_two_hosts_that_are_removed_and_turned_off_in_a_row_leave_a_majority(
+    light: LightCluster, hosts: int, pause: float
+) -> None:
+    first, *others = light.make(hosts)
+    ids = {row["name"]: row["id"] for row in first.ask("GET", "/v1/hosts").body["data"]}
+    for node in others[-2:]:
+        gone = node.cluster()["nodeId"]
+        assert first.ask("POST", f"/v1/hosts/{ids[node.name]}?action=deactivate").status == 202
+        time.sleep(pause if node is others[-1] else 10 * pause)
+        assert first.ask("DELETE", f"/v1/hosts/{ids[node.name]}").status < 300
+        light.kill(node)
+        assert gone not in first.cluster()["voters"]
+    eventually(lambda: len(first.cluster()["voters"]) == 1, "one host votes")
+    assert first.ask("POST", "/v1/projects", {"name": "after"}).status == 201
 
 
 def test_host_that_leaves_takes_its_folders_along(light: LightCluster) -> None:

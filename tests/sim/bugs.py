@@ -583,6 +583,20 @@ BUGS: tuple[Bug, ...] = (
         LIMITS,
     ),
     Bug(
+        "removed host gets a vote",
+        "protocol.raft.voters",
+        " and node not in view.removed]",
+        "]",
+        CLUSTER,
+    ),
+    Bug(
+        "removed host keeps its vote while another loses its own",
+        "node.plan.leader.members",
+        "if node in gone]\n",
+        "if node in gone and node not in lately_removed]\n",
+        CLUSTER,
+    ),
+    Bug(
         "read-only host keeps its vote",
         "protocol.raft.voters",
         "return {**self.dead_since, **self.read_only_since}",

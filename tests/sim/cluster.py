@@ -23,14 +23,14 @@ from node.commands import AdmitHost, Proposal, encode_proposal
 from node.consensus.crash_loop import RECORD_BYTES
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
-from node.model import State
+from node.model import State, host_of_node
 from node.ports import EngineContainer
 from node.store.errors import CorruptStoreError, StoreFailedError
 from node.store.identity import Identity
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.core import Raft
-from protocol.raft.messages import Entry, EntryKind, decode_message
-from protocol.raft.vocabulary import Limits, Output, SavedState, Timing, bootstrap
+from protocol.raft.messages import Config, Entry, EntryKind, decode_message
+from protocol.raft.vocabulary import Limits, Output, PeerStatus, SavedState, Timing, bootstrap
 from protocol.swim.messages import Address
 from tests.fakes.overlay import OverlayInMemory
 from tests.sim.cluster_parts import (
@@ -75,6 +75,22 @@ class WatchedConsensus(Consensus):
     def __init__(self, watch: RaftWatch, pace: Pace, *args: Any, **named: Any) -> None:
         super().__init__(*args, **named)
         self.watch, self.pace = watch, pace
+
+    def propose_config(self, config: Config) -> None:
+        """A removed host gets no vote, and while all others are well, it loses its own first."""
+        name, before, after = self.watch.seats[self._me].name, set(self.raft.config.voters), set(config.voters)
+        removed = {node for node in before | after if host_of_node(self.state, node) is None}
+        self.watch.require(not removed - before, f"{name} gives a vote to a removed host")
+        peers = self.raft.peers(trio.current_time())
+        if all(self._is_well(node, peers[node]) for node in before - removed - {self._me}):
+            is_in_order = before - removed <= after or not (removed - {self._me}) & after
+            self.watch.require(is_in_order, f"{name} takes the vote of a host while a removed one keeps its own")
+        super().propose_config(config)
+
+    def _is_well(self, node: NodeId, peer: PeerStatus) -> bool:
+        member = self.members.get(node)
+        is_heard = peer.match > 0 and trio.current_time() - peer.heard_at < 1.0
+        return is_heard and member is not None and member.status == "alive" and not member.problem
 
     async def _wait_for_input(self) -> None:
         await super()._wait_for_input()

@@ -17,6 +17,7 @@ from node.commands import (
     DeactivateService,
     RemoveHost,
     RemoveStack,
+    SetHostState,
     SingleCommand,
     UpdateService,
 )
@@ -369,6 +370,36 @@ class Acts:
             self._removing -= 1
 
         self.nursery.start_soon(remove)
+
+    async def _remove_two(self, rng: Random) -> None:
+        """A script deactivates and removes two voters in a row, and two new hosts join."""
+        if len(self.cluster.members()) < 4 or self._removing:
+            return
+        self._removing += 1
+
+        async def remove() -> None:
+            hosts = [await self._retire_voter(rng) for _ in range(2)]
+            for host in filter(None, hosts):
+                await self._take_out(rng, host)
+                await self._join(rng)
+            self._removing -= 1
+
+        self.nursery.start_soon(remove)
+
+    async def _retire_voter(self, rng: Random) -> SimHost | None:
+        leader = self.cluster.leader()
+        if leader is None or leader.life is None or not leader.life.consensus.has_state:
+            return None
+        consensus = leader.life.consensus
+        host = self._any(rng, [one for one in self.cluster.members() if one.node in consensus.raft.config.voters])
+        if host is None or (row := host_of_node(consensus.state, host.node)) is None:
+            return None
+        self.tell(f"{host.name} is deactivated and removed")
+        host.stage = "leaving"
+        await persist(self.cluster, rng, SetHostState(id=row.id, state="inactive"))
+        await trio.sleep(rng.choice([0.0, 0.02, 0.3]))
+        await persist(self.cluster, rng, RemoveHost(id=row.id))
+        return host
 
     async def _take_out(self, rng: Random, host: SimHost) -> None:
         """Remove it as a person does, then stop its daemon once the group goes on without it."""

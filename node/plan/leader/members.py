@@ -19,32 +19,36 @@ def plan_members(
     caught_up: Collection[NodeId] = (),
     key_holders: Collection[NodeId] = (),
     dead: Collection[NodeId] = (),
+    lately_removed: Collection[NodeId] = (),
 ) -> Config | None:
     """Return the next configuration on the way to `hosts`, or None if nothing is left to do.
 
     `me` is the leader.  A leader without a host row leaves last: once another living voter has the CA key, it removes
     itself and steps down (4.2.2).  A voter keeps its vote if the remaining voters have no living majority: without one
     nothing could be committed, not even this change.
+
+    A removed host loses its vote before anything else changes, since people may turn it off at any moment.  The
+    `lately_removed` stay as learners, so that they learn of their removal.
     """
-    missing = sorted(set(hosts) - set(config.members))
-    if missing:
-        return make_config(config.voters, (*config.learners, *missing))
     gone = {node for node in config.members if node not in hosts and node != me}
-    learners = [node for node in config.learners if node not in gone]
-    if len(learners) < len(config.learners):
-        return make_config(config.voters, learners)
     voters_gone = [node for node in config.voters if node in gone]
     for voter in sorted(voters_gone, key=lambda node: node not in dead):
         left = _without(config, voter)
         if has_quorum(left, set(left.voters) - set(dead)):
-            return left
+            return make_config(left.voters, (*left.learners, voter)) if voter in lately_removed else left
+    missing = sorted(set(hosts) - set(config.members))
+    if missing:
+        return make_config(config.voters, (*config.learners, *missing))
+    learners = [node for node in config.learners if node not in gone or node in lately_removed]
+    if len(learners) < len(config.learners):
+        return make_config(config.voters, learners)
     if voters_gone or me in hosts:
         return None
     if len(config.voters) > 1:
         left = _without(config, me)
         alive = set(left.voters) - set(dead)
         return left if has_quorum(left, alive) and alive & set(key_holders) else None
-    promotable = sorted(set(config.learners) & set(caught_up))
+    promotable = sorted(set(config.learners) & set(caught_up) - gone)
     if not promotable:
         return None
     return make_config((*config.voters, promotable[0]), [node for node in config.learners if node != promotable[0]])

@@ -22,12 +22,12 @@ def plan(
     preferred: tuple[NodeId, ...] = (),
     drained: tuple[NodeId, ...] = (),
     wanted: int | None = None,
-    leaves: bool = False,
+    removed: tuple[NodeId, ...] = (),
     read_only: dict[NodeId, float] | None = None,
 ) -> VoterPlan | None:
     caught_up = set(config.learners) - set(behind)
     view = HostView(
-        A, dead or {}, caught_up, zones or {}, lost_log, drained, preferred, wanted, leaves, read_only or {}
+        A, dead or {}, caught_up, zones or {}, lost_log, drained, preferred, wanted, removed, read_only or {}
     )
     return plan_voters(config, view, NOW)
 
@@ -48,12 +48,12 @@ def test_one_voter_serves_up_to_two_hosts() -> None:
 
 
 def test_transferee_of_a_leader_that_leaves_keeps_its_vote() -> None:
-    assert plan(make_config([A, B]), leaves=True) is None
-    assert plan(make_config([A, B], [C]), leaves=True) is None
+    assert plan(make_config([A, B]), removed=(A,)) is None
+    assert plan(make_config([A, B], [C]), removed=(A,)) is None
 
 
 def test_dead_voter_makes_room_before_a_leader_leaves() -> None:
-    step = plan(make_config([A, B, C]), dead={B: NOW - 1.0}, leaves=True)
+    step = plan(make_config([A, B, C]), dead={B: NOW - 1.0}, removed=(A,))
     assert step is not None
     assert step.config == make_config([A, C], [B])
 

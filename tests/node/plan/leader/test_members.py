@@ -35,6 +35,22 @@ def test_removed_voter_that_is_dead_goes_before_one_that_lives() -> None:
     assert plan_members(make_config([A, B, C]), {A}, A, dead=[C]) == make_config([A, B])
 
 
+def test_removed_voter_loses_its_vote_before_anything_else_and_stays_a_learner_for_a_moment() -> None:
+    step = plan_members(make_config([A, B, C]), {A, B, D}, A, lately_removed=[C])
+    assert step == make_config([A, B], [C])
+    assert plan_members(step, {A, B}, A, lately_removed=[C]) is None
+
+
+def test_last_voter_hands_its_vote_to_no_removed_host() -> None:
+    step = plan_members(make_config([A], [B, C]), {C}, A, caught_up=[B, C], lately_removed=[B])
+    assert step == make_config([A, C], [B])
+
+
+def test_removed_host_does_not_take_the_vote_of_a_drained_one() -> None:
+    config = make_config([A, B, D], [C, NODES[4]])
+    assert plan_voters(config, HostView(A, {}, [C], {}, drained=[D], removed=[C]), 0.0) is None
+
+
 def test_leader_that_is_no_host_any_more_goes_once_another_votes() -> None:
     config = make_config([A, B, C])
     assert plan_members(config, {B, C}, A, key_holders=[A, C]) == make_config([B, C])
@@ -79,7 +95,7 @@ def test_leader_that_goes_hands_over_to_the_one_host_left_without_end_of_changes
     """Both planners, as the leader asks them; the successor gets its copy of the CA key after it got its vote."""
     config, seen = make_config([A], [B]), list[Config]()
     for holders in ([A], [A], [A, B], [A, B]):
-        view = HostView(A, {}, config.learners, {}, leaves=True)
+        view = HostView(A, {}, config.learners, {}, removed=[A])
         wish = plan_members(config, {B}, A, caught_up=config.learners, key_holders=holders)
         if wish is None and (voters := plan_voters(config, view, 0.0)) is not None:
             wish = voters.config
