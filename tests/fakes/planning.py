@@ -14,7 +14,7 @@ from node.plan.leader.services.lifecycle import plan_container, plan_service, pl
 
 def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[SingleCommand, ...]:
     """Return the commands that take the state towards what is wanted; `now` in milliseconds since the epoch."""
-    builder = PlanBuilder(state, now, rng, lost=view.lost)
+    builder = PlanBuilder(state, now, rng, lost=view.lost, dead_for=view.dead_for)
     finish(plan_purge(builder))
     finish(plan_hosts(builder, view.dead_for, view.lost))
     for service in state.services.values():

@@ -82,7 +82,7 @@ class ServiceWorld:
 
     def _plan(self) -> None:
         nodes = {self.state.hosts[each].node for each in self.dead}
-        view = ClusterView(dead_for=dict.fromkeys(nodes, 20.0), lost=frozenset(nodes))
+        view = ClusterView(dead_for=dict.fromkeys(nodes, 60.0), lost=frozenset(nodes))
         planned = self.planner.round(self.state, view, self.now, self.rng)
         assert not planned.failures, planned.failures
         commands = planned.commands

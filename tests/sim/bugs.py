@@ -981,6 +981,20 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "service that has lost half waits for the host",
+        "node.plan.leader.services.moving",
+        "for row in rows) <= service.scale",
+        "for row in rows) < service.scale",
+        SERVICES,
+    ),
+    Bug(
+        "service that has lost little does not wait for the host",
+        "node.plan.leader.services.moving",
+        "else move_delay(plan.state)",
+        "else 0",
+        SERVICES,
+    ),
+    Bug(
         "containers stay on a dead host",
         "node.plan.leader.services.moving",
         "if host.up else plan.is_lost(row)",

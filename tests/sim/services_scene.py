@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
+from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
@@ -274,10 +275,15 @@ class ServicesStory:
         self.world.afflict(machine, "cut off", 2)  # Ends just before the grace time does.
         await self._wait(6, harms=False)
         self.world.afflict(machine, self.rng.choice(sorted(AWAY)), PATIENCE)
+        there = {row.id for row in self._units() if row.host_id == machine.id}
         if self.kind in STAYING:
             self._promise.fewest = 0
             await self._wait(20, harms=False)
         else:
+            await self._wait(move_delay.DEFAULT - 5)
+            waiting = there & {row.id for row in self._units()}
+            is_urgent = 2 * len(there) >= self.scale
+            self._require(waiting == (set() if is_urgent else there), f"{len(waiting)} of {len(there)} wait for a host")
             await self._until(lambda: len(self._serving(machine)) == self.scale, "containers do not move", 40)
         machine.trouble_until = 0
         await self._until(lambda: self._running() == self.scale, "containers run twice", 8)

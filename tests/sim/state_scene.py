@@ -285,7 +285,7 @@ class StateStory:
             self._advance(seat, 50)
 
     def _dead(self) -> dict[NodeId, float]:
-        return {seat.node: 20.0 for seat in self._seats if seat.is_dead}
+        return {seat.node: 60.0 for seat in self._seats if seat.is_dead}
 
     def _die(self, seat: Seat) -> None:
         """Gossip holds a host dead, or takes that back."""

@@ -10,6 +10,7 @@ from node.api.definitions.definition import Creation, Definition, Input, Values,
 from node.api.http_server.errors import ApiError
 from node.commands import SetSetting
 from node.plan import docker_access
+from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.tables.accounts import ACCESS_MODE, PROVIDER, SECURITY
 
@@ -29,6 +30,7 @@ DEFAULTS = {
     "engine.install.url": "",
     "help.enabled": "true",
     docker_access.SETTING: docker_access.DEFAULT,
+    move_delay.SETTING: str(move_delay.DEFAULT),
     quotas.SETTING: str(quotas.DEFAULT_MIB),
     **{f"rancher.compose.{platform}.url": "" for platform in PLATFORMS},
     "rancher.compose.version": "v0.7.3",
@@ -89,6 +91,8 @@ def _set(name: str, value: str | None) -> SetSetting:
     """Refuse a value that would be stored and then have no effect."""
     if value and name == quotas.SETTING and quotas.read_mib(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a whole number of MiB, such as {quotas.DEFAULT_MIB}", field="value")
+    if value and name == move_delay.SETTING and move_delay.read_seconds(value) is None:
+        raise ApiError("InvalidFormat", f"{name} is a whole number from 0 to {move_delay.MOST}", field="value")
     if value and name == "api.host" and read_api_host(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
     return SetSetting(name=name, value=value)

@@ -1,8 +1,9 @@
 """Builds a plan: holds the state it reads, what it has reserved so far, and the commands it has decided on."""
 
 from collections import Counter
-from collections.abc import Collection, Generator
+from collections.abc import Collection, Generator, Mapping
 from random import Random
+from types import MappingProxyType
 from typing import TypeVar
 
 import msgspec
@@ -79,7 +80,9 @@ class PlanBuilder:
         rng: Random,
         allocations: Allocations | None = None,
         moves: MoveBudget | None = None,
+        *,
         lost: Collection[NodeId] = (),
+        dead_for: Mapping[NodeId, float] = MappingProxyType({}),
     ) -> None:
         """`allocations` must be those of `state`; they hold what is reserved until `close`."""
         self.state = state
@@ -89,6 +92,8 @@ class PlanBuilder:
         self.failures: list[Failure] = []
         self.moves = moves or MoveBudget()
         self._lost = lost
+        self.dead_for = dead_for
+        """Seconds since gossip declared a node dead."""
         self.allocations = allocations or Allocations(state.containers.values())
         self.scheduler = Scheduler(state, self.allocations)
         self.jobs = AwaitedJobs(state)

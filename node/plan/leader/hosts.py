@@ -15,7 +15,7 @@ from protocol.ids import NodeId
 DOWN_AFTER = 3.0
 """The grace time: seconds for which gossip must have declared a host dead.  Enough for its daemon to restart."""
 LOST_AFTER = 2.0
-"""The grace time if its kernel is silent too.  Its containers move then: 5 to 6 s after it fell silent."""
+"""The grace time if its kernel is silent too.  Urgent moves begin then: 5 to 6 s after it fell silent."""
 
 
 def grace_time(node: NodeId, lost: Collection[NodeId]) -> float:

@@ -84,6 +84,8 @@ class Planner:
         """Containers that the last round placed: others were refused because of them."""
         self._given_up: frozenset[int] = frozenset()
         """Hosts whose Docker has been silent for too long."""
+        self._lost: frozenset[NodeId] = frozenset()
+        """As in the last round's view.  A host whose daemon ended first is lost without a change of its row."""
         self._everything_at = self._purge_at = self._balance_at = 0
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
@@ -104,8 +106,9 @@ class Planner:
         if not (yield from self._follow(state)):
             return Round((), True)
         self._take_stock(state, now)
+        self._note_lost(state, view.lost)
         self._moves.refill(now)
-        plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost)
+        plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost, dead_for=view.dead_for)
         try:
             if _is_time(
                 self._purge_at, now, PURGE_EVERY_MS
@@ -149,6 +152,11 @@ class Planner:
             self._services.add_all(state.services)
             self._unplaced.free()
             self._everything_at = now + EVERYTHING_EVERY_MS
+
+    def _note_lost(self, state: State, lost: frozenset[NodeId]) -> None:
+        if changed := lost ^ self._lost:
+            self._services.add(_services_on(state, {host.id for host in state.hosts.values() if host.node in changed}))
+        self._lost = lost
 
     def _plan_services(self, plan: PlanBuilder) -> Steps[None]:
         for service_id in self._services.pick(SERVICES_PER_ROUND, RETRIES_PER_ROUND, plan.now):

@@ -2,11 +2,15 @@
 
 The host, should it return, removes its old containers and does not start them.  While only its Docker is silent, those
 that run go on running there, so they stay: moving them would run them twice.
+
+A service that has lost half or more of its containers gets new ones at once.  The others wait a while for a dead host:
+their names leave it out already, and it may only be restarting.
 """
 
 from node.model import Container, Host, Service
 from node.plan.engine_health import is_given_up
 from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.services.steps import Requeue, has_settled, removal, why_unit_waits
 from node.state.jobs import is_over
@@ -14,14 +18,13 @@ from node.state.jobs import is_over
 
 def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
     """Give up containers that their hosts cannot run; return when to look again if some have to wait, else None."""
-    for row in rows:
-        if row.host_id is None and row.desired == "running" and not is_over(row):
-            plan.emit(removal(row, f"{row.title} is to run again, and its host was removed"))
+    _give_up_hostless(plan, rows)
     lost = [row for row in rows if row.host_id is not None and _is_away(plan, plan.state.hosts[row.host_id])]
     if not lost:
         return None
     requeue: Requeue | None = None
     search = plan.scheduler.search_for(service)
+    delay = 0 if _is_urgent(plan, service, rows) else move_delay(plan.state)
     for row in lost:
         yield
         host = plan.state.hosts[row.host_id or 0]
@@ -32,6 +35,8 @@ def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> 
             plan.emit(removal(row, f"{what}, and removes it when it returns"))
         elif row.desired != "running" or not _must_move(plan, row, host) or why_unit_waits(plan, row) is not None:
             continue
+        elif not host.up and plan.dead_for.get(host.node, delay) < delay:
+            requeue = "next plan"
         elif isinstance(search.place(), NoPlace):
             requeue = requeue or "room"
         elif plan.moves.take():
@@ -39,6 +44,17 @@ def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> 
         else:
             requeue = "next plan"
     return requeue
+
+
+def _give_up_hostless(plan: PlanBuilder, rows: list[Container]) -> None:
+    for row in rows:
+        if row.host_id is None and row.desired == "running" and not is_over(row):
+            plan.emit(removal(row, f"{row.title} is to run again, and its host was removed"))
+
+
+def _is_urgent(plan: PlanBuilder, service: Service, rows: list[Container]) -> bool:
+    """Whether at most half of a service works, for whatever reason."""
+    return 2 * sum(row.desired == "running" and has_settled(plan, row) for row in rows) <= service.scale
 
 
 def _is_away(plan: PlanBuilder, host: Host) -> bool:

@@ -10,6 +10,7 @@ from node.commands import AddContainer, Placement, SetContainerDesired, SetServi
 from node.model import Container, Host, Service, ServiceState
 from node.plan.engine_health import GRACE, answers, describe_engine, is_given_up
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays, why_job_waits
 from node.state.jobs import has_ended, is_over
@@ -228,10 +229,22 @@ def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
             host = plan.state.hosts[row.host_id]
             if said := describe_engine(host):
                 return f"{row.title} is on {host.name}: {said}; {_describe_grace(plan, row, host)}"
-            why = why_unit_waits(plan, row) or "no other host has a place for it"
+            why = why_unit_waits(plan, row) or _describe_move(plan, row)
             remedy = f"bring it back or remove it with `node host rm {host.name}`"
             return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
     return None
+
+
+def _describe_move(plan: PlanBuilder, row: Container) -> str:
+    """Say why a container that nothing ties to its host, which is down, has not moved."""
+    service = plan.state.services.get(row.service_id or 0)
+    if service is None or row.desired != "running":
+        return "only containers that are to run move"
+    if not plan.is_lost(row):
+        return "only the daemon there is silent, and containers move when the whole host is"
+    if isinstance(plan.scheduler.search_for(service).place(), NoPlace):
+        return "no other host has a place for it"
+    return f"it starts elsewhere if the host stays away for {move_delay(plan.state)} s"
 
 
 def _describe_grace(plan: PlanBuilder, row: Container, host: Host) -> str:

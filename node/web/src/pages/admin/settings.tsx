@@ -21,6 +21,9 @@ const words = speak(
     "host.dockersocketSays": "Owners of environments may use Docker on their hosts, which makes them root there.",
     true: "allowed",
     false: "not allowed",
+    "host.move.delay.seconds": "Wait for a dead host, in seconds",
+    "host.move.delay.secondsSays":
+      "Then its containers start on other hosts. A service that has lost half or more of its containers does not wait.",
     "quota.environment.mib": "Size of an environment, in MiB",
     "quota.environment.mibSays": "How much of the cluster's state one environment may use.",
     more: "More",
@@ -37,6 +40,8 @@ const words = speak(
     "host.dockersocketSays": "环境的所有者可以使用其主机上的 Docker，因此拥有那里的 root 权限。",
     true: "允许",
     false: "任何人都不可以",
+    "host.move.delay.seconds": "等待失联主机的时间（秒）",
+    "host.move.delay.secondsSays": "此后其容器会在其他主机上启动。失去一半或更多容器的服务不会等待。",
     "quota.environment.mib": "环境大小上限（MiB）",
     "quota.environment.mibSays": "一个环境最多可以占用的集群状态空间。",
     more: "更多",
@@ -47,7 +52,7 @@ const words = speak(
   },
 );
 
-const OWN = ["api.host", "host.dockersocket", "quota.environment.mib"] as const;
+const OWN = ["api.host", "host.dockersocket", "host.move.delay.seconds", "quota.environment.mib"] as const;
 /** Access control has a page of its own. */
 const ELSEWHERE = /^api\.(auth|security)\./;
 

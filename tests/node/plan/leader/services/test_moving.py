@@ -6,11 +6,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.commands import Batch, MarkHostDown, MarkHostUp, RemoveService, ReportHost, SetContainerDesired
+from node.commands import Batch, MarkHostDown, MarkHostUp, RemoveService, ReportHost, SetContainerDesired, SetSetting
 from node.model import EngineProblem, State
 from node.plan.engine_health import GRACE
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Remove
+from node.plan.leader import move_delay
 from node.plan.leader.builder import MoveBudget
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.resources.volumes import MOVE_LABEL
@@ -85,6 +86,60 @@ def test_mounts_without_data_of_its_own_keep_no_container(options: dict[str, obj
 def test_containers_outlive_their_daemon() -> None:
     state, daemon_dead = done(modern(scale=3), MarkHostDown(id=1, why="test")), ClusterView({node_id(1): 100.0})
     assert plan(state, daemon_dead, NOW, Random(2)) == ()
+
+
+def silent(state: State, planner: Planner, seconds: float, *, is_lost: bool = True) -> State:
+    """The leader plans when h1 has been dead for so long."""
+    view = ClusterView({node_id(1): seconds}, DEAD.lost if is_lost else frozenset())
+    rng, now = Random(seconds), NOW + int(1000 * seconds)
+    for _ in range(5):
+        if commands := planner.round(state, view, now, rng).commands:
+            state = done(state, Batch(commands=commands), at=now)
+    return state
+
+
+def is_on_h1(state: State) -> bool:
+    return any(row.host_id == 1 for row in live(state))
+
+
+@pytest.mark.parametrize(("hosts", "scale", "waits"), [(3, 1, False), (3, 2, False), (2, 4, False), (3, 3, True)])
+def test_containers_move_at_once_only_if_their_service_has_lost_half(hosts: int, scale: int, waits: bool) -> None:
+    planner = Planner()
+    state = silent(modern(hosts=hosts, scale=scale), planner, 3)
+    assert is_on_h1(state) == waits
+    state = silent(state, planner, 29)
+    assert ("it starts elsewhere if the host stays away for 30 s" in (state.services[1].message or "")) == waits
+    assert is_on_h1(state) == waits
+    assert not is_on_h1(silent(state, planner, 30))
+
+
+def test_wait_for_a_dead_host_ends_when_another_container_fails() -> None:
+    planner = Planner()
+    state = silent(modern(scale=3), planner, 3)
+    row = next(row for row in live(state) if row.host_id == 2)
+    state = report(state, row, msgspec.structs.replace(row.seen, status="exited"))
+    assert not is_on_h1(silent(state, planner, 4))
+
+
+@pytest.mark.parametrize(("value", "seconds"), [("0", 3), ("600", 600), ("soon", 30), ("9" * 5000, 30)])
+def test_setting_says_how_long_containers_wait_for_a_dead_host(value: str, seconds: int) -> None:
+    state = done(modern(scale=3), SetSetting(name=move_delay.SETTING, value=value))
+    assert is_on_h1(silent(state, Planner(), seconds - 1.5))
+    assert not is_on_h1(silent(state, Planner(), seconds))
+
+
+def test_containers_move_as_soon_as_a_host_is_lost_whose_daemon_had_ended_before() -> None:
+    planner = Planner()
+    state = silent(modern(scale=2), planner, 3, is_lost=False)
+    assert is_on_h1(state)
+    assert not is_on_h1(silent(state, planner, 10))
+
+
+def test_container_that_ended_before_its_daemon_does_not_blame_the_other_hosts() -> None:
+    state = modern(scale=2)
+    row = next(row for row in live(state) if row.host_id == 1)
+    state = report(state, row, msgspec.structs.replace(row.seen, status="exited"))
+    assert "only the daemon there is silent" in (silent(state, Planner(), 3, is_lost=False).services[1].message or "")
 
 
 GRACE_MS = int(GRACE * 1000)
