@@ -107,6 +107,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """Those with data, path in the container → name: as its host last saw them, or as it is to take them over."""
     build: Annotated[ImageBuild | None, Since(4)] = None
     """That of its version (node.state.builds); it is not created while this is UNRESOLVED.  None: its tag counts."""
+    was_unhealthy: Annotated[bool, Since(4)] = False
+    """Whether it was unhealthy when it was to be removed: the next container of its slot prefers another host."""
     job_stop: Annotated[JobStop, Since(4)] = ""
     """Set while it is stopped and is not to run again: node.state.jobs."""
     completions: Annotated[int, Since(4)] = 0

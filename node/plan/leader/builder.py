@@ -101,6 +101,7 @@ class PlanBuilder:
         """Whether a command had no room in the plan."""
         self._replaced: Counter[tuple[int | None, int | None]] | None = None
         """Service and slot → containers that ended."""
+        self._unhealthy_on: dict[tuple[int | None, int | None], int | None] | None = None
         self._named: Named | None = None
         self._bytes = 0
         self._next_id = state.next_ids.get("containers", 1)
@@ -112,6 +113,13 @@ class PlanBuilder:
             ended = (each for each in self.state.containers.values() if each.removed is not None and not each.sidekick)
             self._replaced = Counter((each.service_id, each.number) for each in ended)
         return self._replaced[row.service_id, row.number]
+
+    def unhealthy_on(self, service_id: int, number: int) -> int | None:
+        """Return the host on which a container of this slot was last removed as unhealthy, in the last minutes."""
+        if self._unhealthy_on is None:
+            rows = sorted([row for row in self.state.containers.values() if row.was_unhealthy], key=lambda row: row.id)
+            self._unhealthy_on = {(row.service_id, row.number): row.host_id for row in rows}
+        return self._unhealthy_on.get((service_id, number))
 
     def service_named(self, stack_id: int, name: str) -> Service | None:
         """Return the service of a stack that has this name, or a sidekick of this name."""

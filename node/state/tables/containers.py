@@ -52,6 +52,7 @@ from node.state.rules.published import find_twice, fits, own_port_name, port_tex
 from node.state.service_states import STAGES
 from node.state.tables.drains import as_its_host_runs_it, may_take_place
 from node.state.tables.environments import live_environment
+from node.state.tables.health import container_health
 from node.state.tables.hosts import host_by_node
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
@@ -335,6 +336,8 @@ def _with_desired(
     host = None if row.host_id is None else txn.table(Host)[row.host_id]
     is_absent = host is None or _is_out_of_reach(row, host)
     ends = desired == "removed" and is_absent
+    if txn.feature_level >= 4 and desired == "removed" and container_health(row) == "unhealthy":
+        row = msgspec.structs.replace(row, was_unhealthy=True)
     return msgspec.structs.replace(
         row, desired=desired, restarts_wanted=wanted, job_stop=job_stop, removed=txn.at if ends else None
     )

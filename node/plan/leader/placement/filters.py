@@ -71,6 +71,17 @@ class RequestedHost(Filter):
 
 
 @dataclass(frozen=True)
+class OtherHost(Filter):
+    """A preference: the container that the new one replaces was unhealthy on this host, which may be the cause."""
+
+    remedy = "add a host"
+    host_id: int
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return "where the last container was unhealthy" if host.id == self.host_id else None
+
+
+@dataclass(frozen=True)
 class Active(Filter):
     """The host takes new containers."""
 

@@ -16,6 +16,7 @@ from node.plan.leader.placement.filters import (
     Filter,
     FreeAddress,
     FreePorts,
+    OtherHost,
     RequestedHost,
     Unreserved,
     brief,
@@ -145,6 +146,13 @@ class Search:
         self._last: Host | None = None
         """Where the last place was."""
         self._follow_volumes()
+
+    def avoid(self, host_id: int | None) -> None:
+        """Prefer all other hosts to this one from now on; None: avoid none."""
+        wishes = tuple(each for each in self._preferences if not isinstance(each, OtherHost))
+        wishes += () if host_id is None else (OtherHost(host_id),)
+        if wishes != self._preferences:
+            self._preferences, self._ranking, self._last = wishes, None, None
 
     def _follow_volumes(self) -> None:
         """Each place can change where the next container must be, and bring back hosts that were excluded."""

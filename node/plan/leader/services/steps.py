@@ -35,6 +35,7 @@ def fill(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
             plan.was_cut = True
             return None
         number = next_free(number, held)
+        search.avoid(plan.unhealthy_on(service.id, number))
         placement = search.place(service.retained.get(str(number)))
         if isinstance(placement, NoPlace):
             return placement.why

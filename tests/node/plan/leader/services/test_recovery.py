@@ -65,6 +65,25 @@ def test_unhealthy_container_is_replaced_in_its_slot() -> None:
     assert (state.services[1].state, state.services[1].health) == ("active", "")
 
 
+def test_replacement_of_an_unhealthy_container_prefers_another_host() -> None:
+    before = healthy_shop(3)
+    state = settled(judged(before, healthy=False, row=1))
+    assert state.containers[4].host_id != before.containers[1].host_id
+    again = settled(judged(state, healthy=False, row=4))
+    assert again.containers[5].host_id != state.containers[4].host_id
+
+
+def test_replacement_of_an_unhealthy_container_takes_its_host_if_no_other_fits() -> None:
+    state = settled(judged(checked(hosts=1, scale=1), healthy=False))
+    assert [(row.id, row.host_id) for row in live(state)] == [(2, 1)]
+
+
+def test_replacement_of_a_healthy_container_evens_out_the_hosts() -> None:
+    before = healthy_shop(3)
+    state = settled(done(before, SetContainerDesired(id=1, desired="removed", why="test")))
+    assert state.containers[4].host_id == before.containers[1].host_id
+
+
 @pytest.mark.parametrize(("scale", "at_once"), [(1, 1), (5, 1), (20, 2)])
 def test_only_some_are_replaced_at_a_time_even_if_all_are_unhealthy(scale: int, at_once: int) -> None:
     state = healthy_shop(scale)
