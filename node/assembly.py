@@ -45,6 +45,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.usage import Usages
+from node.host.volumes import Volumes
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
@@ -118,6 +119,7 @@ class Node:
             self.claims.part,
             self._doctor.part,
             self._usages.part,
+            self._volumes.part,
             self._lookups.part,
             self._join_secrets.part,
             self._comparer.part,
@@ -305,6 +307,7 @@ class Node:
         self._feed = Feed(adapters.now_ms, lambda: consensus.applied_index)
         self._streams = Streams(me, consensus, adapters.engine, link)
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
+        self._volumes = Volumes(me, consensus, adapters.engine, link)
         stand_in = None if adapters.overlay else self._options.dns_listen[0]
         self._lookups = Lookups(
             me, consensus, adapters.engine, link, lambda: adapters.resolvers.current().servers, stand_in
@@ -372,6 +375,7 @@ class Node:
             refusals=self._invalid_inputs.counts,
             lost=lambda: self._names.lost,
             usages=self._usages,
+            volumes=self._volumes,
             lookups=self._lookups,
             join_secrets=self._join_secrets,
             comparer=self._comparer,

@@ -134,6 +134,16 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """That of its launch config, once it has started: it counts also when the cluster has forgotten the container."""
 
 
+class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
+    """A volume on a host's disk."""
+
+    name: str
+    is_own: bool
+    """Whether this cluster has made it, by its name and without a driver or options."""
+    size_bytes: int | None = None
+    """None until it is measured."""
+
+
 class ContainerNetwork(msgspec.Struct, frozen=True, kw_only=True):
     """How a running container reaches others, and finds their addresses."""
 
@@ -286,6 +296,15 @@ class Engine(Protocol):
 
     async def remove(self, external_id: str) -> None:
         """Remove a container, running or not, and its anonymous volumes."""
+
+    async def list_volumes(self) -> tuple[EngineVolume, ...]:
+        """Return all volumes, also those of others, without sizes."""
+
+    async def measure_volumes(self) -> Mapping[str, int]:
+        """Return the bytes in each local volume, by name; this reads all their folders, and may take minutes."""
+
+    async def remove_volume(self, name: str) -> None:
+        """Remove a volume with its data; an error if any container has it, also a stopped one."""
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         """Create the overlay's bridge network, or replace ours if it differs.

@@ -54,9 +54,13 @@ class Kind(IntEnum):
     """Ask a host with an environment's key for the secret of a join token."""
     COMPARE_SECRET = 19
     """Ask a host with an environment's key whether a secret has a certain value: node.host.secret_comparer."""
+    VOLUMES = 20
+    """Ask a host for the volumes on its disk; the reply is a list of node.ports.EngineVolume."""
+    REMOVE_VOLUME = 21
+    """Have a host remove the named volume; the reply is empty, or says why Docker has refused."""
 
 
-SINCE: Mapping[Kind, int] = {}
+SINCE: Mapping[Kind, int] = {Kind.VOLUMES: 4, Kind.REMOVE_VOLUME: 4}
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
 

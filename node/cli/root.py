@@ -34,6 +34,7 @@ ENTRIES = {
     "compose": _entry("compose", "Run the services of compose files as a stack."),
     "service": _entry("services", "List, create, scale, upgrade, start, stop and remove services."),
     "container": _entry("containers", "List, create, start, stop and remove containers."),
+    "volume": _entry("volumes", "List the volumes on all hosts, and remove those that nothing uses."),
     "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),
     "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),
     "logs": _entry("logs", "Show the logs of containers and services."),
@@ -74,7 +75,7 @@ DOCKER_VERBS = {
 BY_DOCKER = (
     "attach", "build", "builder", "commit", "cp", "diff", "export", "image", "images", "import", "load",
     "network", "pause", "plugin", "port", "push", "rename", "rmi", "save", "search", "system", "tag", "top", "unpause",
-    "volume", "wait",
+    "wait",
 )  # fmt: skip
 """Commands of Docker that the Docker of each host does by itself."""
 HINTS = {

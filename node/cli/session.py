@@ -41,6 +41,7 @@ PLURALS = {
     "login": "registrycredentials",
     "certificate": "certificates",
     "secret": "secrets",
+    "volume": "volumes",
 }
 """Our names, and the names in the API."""
 NAMED = ("service", "stack", "container", "host")

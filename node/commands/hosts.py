@@ -103,6 +103,16 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     id: int
 
 
+class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A person has removed a volume from a host, or given up a folder there: it draws no containers any more."""
+
+    BY = "people"
+    SINCE = 4
+
+    host_id: int
+    name: str
+
+
 class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Planner: gossip has declared the host dead for long enough."""
 

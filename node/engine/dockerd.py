@@ -28,7 +28,7 @@ from node.engine.pulled import PulledImages
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
-from node.engine.volumes import kept_by, remove_unused
+from node.engine.volumes import kept_by, list_volumes, measure_volumes, remove_unused, remove_volume
 from node.error_groups import first_error
 from node.model import EngineHealth, ImageBuild
 from node.ports import (
@@ -40,6 +40,7 @@ from node.ports import (
     EngineContainer,
     EngineError,
     EngineVersion,
+    EngineVolume,
     ExecSession,
     ExecSpec,
     Login,
@@ -251,6 +252,18 @@ class DockerEngine:
             if error.code != "not-found":
                 raise
         self._forget(external_id)
+
+    async def list_volumes(self) -> tuple[EngineVolume, ...]:
+        """List all volumes."""
+        return await self._call(lambda client: list_volumes(client, self._cluster_id))
+
+    async def measure_volumes(self) -> Mapping[str, int]:
+        """Return the sizes that `docker system df` shows."""
+        return await self._call(measure_volumes)
+
+    async def remove_volume(self, name: str) -> None:
+        """Remove a volume that no container has."""
+        await self._call(lambda client: remove_volume(client, name))
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         """Return a running container's process and its resolv.conf."""

@@ -28,6 +28,7 @@ from node.ports import (
     EngineContainer,
     EngineError,
     EngineVersion,
+    EngineVolume,
     ExecSpec,
     Login,
     LogLine,
@@ -85,6 +86,7 @@ class MemoryEngine:
     networks: dict[str, NetworkSpec] = field(default_factory=dict)
     secrets: dict[str, SecretFiles] = field(default_factory=dict)
     """By the uuid of their container."""
+    named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
 
     async def version(self) -> EngineVersion:
         await self._reach()
@@ -195,6 +197,8 @@ class MemoryEngine:
             finished=None,
             stop_timeout=spec.launch.stop_timeout,
         )
+        for name in spec.launch.named_volumes:
+            self.named_volumes.setdefault(name, EngineVolume(name, name not in spec.launch.volume_options, 0))
         self._put(external_id, _Held(spec, seen))
         return external_id
 
@@ -224,6 +228,20 @@ class MemoryEngine:
         if (log := self._logs.pop(external_id, None)) is not None:
             log.wake()
         self._wake()
+
+    async def list_volumes(self) -> tuple[EngineVolume, ...]:
+        await self._reach()
+        return tuple(EngineVolume(name, each.is_own) for name, each in self.named_volumes.items())
+
+    async def measure_volumes(self) -> Mapping[str, int]:
+        await self._reach()
+        return {name: each.size_bytes or 0 for name, each in self.named_volumes.items()}
+
+    async def remove_volume(self, name: str) -> None:
+        await self._reach()
+        if any(name in held.spec.launch.named_volumes for held in self._held.values()):
+            raise EngineError("failed", f"remove {name}: volume is in use")
+        self.named_volumes.pop(name, None)
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         await self._reach()

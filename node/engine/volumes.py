@@ -1,8 +1,8 @@
-"""Creates the named volumes for which a launch config has options; Docker creates the others with the container.
+"""Creates, lists and measures named volumes.
 
 Also hands volumes without a name on to the container that replaces theirs, and removes them with the last one.
 
-Named volumes are never changed or removed.  Messages never show options, which may hold passwords.
+Named volumes are never changed, and removed only for a person.  Messages never show options, which may hold passwords.
 """
 
 import posixpath
@@ -15,14 +15,17 @@ import docker
 import docker.errors
 
 from node.model import LaunchConfig, VolumeOptions
-from node.ports import ContainerSpec, EngineError
+from node.ports import ContainerSpec, EngineError, EngineVolume
 
+OWNER_LABEL = "io.corral.cluster"
+"""Has the id of the cluster that made a plain volume, as on its containers.  No others are pruned."""
 OPTIONS_LABEL = "io.corral.volume.options"
 """Marks volumes that were created with options.  They may lead to any folder of the host, so a container gets one only
 if its launch config has these options, too: the API has judged its privileges by that."""
 KEPT_LABEL = "io.corral.kept-volumes"
 """Lists the volumes that a container has from one that it replaced: Docker keeps them, as if they had been named."""
 
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 _MADE_UP = re.compile(r"[0-9a-f]{64}")
 """What Docker calls a volume without a name."""
 
@@ -34,13 +37,35 @@ def ensure_volumes(client: docker.APIClient, launch: LaunchConfig) -> None:
         try:
             found = client.inspect_volume(name)
         except docker.errors.NotFound:
-            if wanted == VolumeOptions():
-                continue
-            labels = {OPTIONS_LABEL: "true"} if wanted.options else None
-            found = client.create_volume(name, wanted.driver or launch.volume_driver, wanted.options, labels)
+            driver = wanted.driver or launch.volume_driver or "local"
+            labels = {OWNER_LABEL: launch.labels.get(OWNER_LABEL, "")} if driver == "local" else None
+            labels = {OPTIONS_LABEL: "true"} if wanted.options else labels
+            found = client.create_volume(name, driver, wanted.options, labels)
         if not _fits(found, wanted):
             remedy = f"give the same volumeOptions, use another name, or `docker volume rm {name}` there"
             raise EngineError("invalid", f"its host has the volume {name} with another driver or options: {remedy}")
+
+
+def list_volumes(client: docker.APIClient, cluster_id: str) -> tuple[EngineVolume, ...]:
+    """Return all volumes, without sizes."""
+    found = client.volumes()["Volumes"] or ()
+    return tuple(
+        EngineVolume(each["Name"], (each.get("Labels") or {}).get(OWNER_LABEL) == cluster_id) for each in found
+    )
+
+
+def measure_volumes(client: docker.APIClient) -> dict[str, int]:
+    """Return the bytes in each volume that Docker can measure."""
+    sizes = {each["Name"]: (each.get("UsageData") or {}).get("Size", -1) for each in client.df().get("Volumes") or ()}
+    return {name: size for name, size in sizes.items() if size >= 0}
+
+
+def remove_volume(client: docker.APIClient, name: str) -> None:
+    """Remove a volume if it is there; Docker refuses if a container has it."""
+    if not _NAME.fullmatch(name):  # It becomes a part of the request's path.
+        raise EngineError("invalid", "that is no name of a volume")
+    with suppress(docker.errors.NotFound):
+        client.remove_volume(name)
 
 
 def _fits(found: Mapping[str, Any], wanted: VolumeOptions) -> bool:

@@ -79,6 +79,9 @@ def _note_host_wishes(notes: Notes, of: int, old: Host, new: Host, why: str) -> 
         notes.add(of, "activate" if new.state == "active" else "deactivate", why=why)
     elif notes.who and (said := ", ".join(_changes(old, new))):
         notes.add(of, "update", detail=said)
+    elif notes.who and len(new.volumes) < len(old.volumes) and notes.txn.feature_level >= 4:
+        gone = sorted(dict(old.volumes).keys() - dict(new.volumes).keys())
+        notes.add(of, "update", detail=f"gave up the data in {', '.join(gone)}")
 
 
 def _note_host_seen(notes: Notes, of: int, old: Host, new: Host, why: str) -> None:

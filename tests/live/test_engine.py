@@ -276,6 +276,17 @@ async def test_volume_is_created_with_its_options_and_used_only_with_them(engine
             await engine.create(spec_of("busybox:latest", "r-other", CLUSTER, said=said))
 
 
+async def test_volume_that_was_made_with_docker_is_not_the_clusters(engine: DockerEngine, lab: Lab) -> None:
+    docker(lab, "volume", "create", "by-hand")
+    async with running(engine, {"data_volumes": ("by-hand:/data",)}) as made:
+        docker(lab, "exec", made, "sh", "-c", "echo 1234 >/data/file")
+    assert [each.is_own for each in await engine.list_volumes() if each.name == "by-hand"] == [False]
+    assert (await engine.measure_volumes())["by-hand"] == 5
+    with pytest.raises(EngineError, match="no name of a volume"):
+        await engine.remove_volume("../images/busybox")
+    await engine.remove_volume("by-hand")
+
+
 async def test_volume_that_cannot_be_mounted_keeps_its_password_secret(engine: DockerEngine) -> None:
     with pytest.raises(EngineError, match="failed to mount") as refused:
         async with running(engine, with_volume("share", type="cifs", device="//192.0.2.1/a", o="pass=hunter2: x")):

@@ -35,13 +35,14 @@ from node.host.image_puller import ImagePuller
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
 from node.host.secret_keys import KeyDistributor
+from node.host.volumes import Volumes
 from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
-from node.ports import DiskSpace
+from node.ports import DiskSpace, EngineVolume
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
@@ -246,6 +247,18 @@ async def pull_that_was_cut_off_begins_again(folder: Path) -> None:
         await strike(fault, image_puller.wakeup)
         await until(lambda: [pull.status for pull in replica.ended()] == ["done"], seconds=200)
         assert engine.pulls == ["nginx"] * 2
+
+
+async def volumes_are_measured(folder: Path) -> None:
+    fault, replica = Fault(), test_image_puller.Replica(grown(1))
+    engine = MemoryEngine(now_ms, named_volumes={"db": EngineVolume("db", True, 7)})
+    part = Volumes(node_id(1), replica, fault.within(engine, "measure_volumes"), cast(Any, NoLink()))
+    async with supervised("volumes", part.run):
+        fault.is_armed = True
+        for _ in range(2):
+            await part.refresh(replica.state.hosts.values())
+            await trio.sleep(2)
+        assert part.latest(1) == engine.named_volumes
 
 
 async def names_are_published(folder: Path) -> None:
@@ -534,6 +547,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "names": names_are_published,
     "audit writer": audit_log_is_written,
     "secret keys": environment_is_given_its_key,
+    "volumes": volumes_are_measured,
     "API certificate": api_certificate_is_shown,
     "feed": subscribers_are_told_what_broke_off,
     "API": api_answers_on_new_listeners,

@@ -3,7 +3,7 @@
 They stand at the ports of the production drivers and outlive any one run of a daemon, as the real things do.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
@@ -24,6 +24,7 @@ from node.ports import (
     EngineContainer,
     EngineError,
     EngineVersion,
+    EngineVolume,
     Login,
     NetworkSpec,
     PulledImage,
@@ -157,6 +158,15 @@ class SimEngine:
     async def remove(self, external_id: str) -> None:
         self._tell(external_id)
         await self._call(lambda: self.memory.remove(external_id))
+
+    async def list_volumes(self) -> tuple[EngineVolume, ...]:
+        return await self.memory.list_volumes()
+
+    async def measure_volumes(self) -> Mapping[str, int]:
+        return await self.memory.measure_volumes()
+
+    async def remove_volume(self, name: str) -> None:
+        await self._call(lambda: self.memory.remove_volume(name))
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         await self.memory.ensure_network(spec)

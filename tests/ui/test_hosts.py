@@ -99,6 +99,26 @@ def test_volume_is_listed_with_the_container_that_uses_it(page: Page, cluster: L
     expect(row).to_be_visible()
 
 
+def test_unused_volume_of_another_host_is_named_and_deleted(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    wanted = {"name": "old", "imageUuid": "docker:redis", "dataVolumes": ["left:/data"], "requestedHostId": "1h2"}
+    container = node.ask("POST", "/v1/projects/1a5/containers", wanted).body["id"]
+    wait_state(node, f"containers/{container}", "running")
+    node.ask("DELETE", f"/v1/projects/1a5/containers/{container}")
+    wait_state(node, f"containers/{container}", "removed")
+    page.goto(address_of(node, "/env/1a5/infra/hosts/1h2"))
+    page.get_by_role("tab", name="Volumes").click()
+    row = page.get_by_role("row").filter(has_text="left")
+    expect(row).to_contain_text("0 B")
+    page.get_by_role("button", name="Delete unused").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("h2:left")
+    dialog.get_by_role("textbox").fill(dialog.locator("b").inner_text())
+    dialog.get_by_role("button", name="Delete").click()
+    expect(dialog).to_have_count(0)
+    expect(row).to_have_count(0)
+
+
 def test_hosts_are_evened_out_after_the_moves_were_shown(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     node.ask("POST", "/v1/projects/1a5/hosts/1h2/?action=deactivate")

@@ -19,7 +19,7 @@ from node.model import AuditEntry, Container, Host, JoinToken, Secret, State
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.leader.quotas.limits import QuotaAlarm
-from node.ports import ConsensusView, MemberView, Offload, Replica
+from node.ports import ConsensusView, EngineVolume, MemberView, Offload, Replica
 from protocol.ids import NodeId
 
 SHOW_REMOVED_MS = 300_000
@@ -46,6 +46,18 @@ class HostUsages(Protocol):
 
     async def refresh(self, hosts: Collection[Host]) -> None:
         """Ask hosts whose load is not known or too old; return soon, even if some do not answer."""
+
+
+class HostVolumes(Protocol):
+    """The volumes on the disks of hosts, which they report on request."""
+
+    def latest(self, host_id: int) -> Mapping[str, EngineVolume]: ...
+
+    async def refresh(self, hosts: Collection[Host]) -> None:
+        """Ask hosts; return soon, even if some do not answer."""
+
+    async def remove(self, host: Host, name: str) -> None:
+        """Raise EngineError if Docker refuses, Unavailable if the host does not answer."""
 
 
 class AsksNames(Protocol):
@@ -127,6 +139,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     """The members whose hosts do not answer."""
     logs: ReadsLogs | None = None
     comparer: ComparesSecrets | None = None
+    volumes: HostVolumes | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -173,7 +173,7 @@ class Definition:
     values: Callable[[Call, Any], Values] | None = None
     create: Callable[[Call, Input], Creation] | None = None
     update: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
-    delete: Callable[[Call, Any], AnyCommand] | None = None
+    delete: Callable[[Call, Any], AnyCommand | Deferred] | None = None
     delete_states: frozenset[str] | None = None
     """States in which DELETE is allowed; None for all but those of a removal."""
     is_admins: bool = False

@@ -22,12 +22,12 @@ from node.api.definitions.members import members_of
 from node.api.definitions.networking import all_labels, machine_of
 from node.api.definitions.storage import all_images, pool_of
 from node.api.definitions.streams import PROJECT_LINKS
+from node.api.definitions.volumes import volumes_of
 from node.api.derived.rows import (
     Derived,
     HostPart,
     IpAddressRow,
     addresses_of,
-    all_volumes,
     mounts_of,
     network_of,
     ports_of,
@@ -204,7 +204,7 @@ PROJECT = Definition(
         Relationship("secrets", "secret", owned("secrets"), many=True),
         Relationship("services", "service", owned("services"), many=True),
         Relationship("storagePools", "storagePool", _of_hosts(pool_of), many=True),
-        Relationship("volumes", "volume", _derived(lambda call: all_volumes(call.index)), many=True),
+        Relationship("volumes", "volume", _derived(volumes_of), many=True),
         BALANCE_OF_PROJECT,
         *PROJECT_LINKS,
     ),

@@ -17,7 +17,8 @@ VIEWABLE: tuple[Role, ...] = (
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin",
 )  # fmt: skip
 
-_HOSTS = ("host", "physicalHost", "machine")
+_HOSTS = ("host", "physicalHost", "machine", "volume")
+"""Types that restricted members can only read."""
 READING = ("logs",)
 """Actions that change nothing."""
 

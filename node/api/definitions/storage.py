@@ -1,4 +1,4 @@
-"""Volumes, mounts, storage pools and images, derived from the containers that use them."""
+"""Mounts, storage pools and images, derived from the containers that use them."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -15,26 +15,22 @@ from node.api.definitions.common import (
     rows_of,
 )
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.volumes import VOLUME, prepare_volumes, volumes_of
 from node.api.derived.rows import (
     PLACES,
     HostPart,
     Image,
     Mount,
-    Volume,
-    all_volumes,
     digest_id,
     find_volume,
-    host_of_volume,
     host_part,
     images_of,
     mount_state,
     mounts_of,
-    volumes_on,
 )
 from node.model import Container, Host
 
 _MOUNT_STATES = ("activating", "active", "deactivating", "inactive", "removed", "removing", "requested")
-_BY_CONTAINERS = "volumes come and go with the containers whose dataVolumes name them"
 _MOUNTS = "mounts come and go with their container"
 _POOLS = "a host's Docker is its storage pool"
 _IMAGES = "images are pulled when a container needs them"
@@ -46,74 +42,6 @@ def pool_of(host: Host) -> HostPart:
 
 def _pools_of_hosts(hosts: Iterable[Host | None]) -> list[HostPart]:
     return [pool_of(host) for host in hosts if host is not None]
-
-
-def _volume_state(row: Volume) -> str:
-    states = {mount_state(mount) for mount in row.mounts}
-    if row.removed is not None:
-        return "removed"
-    return "active" if "active" in states else "requested" if "requested" in states else "inactive"
-
-
-def _volume_values(call: Call, row: Volume) -> Values:
-    values = common_values(row, kind="volume", owner=row.environment_id, state=_volume_state(row))
-    mount = row.mounts[0]
-    is_path = mount.source is not None and mount.source.startswith("/")
-    driver = None if is_path else mount.container.launch.volume_driver or "local"
-    is_own = mount.source is None
-    return {
-        **values,
-        "driver": driver,
-        "instanceId": format_id("instance", mount.container.id) if is_own else None,
-        "isHostPath": is_path,
-        "name": mount.source,
-        "uri": f"file://{mount.source}" if is_path else None if is_own else f"{driver}:///{mount.source}",
-    }
-
-
-def _find_volume(call: Call, text: str) -> Volume | None:
-    number = parse_id(text)
-    return None if number is None else find_volume(call.index, number)
-
-
-def _pools_of_volume(call: Call, row: Volume) -> list[HostPart]:
-    return _pools_of_hosts([call.state.hosts.get(row.host_id)])
-
-
-def _instance_of_volume(call: Call, row: Volume) -> Container | None:
-    return row.mounts[0].container if row.mounts[0].source is None else None
-
-
-VOLUME = Definition(
-    id="volume",
-    prefix="1v",
-    plural="volumes",
-    fields={
-        **common_fields(DEFAULT_STATES),
-        "driver": define("string", "cR", is_filter=False),
-        "driverOpts": define("map[string]", "cN"),
-        "externalId": define("string", "N", max_length=128),
-        "imageId": define("reference[image]", "N", max_length=255),
-        "instanceId": define("reference[instance]", "N", max_length=255),
-        "isHostPath": define("boolean", default=False, is_filter=False),
-        "name": define("string", "cNRU", max_length=255),
-        "uri": define("string", "N", max_length=512),
-    },
-    links=(
-        Relationship("account", "project", account_of),
-        Relationship("instance", "instance", _instance_of_volume),
-        Relationship("mounts", "mount", lambda call, row: row.mounts, many=True),
-        Relationship("storagePools", "storagePool", _pools_of_volume, many=True),
-    ),
-    actions=refused("volume", _BY_CONTAINERS, *DEFAULT_PROCESSES, "allocate", "deallocate"),
-    acl={"admin": "r", "project": "r"},
-    later=_BY_CONTAINERS,
-    rows=lambda call: all_volumes(call.index),
-    find=_find_volume,
-    prepare=lambda call, text: call.index.work_out(volumes_on, host_of_volume(parse_id(text) or 0)),
-    may_see=may_see_owned,
-    values=_volume_values,
-)
 
 
 def _mount_values(call: Call, row: Mount) -> Values:
@@ -161,7 +89,7 @@ MOUNT = Definition(
             "volume",
             "volume",
             lambda call, row: find_volume(call.index, row.volume_id),
-            prepare=lambda call, row: call.index.work_out(volumes_on, row.container.host_id),
+            prepare=lambda call, row: prepare_volumes(call.index, row.container.host_id or 0),
         ),
     ),
     actions=refused("mount", _MOUNTS, "create", "deactivate", "remove"),
@@ -185,11 +113,6 @@ def _find_pool(call: Call, text: str) -> HostPart | None:
     return None if host is None else pool_of(host)
 
 
-def _volumes_on(call: Call, row: HostPart) -> Iterator[Volume | None]:
-    yield from call.index.work_out(volumes_on, row.host.id)
-    yield from call.index.found(volumes_on, row.host.id).values()
-
-
 def _images_on(call: Call, row: HostPart) -> Iterator[Image | None]:
     yield from call.index.work_out(images_of)
     known = call.index.found(images_of)
@@ -211,7 +134,7 @@ STORAGE_POOL = Definition(
         Relationship("account", "project", account_of),
         Relationship("hosts", "host", lambda call, row: [row.host], many=True),
         Relationship("images", "image", _images_on, many=True),
-        Relationship("volumes", "volume", _volumes_on, many=True),
+        Relationship("volumes", "volume", lambda call, row: volumes_of(call, row.host.id), many=True),
     ),
     actions=refused("storagePool", _POOLS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},

@@ -7,7 +7,7 @@ or a digest of its identity.  Pure; docs/api.md, "Every type", has their fields.
 import hashlib
 import uuid
 from collections import defaultdict
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from heapq import merge
 from itertools import count
 
@@ -15,7 +15,8 @@ import msgspec
 
 from node.api.derived.container_states import container_state
 from node.api.derived.index import Index
-from node.model import Container, Environment, Host, PortBinding
+from node.model import Container, Environment, Host, PortBinding, Service
+from node.state.resources.volumes import is_folder
 
 PLACES = 10_000
 """More than the ports or volumes that a container can have."""
@@ -85,7 +86,15 @@ class Volume(Derived, frozen=True, gc=False, kw_only=True):
     """A directory or volume on a host, with its mounts."""
 
     host_id: int
-    mounts: tuple[Mount, ...]
+    name: str | None
+    """A path on the host, or a volume's name; None for an anonymous volume."""
+    engine_name: str | None
+    """What Docker calls it; None for a folder, and for an anonymous volume without data."""
+    path: str | None = None
+    """Where containers have an anonymous volume."""
+    mounts: tuple[Mount, ...] = ()
+    holders: tuple[Container | Service, ...] = ()
+    """The containers that have it; for an anonymous one without any, the service whose next container gets it."""
 
 
 class Label(Derived, frozen=True, gc=False, kw_only=True):
@@ -116,9 +125,9 @@ def uuid_of(key: str) -> str:
     return f"{text[:8]}-{text[8:12]}-5{text[13:16]}-{'89ab'[int(text[16], 16) % 4]}{text[17:20]}-{text[20:32]}"
 
 
-def volume_id(row: Container, source: str) -> int:
+def volume_id(host_id: int, environment_id: int, source: str) -> int:
     """Return a volume's id: that of its host, then 32 bits of its digest."""
-    return ((row.host_id or 0) << 32) | digest_id(row.environment_id, "volume", source, size=4)
+    return (host_id << 32) | digest_id(environment_id, "volume", source, size=4)
 
 
 def host_of_volume(number: int) -> int:
@@ -160,7 +169,7 @@ def _mount(row: Container, place: int, text: str) -> Mount:
         removed=row.removed,
         key=f"mount/{row.uuid}/{place}",
         container=row,
-        volume_id=volume_id(row, first if rest else f"{row.uuid}:{first}"),
+        volume_id=volume_id(row.host_id or 0, row.environment_id, first if rest else f"{row.uuid}:{first}"),
         source=source,
         path=path if rest else first,
         permissions="ro" if "ro" in options.split(",") else "rw",
@@ -168,7 +177,7 @@ def _mount(row: Container, place: int, text: str) -> Mount:
 
 
 def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Volume]]:
-    """Return the volumes on one host by id; a volume is listed as long as a container with it."""
+    """Return the volumes on one host by id: those of its containers, and those that it remembers."""
     found: dict[int, list[Mount]] = {}
     steps = count(1)
     for row in index.containers_of_host.get(host_id, ()):
@@ -177,36 +186,96 @@ def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Vo
             if next(steps) % AT_ONCE == 0:
                 yield
     volumes = {}
-    for number, mounts in sorted(found.items()):
-        volumes[number] = _volume(number, tuple(mounts))
+    for each in _without_mounts(index, host_id):
+        volumes[each.id] = each
+        if next(steps) % AT_ONCE == 0:
+            yield
+    for number, mounts in found.items():
+        volumes[number] = _volume(number, tuple(mounts), is_remembered=number in volumes)
         if next(steps) % AT_ONCE == 0:
             yield
     return volumes
 
 
-def all_volumes(index: Index) -> Iterator[Volume | None]:
+def _without_mounts(index: Index, host_id: int) -> Iterator[Volume]:
+    """Yield what containers have left on a host, and the anonymous volumes that only their images declare."""
+    host = index.state.hosts.get(host_id)
+    if host is None or host.removed is not None:
+        return
+    yield from (_left(host, name) for name, _ in host.volumes)
+    for left in host.anonymous_volumes:
+        service = index.state.services.get(left.service_id)
+        holders = (service,) if service is not None and service.removed is None else ()
+        yield msgspec.structs.replace(_left(host, left.name), name=None, path=left.path, holders=holders)
+    for row in index.containers_of_host.get(host_id, ()):
+        for path, name in row.anonymous_volumes.items() if row.removed is None else ():
+            if path not in row.launch.data_volumes:
+                yield msgspec.structs.replace(_left(host, name), name=None, path=path, holders=(row,))
+
+
+def _left(host: Host, name: str) -> Volume:
+    """When it was made is not known: it has the time of its host."""
+    number = volume_id(host.id, host.environment_id, name)
+    return Volume(
+        id=number,
+        environment_id=host.environment_id,
+        created=host.created,
+        removed=None,
+        key=f"volume/{host.environment_id}/{number}",
+        host_id=host.id,
+        name=name,
+        engine_name=None if is_folder(name) else name,
+    )
+
+
+OnDisk = Callable[[int], Iterable[str]]
+"""Returns the names of the volumes that Corral has made on a host, by its id, as far as they are still there."""
+
+
+def _forgotten(index: Index, host_id: int, on_disk: OnDisk) -> dict[int, Volume]:
+    """Return the volumes that a host has and the state does not know, such as caches and old copies."""
+    host, known = index.state.hosts.get(host_id), index.found(volumes_on, host_id)
+    rows = () if host is None or host.removed is not None else (_left(host, name) for name in on_disk(host_id))
+    return {row.id: row for row in rows if row.id not in known or known[row.id].removed is not None}
+
+
+def volumes_of_host(index: Index, host_id: int, on_disk: OnDisk) -> Iterator[Volume | None]:
+    """Yield the volumes of a host ordered by id, with pauses."""
+    yield from index.work_out(volumes_on, host_id)
+    found = index.found(volumes_on, host_id) | _forgotten(index, host_id, on_disk)
+    yield from map(found.get, sorted(found))
+
+
+def all_volumes(index: Index, on_disk: OnDisk = lambda host_id: ()) -> Iterator[Volume | None]:
     """Yield all volumes ordered by id, host by host."""
-    for host_id in sorted(index.containers_of_host):
-        yield from index.work_out(volumes_on, host_id)
-        yield from index.found(volumes_on, host_id).values()
+    for host_id in sorted({*index.state.hosts, *index.containers_of_host}):
+        yield from volumes_of_host(index, host_id, on_disk)
 
 
-def find_volume(index: Index, number: int) -> Volume | None:
+def find_volume(index: Index, number: int, on_disk: OnDisk = lambda host_id: ()) -> Volume | None:
     """Return the volume with this id, without listing those of other hosts."""
-    return index.found(volumes_on, host_of_volume(number)).get(number)
+    known = index.found(volumes_on, host_of_volume(number)).get(number)
+    if known is not None and known.removed is None:
+        return known
+    return _forgotten(index, host_of_volume(number), on_disk).get(number, known)
 
 
-def _volume(number: int, mounts: tuple[Mount, ...]) -> Volume:
+def _volume(number: int, mounts: tuple[Mount, ...], *, is_remembered: bool) -> Volume:
     first = mounts[0]
-    is_gone = first.source is None and first.removed is not None
+    holders = tuple({each.container.id: each.container for each in mounts if each.removed is None}.values())
+    name = first.source or first.container.anonymous_volumes.get(first.path)
     return Volume(
         id=number,
         environment_id=first.environment_id,
         created=min(mount.created for mount in mounts),
-        removed=first.removed if is_gone else None,
+        removed=None if holders or is_remembered else max(mount.removed or 0 for mount in mounts),
         key=f"volume/{first.environment_id}/{number}",
         host_id=first.container.host_id or 0,
+        name=first.source,
+        engine_name=None if is_folder(name or "") else name,
+        path=None if first.source else first.path,
         mounts=mounts,
+        holders=holders,
     )
 
 

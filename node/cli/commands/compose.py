@@ -256,7 +256,7 @@ def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
 @command.command("stop", examples=("node compose stop", "node compose stop web"))
 @_services
 @click.option("--timeout", "-t", type=int, metavar="SECONDS", help="Has no effect: see stop_grace_period.")
-@_lacking("--volumes", "-v", why="volumes stay; `rm` removes services, and `docker volume rm` on its host a volume")
+@_lacking("--volumes", "-v", why="volumes stay; `rm` removes services, and `node volume rm` a volume")
 @_shared
 @pass_session
 def stop(session: ApiSession, services: tuple[str, ...], timeout: int | None) -> None:

@@ -7,6 +7,7 @@ import msgspec
 from node.commands import (
     AdmitHost,
     ClaimHost,
+    ForgetVolume,
     MarkHostDown,
     MarkHostUp,
     RaiseFeatureLevel,
@@ -19,6 +20,7 @@ from node.model import SILENT_ENGINE, Container, Done, Host, RefusedError
 from node.state.handlers import handles
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
+from node.state.resources.volumes import without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
 from node.state.tables.environments import live_environment
@@ -224,6 +226,13 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
     drop_lost(txn)
+    return Done("host", row.id)
+
+
+@handles(ForgetVolume)
+def forget_volume(txn: Txn, command: ForgetVolume) -> Done:
+    row = live_host(txn, command.host_id)
+    txn.put(without_volumes(row, [command.name]))
     return Done("host", row.id)
 
 

@@ -25,6 +25,7 @@ from node.commands import AnyCommand, Batch
 from node.engine.memory import MemoryEngine, _Held
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
+from node.host.volumes import Volumes
 from node.model import Done, State
 from node.peers.link import LinkDownError
 from node.peers.streams import Streams
@@ -115,6 +116,9 @@ class NoLink:
     async def open_apart(self, node: object) -> Any:
         raise LinkDownError("no host is reached from here")
 
+    async def request(self, node: object, kind: object, payload: bytes, *, timeout: float) -> bytes:
+        raise LinkDownError("no host is reached from here")
+
 
 class Chores:
     """What the API has the node itself do, noted."""
@@ -193,12 +197,14 @@ def serving(folder: Path) -> Iterator[Served]:
         tcp = await open_tcp_listeners("127.0.0.1", 0)
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
         audit_writer = AuditWriter(ME, replica)
+        volumes = Volumes(ME, replica, engine, NoLink())
         context = context_of(
             replica,
             join_info=lambda: msgspec.json.encode({"ca": served.ca}),
             operations=chores,
             keys=KEYS,
             usages=FakeUsages(),
+            volumes=volumes,
             comparer=KeyHolder(),
             lookups=served.lookups,
             lost=lambda: served.lost,
@@ -215,6 +221,7 @@ def serving(folder: Path) -> Iterator[Served]:
         listeners: list[trio.abc.Listener[Any]] = [*tcp, open_unix_listener(served.socket)]
         async with trio.open_nursery() as nursery:
             await nursery.start(feed.run)
+            await nursery.start(volumes.run)
             await nursery.start(audit_writer.run)
 
             async def run(task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -12,7 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from node.model import PortBinding
-from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError
+from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError, EngineVolume
 from tests.fakes.states import launch
 
 
@@ -101,6 +101,20 @@ class EngineContract:
         await engine.start(external_id)
         await engine.remove(external_id)
         assert await self.find(engine, external_id) is None
+
+    async def test_named_volume_outlives_its_containers_and_only_then_can_be_removed(
+        self, engine: Engine, image: str
+    ) -> None:
+        name = f"data-{uuid4().hex[:8]}"
+        external_id = await engine.create(self.spec(image, said={"data_volumes": (f"{name}:/data",)}))
+        with pytest.raises(EngineError, match="in use"):
+            await engine.remove_volume(name)
+        await engine.remove(external_id)
+        assert EngineVolume(name, is_own=True) in await engine.list_volumes()
+        assert (await engine.measure_volumes())[name] == 0
+        for _ in range(2):
+            await engine.remove_volume(name)
+        assert name not in {each.name for each in await engine.list_volumes()}
 
     async def test_stop_and_remove_of_what_is_gone_are_no_errors(self, engine: Engine) -> None:
         await engine.stop("f" * 64, 1)

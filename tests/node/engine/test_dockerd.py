@@ -69,6 +69,9 @@ class FakeClient:
     def inspect_volume(self, name: str) -> dict[str, Any]:
         raise docker.errors.NotFound(name)
 
+    def create_volume(self, name: str, driver: str, options: object, labels: object) -> dict[str, Any]:
+        return {"Name": name, "Driver": driver, "Options": options, "Labels": labels}
+
     def create_container(self, image: str, **told: Any) -> dict[str, str]:
         self.told = {"image": image, **told}
         return {"Id": "c" * 64}

@@ -24,6 +24,7 @@ GOES_ON = frozenset(
         c.DeactivateService,
         c.DrainHost,
         c.EndSession,
+        c.ForgetVolume,
         c.MoveContainer,
         c.RemoveEnvironment,
         c.RemoveHost,

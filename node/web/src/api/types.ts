@@ -1782,18 +1782,23 @@ export interface Volume extends Resource {
   readonly driver: string;
   readonly driverOpts: Readonly<Record<string, string>> | null;
   readonly externalId: string | null;
+  readonly hostId: string | null;
   readonly imageId: string | null;
   readonly instanceId: string | null;
   readonly isHostPath: boolean;
+  readonly isPrunable: boolean;
   readonly kind: string | null;
   readonly name: string | null;
+  readonly path: string | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
+  readonly sizeBytes: number | null;
   readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uri: string | null;
+  readonly usedBy: readonly unknown[];
   readonly uuid: string | null;
 }
 

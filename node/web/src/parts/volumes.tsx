@@ -1,34 +1,49 @@
-/** A list of volumes, of an environment or of a host, with the containers that use them. */
-import type { ComponentChildren } from "preact";
+/** A list of volumes, of an environment or of a host, with their sizes and users; those without users can be deleted. */
+import { useState } from "preact/hooks";
+import { post } from "../api/client.ts";
 import { nameOf as hostNameOf } from "../api/hosts.ts";
 import type { Mount, Volume } from "../api/types.ts";
 import { clock, inEnvironment, listUrl, store } from "../context.ts";
 import { common } from "../words/common.ts";
-import { speak } from "../words/index.ts";
+import { count, formatBytes, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
+import { Ask } from "./dialog.tsx";
 import { useLoaded } from "./loaded.ts";
+import { RowMenu } from "./row-menu.tsx";
 import { State } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
 
 const words = speak(
   {
     anonymous: "without a name",
+    deleteTitle: (n: number) => `Delete ${count(n, "volume")}?`,
+    deleteSays: "Nothing uses this data. It cannot be brought back.",
     folder: "folder of the host",
+    folderStays: "its files stay; the cluster only forgets where they are",
+    forRollback: "for a rollback",
     kind: "Kind",
     none: "No volumes yet",
     noneWhy: "Containers that name volumes make them.",
+    prune: "Delete unused",
     readOnly: "read-only",
+    size: "Size",
     used: "Used by",
     volume: "volume",
     volumes: "Volumes",
   },
   {
     anonymous: "未命名",
+    deleteTitle: (n: number) => `删除 ${n} 个卷？`,
+    deleteSays: "这些数据没有使用者。删除后无法恢复。",
     folder: "主机目录",
+    folderStays: "文件会保留，集群只是不再记录其位置",
+    forRollback: "用于回滚",
     kind: "类型",
     none: "还没有卷",
     noneWhy: "卷由声明它的容器创建。",
+    prune: "删除未使用的卷",
     readOnly: "只读",
+    size: "大小",
     used: "使用者",
     volume: "卷",
     volumes: "卷",
@@ -39,20 +54,26 @@ const words = speak(
 interface Used {
   readonly volume: Volume;
   readonly mounts: readonly Mount[];
-  readonly hostId: string | null;
+}
+
+interface User {
+  readonly kind: "service" | "container";
+  readonly id: string;
+  readonly name: string;
+  readonly forRollback: boolean;
 }
 
 const nameOf = ({ volume }: Used): string => volume.name ?? "";
-const hostOf = ({ hostId }: Used): string => {
-  const host = store.value?.row("hosts", hostId);
+const hostOf = ({ volume }: Used): string => {
+  const host = store.value?.row("hosts", volume.hostId);
   return host ? hostNameOf(host) : "";
 };
 const kindOf = ({ volume }: Used): string =>
   volume.isHostPath ? words.folder : volume.driver === "local" ? words.volume : volume.driver;
-const containerName = (mount: Mount): string =>
-  store.value?.row("containers", mount.instanceId)?.name ?? mount.instanceId ?? "";
+const usersOf = ({ volume }: Used): readonly User[] => volume.usedBy as unknown as readonly User[];
+const sizeOf = ({ volume }: Used): string => (volume.sizeBytes === null ? "" : formatBytes(volume.sizeBytes));
 
-function columnsOf(isOfHost: boolean): readonly Column<Used>[] {
+function columnsOf(isOfHost: boolean, askDelete: (row: Used) => void): readonly Column<Used>[] {
   return [
     {
       id: "name",
@@ -70,54 +91,104 @@ function columnsOf(isOfHost: boolean): readonly Column<Used>[] {
             id: "host",
             head: common.host,
             by: hostOf,
-            cell: (row: Used) => row.hostId && <a href={inEnvironment(`infra/hosts/${row.hostId}`)}>{hostOf(row)}</a>,
+            cell: (row: Used) => <a href={inEnvironment(`infra/hosts/${row.volume.hostId}`)}>{hostOf(row)}</a>,
           },
         ]),
-    { id: "used", head: words.used, by: (row) => row.mounts.length, cell: (row) => <Users mounts={row.mounts} /> },
+    { id: "size", head: words.size, by: (row) => row.volume.sizeBytes ?? -1, cell: sizeOf },
+    { id: "used", head: words.used, by: (row) => usersOf(row).length, cell: (row) => <Users row={row} /> },
+    {
+      id: "tools",
+      head: "",
+      class: "tools",
+      cell: (row) =>
+        row.volume.actions["remove"] && (
+          <RowMenu
+            name={nameOf(row)}
+            items={[{ label: `${common.delete}…`, act: () => askDelete(row), isBad: true }]}
+          />
+        ),
+    },
   ];
 }
 
-function Users({ mounts }: { mounts: readonly Mount[] }) {
+function pathOf({ kind, id }: User): string {
+  if (kind === "container") return `infra/containers/${id}`;
+  return `apps/stacks/${store.value?.row("services", id)?.environmentId}/services/${id}`;
+}
+
+function Users({ row }: { row: Used }) {
   return (
     <ul class="users">
-      {mounts.map((mount) => (
-        <li key={mount.id}>
-          <a href={inEnvironment(`infra/containers/${mount.instanceId}`)}>{containerName(mount)}</a>{" "}
-          <code class="soft">{mount.path}</code>
-          {mount.permissions === "ro" && <span class="soft"> {words.readOnly}</span>}
-        </li>
-      ))}
+      {usersOf(row).map((user) => {
+        const mount = row.mounts.find((each) => each.instanceId === user.id);
+        const path = mount?.path ?? row.volume.path;
+        return (
+          <li key={user.id}>
+            <a href={inEnvironment(pathOf(user))}>{user.name}</a> {path && <code class="soft">{path}</code>}
+            {mount?.permissions === "ro" && <span class="soft"> {words.readOnly}</span>}
+            {user.forRollback && <span class="soft">{words.forRollback}</span>}
+          </li>
+        );
+      })}
     </ul>
+  );
+}
+
+function DeleteVolumes({ rows, onClose }: { rows: readonly Used[]; onClose: () => void }) {
+  const [left] = useState(() => new Set(rows));
+  const act = async () => {
+    for (const row of left) {
+      await post(row.volume.actions["remove"] ?? "");
+      left.delete(row);
+    }
+  };
+  const name = rows.length === 1 && rows[0] ? nameOf(rows[0]) : String(rows.length);
+  return (
+    <Ask title={words.deleteTitle(rows.length)} verb={common.delete} isBad name={name} onClose={onClose} act={act}>
+      <p>{words.deleteSays}</p>
+      <ul>
+        {rows.map((row) => (
+          <li key={row.volume.id}>
+            <code>{`${hostOf(row)}:${nameOf(row)}`}</code> {row.volume.isHostPath ? words.folderStays : sizeOf(row)}
+          </li>
+        ))}
+      </ul>
+    </Ask>
   );
 }
 
 function join(volumes: readonly Volume[], mounts: readonly Mount[]): readonly Used[] {
   const users = Map.groupBy(mounts, (mount) => mount.volumeId);
-  return volumes.map((volume) => {
-    const used = users.get(volume.id) ?? [];
-    const hostId = store.value?.row("containers", used[0]?.instanceId)?.hostId ?? null;
-    return { volume, mounts: used, hostId };
-  });
+  return volumes.filter((each) => !each.removed).map((volume) => ({ volume, mounts: users.get(volume.id) ?? [] }));
 }
 
-export function Volumes({ hostId, tools }: { hostId?: string; tools?: ComponentChildren }) {
+export function Volumes({ hostId }: { hostId?: string }) {
+  const [chosen, setChosen] = useState<readonly Used[] | null>(null);
   // The cluster tells no changes of volumes; they come and go with containers.
-  const versions = [store.value?.rows("containers"), clock.value];
+  const versions = [store.value?.rows("containers"), clock.value, chosen];
   const volumes = useLoaded<{ data: Volume[] }>(`${listUrl("volumes")}?limit=-1`, versions);
   const mounts = useLoaded<{ data: Mount[] }>(`${listUrl("mounts")}?limit=-1`, versions);
-  const rows = join(volumes.value?.data ?? [], mounts.value?.data ?? []);
+  const all = join(volumes.value?.data ?? [], mounts.value?.data ?? []);
+  const rows = hostId ? all.filter((row) => row.volume.hostId === hostId) : all;
+  const unused = rows.filter(({ volume }) => volume.isPrunable && volume.actions["remove"]);
   return (
     <>
       <Problem error={volumes.error ?? mounts.error} />
       <Table
         label={words.volumes}
         name={hostId ? "volumes-" : ""}
-        rows={hostId ? rows.filter((row) => row.hostId === hostId) : rows}
+        rows={rows}
         isLoaded={(volumes.value ?? volumes.error) !== null}
-        columns={columnsOf(hostId !== undefined)}
+        columns={columnsOf(hostId !== undefined, (row) => setChosen([row]))}
         keyOf={(row) => row.volume.id}
-        textOf={(row) => [nameOf(row), hostOf(row), kindOf(row), ...row.mounts.map(containerName)].join("\n")}
-        tools={tools}
+        textOf={(row) => [nameOf(row), hostOf(row), kindOf(row), ...usersOf(row).map((each) => each.name)].join("\n")}
+        tools={
+          unused.length > 0 && (
+            <button type="button" class="button" onClick={() => setChosen(unused)}>
+              {words.prune}…
+            </button>
+          )
+        }
         empty={
           <div class="empty">
             <h2>{words.none}</h2>
@@ -125,6 +196,7 @@ export function Volumes({ hostId, tools }: { hostId?: string; tools?: ComponentC
           </div>
         }
       />
+      {chosen && <DeleteVolumes rows={chosen} onClose={() => setChosen(null)} />}
     </>
   );
 }

@@ -1,0 +1,210 @@
+"""Volumes and folders of hosts: those that the state knows, and those that hosts report as made by Corral."""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+
+import msgspec
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id, parse_id
+from node.api.definitions.common import (
+    DEFAULT_PROCESSES,
+    DEFAULT_STATES,
+    account_of,
+    common_fields,
+    common_values,
+    may_see_owned,
+    refused,
+)
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Relationship, Values, define
+from node.api.derived.index import Index
+from node.api.derived.rows import (
+    HostPart,
+    OnDisk,
+    Volume,
+    all_volumes,
+    find_volume,
+    host_of_volume,
+    host_part,
+    mount_state,
+    volumes_of_host,
+    volumes_on,
+)
+from node.api.derived.volume_users import VolumeUser, users_by_name, users_of
+from node.api.http_server.errors import ApiError
+from node.api.http_server.turns import finish
+from node.commands import ForgetVolume
+from node.model import Container, Service, State
+from node.ports import EngineError, EngineVolume
+from node.state.resources.volumes import is_folder
+
+MAX_USERS = 100
+"""Of one volume in an answer."""
+READ_TIMEOUT = 5.0
+_BY_CONTAINERS = "a volume is made for the first container whose dataVolumes name it"
+
+
+def _on_disk(call: Call, host_id: int) -> Mapping[str, EngineVolume]:
+    return {} if call.node.volumes is None else call.node.volumes.latest(host_id)
+
+
+def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
+    """Compute with pauses what is needed to show the volumes of a host."""
+    yield from index.work_out(volumes_on, host_id)
+    yield from index.work_out(users_by_name)
+
+
+def _own(call: Call) -> OnDisk:
+    return lambda host_id: [name for name, each in _on_disk(call, host_id).items() if each.is_own]
+
+
+def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None]:
+    """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
+    yield from call.index.work_out(users_by_name)
+    yield from (
+        all_volumes(call.index, _own(call)) if host_id is None else volumes_of_host(call.index, host_id, _own(call))
+    )
+
+
+async def _refresh(call: Call, text: str | None) -> None:
+    """Ask the hosts whose volumes the answer will show."""
+    hosts = call.index.rows("hosts") if text is None else [call.state.hosts.get(host_of_volume(parse_id(text) or 0))]
+    if call.node.volumes is not None:
+        await call.node.volumes.refresh([row for row in hosts if row and row.up and may_see_owned(call, row)])
+
+
+def _state_of(row: Volume) -> str:
+    states = {mount_state(mount) for mount in row.mounts}
+    if row.removed is not None:
+        return "removed"
+    if "active" in states or (not states and any(isinstance(each, Container) for each in row.holders)):
+        return "active"
+    return "requested" if "requested" in states else "inactive"
+
+
+def _name_of(state: State, row: Container | Service) -> str:
+    return row.title if isinstance(row, Container) else f"{state.stacks[row.stack_id].name}/{row.name}"
+
+
+def _user_values(state: State, user: VolumeUser) -> Values:
+    kind = "container" if isinstance(user.row, Container) else "service"
+    named = {"kind": kind, "id": format_id(kind, user.row.id), "name": _name_of(state, user.row)}
+    return {**named, "forRollback": user.is_for_rollback}
+
+
+def _values(call: Call, row: Volume) -> Values:
+    values = common_values(row, kind="volume", owner=row.environment_id, state=_state_of(row))
+    is_path, instance = is_folder(row.name or ""), _instance_of(call, row)
+    launch_driver = row.mounts[0].container.launch.volume_driver if row.mounts else None
+    driver = None if is_path else launch_driver or "local"
+    seen = _on_disk(call, row.host_id).get(row.engine_name or "")
+    users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
+    return {
+        **values,
+        "driver": driver,
+        "externalId": row.engine_name,
+        "hostId": format_id("host", row.host_id),
+        "instanceId": instance and format_id("instance", instance.id),
+        "isHostPath": is_path,
+        "isPrunable": seen is not None and seen.is_own and not users and row.removed is None,
+        "path": row.path,
+        "sizeBytes": seen and seen.size_bytes,
+        "uri": f"file://{row.name}" if is_path else row.name and f"{driver}:///{row.name}",
+        "usedBy": users,
+    }
+
+
+def _pools_of(call: Call, row: Volume) -> list[HostPart]:
+    host = call.state.hosts.get(row.host_id)
+    return [] if host is None else [host_part(host, "storagePool")]
+
+
+def _instance_of(call: Call, row: Volume) -> Container | None:
+    return row.mounts[0].container if row.mounts and row.name is None else None
+
+
+async def _check_unused(state: State, row: Volume) -> None:
+    index = Index(state)
+    await finish(prepare_volumes(index, row.host_id))
+    latest = index.found(volumes_on, row.host_id).get(row.id) or msgspec.structs.replace(row, holders=())
+    users = [
+        _name_of(state, each.row) + (" (for a rollback)" if each.is_for_rollback else "")
+        for each in islice(users_of(index, latest), 5)
+    ]
+    if users or row.name is None:
+        why = f"it is used by {', '.join(users)}: remove them first" if users else "it goes with its container"
+        raise ApiError("Conflict", f"{row.name or row.path} stays: {why}")
+
+
+def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
+    """Docker removes the volume first: one that the cluster forgot and Docker kept would be left without a home."""
+
+    async def remove(access: object) -> ForgetVolume:
+        node = call.node
+        if node.linearizable_read is not None:
+            await node.linearizable_read(READ_TIMEOUT)
+        state = node.replica.state
+        await _check_unused(state, row)
+        host = state.hosts.get(row.host_id)
+        if host is None or host.removed is not None or node.volumes is None:
+            raise ApiError("Conflict", "its host cannot be asked: use `docker volume rm` there")
+        if state.feature_level < ForgetVolume.SINCE:
+            raise ApiError("Conflict", "hosts of earlier releases cannot remove volumes: upgrade all hosts first")
+        try:
+            if row.engine_name is not None:
+                await node.volumes.remove(host, row.engine_name)
+        except EngineError as error:
+            raise ApiError("Conflict", f"Docker on {host.name} keeps {row.name}: {error}") from None
+        return ForgetVolume(host_id=host.id, name=row.name or "")
+
+    return remove
+
+
+_USERS = f"up to {MAX_USERS} services and containers that need it: `kind`, `id`, `name`, `forRollback`"
+VOLUME = Definition(
+    id="volume",
+    prefix="1v",
+    plural="volumes",
+    fields={
+        **common_fields(DEFAULT_STATES),
+        "driver": define("string", "cR", is_filter=False),
+        "driverOpts": define("map[string]", "cN"),
+        "externalId": define("string", "N", max_length=128),
+        "hostId": define("reference[host]", "N"),
+        "imageId": define("reference[image]", "N", max_length=255),
+        "instanceId": define("reference[instance]", "N", max_length=255),
+        "isHostPath": define("boolean", default=False, is_filter=False),
+        "isPrunable": define("boolean", description="Corral has made it, and nothing uses it"),
+        "name": define("string", "cNRU", max_length=255),
+        "path": define("string", "N", description="where containers have a volume without a name"),
+        "sizeBytes": define("int", "N", description="as its host has last measured it; folders are not measured"),
+        "uri": define("string", "N", max_length=512),
+        "usedBy": define("array[json]", description=_USERS),
+    },
+    links=(
+        Relationship("account", "project", account_of),
+        Relationship("instance", "instance", _instance_of),
+        Relationship("mounts", "mount", lambda call, row: row.mounts, many=True),
+        Relationship("storagePools", "storagePool", _pools_of, many=True),
+    ),
+    actions=(
+        *refused("volume", _BY_CONTAINERS, *(each for each in DEFAULT_PROCESSES if each != "remove")),
+        *refused("volume", _BY_CONTAINERS, "allocate", "deallocate"),
+        Action(
+            "remove",
+            frozenset({"inactive"}),
+            output="volume",
+            command=_remove,
+            when=lambda call, row: next(users_of(call.index, row), None) is None,
+        ),
+    ),
+    acl={"admin": "rd", "project": "rd"},
+    later=_BY_CONTAINERS,
+    rows=volumes_of,
+    find=lambda call, text: find_volume(call.index, parse_id(text) or 0, _own(call)),
+    prepare=lambda call, text: prepare_volumes(call.index, host_of_volume(parse_id(text) or 0)),
+    refresh=_refresh,
+    may_see=may_see_owned,
+    values=_values,
+    delete=_remove,
+)

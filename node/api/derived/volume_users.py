@@ -1,0 +1,58 @@
+"""Who needs a volume or a folder: only what has no user may be removed.  Pure.
+
+A container is a user until it is gone, also one that an upgrade keeps.  A service is a user on every host of its
+environment, whatever its scale and state, and also through each version that a rollback can bring back.
+"""
+
+from collections.abc import Generator, Iterator
+from itertools import chain
+
+import msgspec
+
+from node.api.derived.index import Index
+from node.api.derived.rows import Volume
+from node.model import Container, LaunchConfig, Service
+from node.state.resources.volumes import sources_of
+from node.state.units import launches_of
+
+AT_ONCE = 100
+"""Rows that are read between two pauses; a service has many launch configs."""
+
+
+class VolumeUser(msgspec.Struct, frozen=True, gc=False):
+    """A container or a service that needs a volume."""
+
+    row: Container | Service
+    is_for_rollback: bool = False
+    """Only earlier versions of the service have it."""
+
+
+def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
+    """Yield the users of a volume, services first."""
+    return chain(
+        index.found(users_by_name).get((volume.environment_id, volume.name or ""), ()), map(VolumeUser, volume.holders)
+    )
+
+
+def users_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], list[VolumeUser]]]:
+    """Return the users that are on no host, by environment and the name of the volume or folder."""
+    found: dict[tuple[int, str], list[VolumeUser]] = {}
+    for place, row in enumerate(chain(index.rows("services"), index.rows("containers")), 1):
+        if row.removed is None and (isinstance(row, Service) or row.host_id is None):
+            for name, is_for_rollback in _named_by(row).items():
+                found.setdefault((row.environment_id, name), []).append(VolumeUser(row, is_for_rollback))
+        if place % AT_ONCE == 0:
+            yield
+    return found
+
+
+def _named_by(row: Container | Service) -> dict[str, bool]:
+    if isinstance(row, Container):
+        return dict.fromkeys(sources_of(row.launch), False)
+    earlier: list[LaunchConfig] = [
+        one for each in row.launch_history for one in launches_of(each.launch, each.sidekicks)
+    ]
+    if row.upgrade is not None:
+        earlier += launches_of(row.upgrade.previous, row.upgrade.previous_sidekicks)
+    present = {name: False for each in launches_of(row.launch, row.sidekicks) for name in sources_of(each)}
+    return {name: True for each in earlier for name in sources_of(each)} | present

@@ -1,0 +1,138 @@
+"""`volume`: the data that containers keep on hosts."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from node.cli.errors import FAILED, CliError
+from node.cli.lazy import CliGroup
+from node.cli.names import NamedRow, pick
+from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.output import Column, clean, render_size
+from node.cli.session import ApiSession, pass_session
+
+Json = dict[str, Any]
+REMOVE_TIMEOUT = 60.0
+
+
+@click.group(
+    "volume",
+    cls=CliGroup,
+    hints={"create": "service create STACK/NAME IMAGE --volume NAME:/PATH"},
+    examples=("node volume ls", "node volume prune --dry-run"),
+)
+def command() -> None:
+    """List the volumes on all hosts, and remove those that nothing uses."""
+
+
+def _volumes(session: ApiSession) -> list[NamedRow]:
+    """Return the volumes, by `HOST:NAME` and by their name alone; each row gets the name of its `host`."""
+    hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
+    found = []
+    for row in session.list("volume"):
+        if (host := hosts.get(row["hostId"])) is not None:
+            name = row["name"] or row["externalId"] or row["id"]
+            found.append(NamedRow({**row, "host": host}, (f"{host}:{name}", name)))
+    return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
+
+
+def _users_of(row: Json) -> str:
+    return ", ".join(each["name"] + (" (rollback)" if each["forRollback"] else "") for each in row["usedBy"])
+
+
+_COLUMNS = (
+    Column("ID", lambda row: row["id"], is_wide=True),
+    Column("NAME", lambda row: row["name"] or f"(anonymous) {row['path']}"),
+    Column("HOST", lambda row: row["host"]),
+    Column("SIZE", lambda row: render_size(row["sizeBytes"])),
+    Column("USED BY", _users_of),
+)
+
+
+@command.command("ls", examples=("node volume ls", "node volume ls --filter host=h2"))
+@list_options()
+@reach_options()
+@pass_session
+def ls(session: ApiSession) -> None:
+    """List the volumes and the folders of hosts that containers have or had, with host, size and users."""
+    session.printer.rows(_COLUMNS, [each.row for each in _volumes(session)])
+
+
+@command.command("inspect", examples=("node volume inspect shop_db", "node volume inspect h2:cache"))
+@click.argument("volume")
+@one_options()
+@reach_options()
+@pass_session
+def inspect(session: ApiSession, volume: str) -> None:
+    """Print all fields of a volume, as JSON; write HOST:NAME if several hosts have one of its name."""
+    session.printer.one(pick(_volumes(session), volume, "volume", session.where).row)
+
+
+_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+
+
+@command.command("rm", examples=("node volume rm shop_db", "node volume rm h2:cache h3:cache --yes"))
+@click.argument("volumes", nargs=-1, required=True)
+@_yes
+@wait_options()
+@reach_options()
+@pass_session
+def rm(session: ApiSession, volumes: tuple[str, ...], yes: bool) -> None:
+    """Delete volumes that nothing uses, with their data; write HOST:NAME if several hosts have one of that name.
+
+    A folder of a host keeps its files: the cluster only forgets where it is.
+    """
+    known, found = _volumes(session), {}
+    for text in volumes:
+        each = pick(known, text, "volume", session.where)
+        name = clean(each.names[0])
+        if not each.is_full(text):
+            raise CliError(f"no volume {clean(text[:100])!r}", None, f"did you mean {name}?")
+        if each.row["usedBy"]:
+            raise CliError(
+                f"{name} is in use", clean(_users_of(each.row)), "remove these services and containers first"
+            )
+        found[each.id] = each
+    _remove(session, list(found.values()), yes=yes)
+
+
+@command.command("prune", examples=("node volume prune --dry-run", "node volume prune --host h2"))
+@click.option("--host", help="Only those on this host.")
+@click.option("--dry-run", is_flag=True, help="Only list them.")
+@_yes
+@wait_options()
+@reach_options()
+@pass_session
+def prune(session: ApiSession, host: str | None, dry_run: bool, yes: bool) -> None:
+    """Delete all volumes that Corral has made and that nothing uses, with their data.
+
+    Stopped services, and the versions and containers that a rollback needs, count as users.  Folders and volumes that
+    were made with Docker stay.
+    """
+    host_id = host and session.find("host", host).id
+    found = [each for each in _volumes(session) if each.row["isPrunable"] and host_id in (None, each.row["hostId"])]
+    if dry_run:
+        session.printer.rows(_COLUMNS, [each.row for each in found])
+    else:
+        _remove(session, found, yes=yes)
+
+
+def _remove(session: ApiSession, found: Sequence[NamedRow], *, yes: bool) -> None:
+    """Name the data, ask, and remove as much as possible."""
+    for each in found:
+        what = "is forgotten; its files stay" if each.row["isHostPath"] else "is deleted with its data"
+        size = "" if each.row["sizeBytes"] is None else f" ({render_size(each.row['sizeBytes'])})"
+        session.note(f"{clean(each.names[0])}{size} {what}")
+    if found:
+        session.confirm(f"Remove them{session.where}? This cannot be undone.", yes=yes)
+    removed = []
+    for each in found:
+        try:
+            session.client.post(f"{session.path('volume', each.id)}/?action=remove", timeout=REMOVE_TIMEOUT)
+            removed.append(each.row)
+        except CliError as error:
+            error.show()
+    session.printer.rows(_COLUMNS[:-1], removed)
+    if len(removed) < len(found):
+        raise click.exceptions.Exit(FAILED)

@@ -1,0 +1,147 @@
+"""The volumes on each host's disk: listed with their sizes when a client asks, and removed when a person does.
+
+Nothing of it is in the Raft log.  Docker reads every file to find the sizes, so it is asked only on demand, and for at
+most a tenth of the time.
+"""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from typing import Protocol
+
+import msgspec
+import trio
+
+from node.logs import describe_error
+from node.model import Host, host_of_node
+from node.parts import Part
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.ports import AsksPeers, EngineError, EngineVolume, HasState, Unavailable
+from node.tasks.wakeup import Wakeup
+from protocol.errors import DecodeError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+FRESH = 1.0
+"""Seconds for which an answer is used, or the fact that there was none."""
+SIZES_TIMEOUT = 2.0
+"""After so many seconds a host answers with the sizes that it has measured before."""
+REPLY_TIMEOUT = 3.0
+REMOVE_TIMEOUT = 25.0
+PAUSE_FACTOR = 9
+MAX_ASKED = 100
+"""Hosts that are asked at the same time."""
+MAX_VOLUMES = 2048
+"""Of one host."""
+
+
+class KeepsVolumes(Protocol):
+    """The part of the engine that this module needs."""
+
+    async def list_volumes(self) -> tuple[EngineVolume, ...]: ...
+
+    async def measure_volumes(self) -> Mapping[str, int]: ...
+
+    async def remove_volume(self, name: str) -> None: ...
+
+
+@dataclass(slots=True, eq=False)
+class Volumes:
+    """Answers for this host's volumes, and asks other hosts about theirs."""
+
+    me: NodeId
+    replica: HasState
+    engine: KeepsVolumes
+    link: AsksPeers
+    _wanted: Wakeup = field(default_factory=Wakeup)
+    _measured: trio.Event = field(default_factory=trio.Event)
+    _sizes: Mapping[str, int] = field(default_factory=dict)
+    _measures_at: float = -inf
+    """The earliest time of the next measurement."""
+    _known: dict[int, dict[str, EngineVolume]] = field(default_factory=dict)
+    _asked_at: dict[int, float] = field(default_factory=dict)
+
+    @property
+    def part(self) -> Part:
+        handlers = {Kind.VOLUMES: self.answer_list, Kind.REMOVE_VOLUME: self.answer_removal}
+        return Part("volumes", self.run, handlers=handlers)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Measure the sizes on demand; that may take longer than any client waits."""
+        task_status.started()
+        while True:
+            await self._wanted.wait(at_most=inf)
+            if (began := trio.current_time()) >= self._measures_at:
+                with suppress(EngineError):
+                    self._sizes = await self.engine.measure_volumes()
+                self._measures_at = trio.current_time() + PAUSE_FACTOR * (trio.current_time() - began)
+            self._measured.set()
+            self._measured = trio.Event()
+
+    def latest(self, host_id: int) -> Mapping[str, EngineVolume]:
+        """Return the volumes that a host has last reported, by name."""
+        return self._known.get(host_id, {})
+
+    async def refresh(self, hosts: Collection[Host]) -> None:
+        """Ask hosts for their volumes; return soon, even if some do not answer."""
+        for gone in self._asked_at.keys() - self.replica.state.hosts.keys():
+            del self._asked_at[gone]
+            self._known.pop(gone, None)
+        due = [host for host in hosts if self._asked_at.get(host.id, -inf) + FRESH <= trio.current_time()]
+        due.sort(key=lambda host: self._asked_at.get(host.id, -inf))
+        with trio.move_on_after(REPLY_TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for host in due[:MAX_ASKED]:
+                    self._asked_at[host.id] = trio.current_time()
+                    nursery.start_soon(self._ask, host)
+
+    async def remove(self, host: Host, name: str) -> None:
+        """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
+        if host.node == self.me:
+            await self.engine.remove_volume(name)
+        else:
+            try:
+                refusal = await self.link.request(host.node, Kind.REMOVE_VOLUME, name.encode(), timeout=REMOVE_TIMEOUT)
+            except (LinkDownError, RequestFailedError) as error:
+                raise Unavailable(f"{host.name} does not answer ({describe_error(error)}): try again later") from None
+            if refusal:
+                raise EngineError("failed", refusal[:1000].decode(errors="replace"))
+        self._known.get(host.id, {}).pop(name, None)
+
+    async def answer_list(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.VOLUMES."""
+        self._check_is_host(caller)
+        try:
+            return msgspec.msgpack.encode(await self._list_here())
+        except EngineError as error:
+            raise DecodeError(str(error)) from None
+
+    async def answer_removal(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.REMOVE_VOLUME."""
+        self._check_is_host(caller)
+        try:
+            await self.engine.remove_volume(payload.decode(errors="replace"))
+        except EngineError as error:
+            return str(error).encode() or b"failed"
+        return b""
+
+    def _check_is_host(self, caller: PeerCaller) -> None:
+        if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
+            raise DecodeError("only hosts of the cluster may ask")
+
+    async def _ask(self, host: Host) -> None:
+        with suppress(EngineError, LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
+            if host.node == self.me:
+                found = await self._list_here()
+            else:
+                reply = await self.link.request(host.node, Kind.VOLUMES, b"", timeout=REPLY_TIMEOUT)
+                found = msgspec.msgpack.decode(reply, type=list[EngineVolume])
+            self._known[host.id] = {each.name: each for each in found[:MAX_VOLUMES]}
+
+    async def _list_here(self) -> list[EngineVolume]:
+        self._wanted.set()
+        with trio.move_on_after(SIZES_TIMEOUT):
+            await self._measured.wait()
+        found = sorted(await self.engine.list_volumes(), key=lambda each: not each.is_own)[:MAX_VOLUMES]
+        return [msgspec.structs.replace(each, size_bytes=self._sizes.get(each.name)) for each in found]

@@ -1,0 +1,81 @@
+"""`node volume` by typing; this node is h1, and reaches no other host."""
+
+from typing import Any
+
+import pytest
+
+from node.ports import EngineVolume
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+
+
+@pytest.fixture
+def db(typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch) -> Typed:
+    """The service shop/db runs on h1 with the volume `data`."""
+    monkeypatch.setattr("node.host.volumes.FRESH", 0.0)
+    monkeypatch.setattr("node.host.volumes.PAUSE_FACTOR", 0)
+    served.replica.round_ms = 1000
+    assert typed("service", "create", "shop/db", "db", "--create-stack", "-v", "data:/data").code == 0
+    served.engine.named_volumes["data"] = EngineVolume("data", True, 2048)
+    return typed
+
+
+def listed(typed: Typed) -> dict[str, Any]:
+    return {row["name"]: row for row in typed("volume", "ls", "--json").json}
+
+
+def test_volume_is_listed_with_host_size_and_users(db: Typed) -> None:
+    assert db("volume", "ls").out.splitlines()[1].split()[1:] == ["data", "h1", "2.0", "KiB", "shop/db,", "shop_db_1"]
+    assert db("volume", "inspect", "h1:data").json["sizeBytes"] == 2048
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [],
+        ["service stop shop/db"],
+        ["service scale shop/db=0"],
+        ["service upgrade shop/db -v other:/data"],
+        ["service upgrade shop/db -v other:/data", "service finish shop/db"],
+    ],
+    ids=str,
+)
+def test_volume_that_a_service_or_its_rollback_needs_stays(db: Typed, served: Served, lines: list[str]) -> None:
+    for line in lines:
+        assert db(*line.split()).code == 0
+    refused = db("volume", "rm", "data", "--yes")
+    assert (refused.code, "shop/db" in refused.err) == (1, True)
+    assert "is used by shop/db" in db("api", "DELETE", "volumes/" + listed(db)["data"]["id"]).out
+    assert db("volume", "prune", "--yes", "--json").json == []
+    assert "data" in served.engine.named_volumes
+
+
+def test_unused_volume_is_named_and_removed_only_when_confirmed_by_its_whole_name(db: Typed, served: Served) -> None:
+    assert db("service", "rm", "shop/db", "--yes").code == 0
+    asked = db("volume", "rm", "data")
+    assert (asked.code, "h1:data (2.0 KiB) is deleted with its data" in asked.err) == (1, True)
+    assert "did you mean h1:data" in db("volume", "rm", "dat", "--yes").err
+    assert db("volume", "prune").code == 1
+    assert "data" in db("volume", "prune", "--dry-run", "--yes").out
+    assert "data" in served.engine.named_volumes
+    assert db("volume", "rm", "data", "--yes").code == 0
+    assert (served.engine.named_volumes, served.replica.state.hosts[1].volumes, listed(db)) == ({}, (), {})
+    assert "gave up the data in data" in db("history", "h1").out
+
+
+def test_prune_takes_only_what_corral_has_made(db: Typed, served: Served) -> None:
+    assert db("service", "rm", "shop/db", "--yes").code == 0
+    made = {"data": False, "foreign": False, "cache": True}
+    served.engine.named_volumes = {name: EngineVolume(name, is_own) for name, is_own in made.items()}
+    assert list(listed(db)) == ["cache", "data"]
+    assert db("volume", "prune", "--yes", "--host", "h2", "--json").json == []
+    assert [row["name"] for row in db("volume", "prune", "--yes", "--json").json] == ["cache"]
+    assert list(served.engine.named_volumes) == ["data", "foreign"]
+
+
+def test_host_that_does_not_answer_stays_the_home_of_its_volume(db: Typed, served: Served) -> None:
+    assert db("container", "create", "one", "db", "--host", "h2", "-v", "far:/data").code == 0
+    assert db("container", "rm", "one", "--yes").code == 0
+    refused = db("volume", "rm", "far", "--yes")
+    assert (refused.code, "h2 does not answer" in refused.err) == (1, True)
+    assert served.replica.state.hosts[2].volumes == (("far", 0),)
