@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from node.api.http_server.errors import ApiError
-from node.commands import RemoveHost, SetHostState
+from node.commands import SetHostState
 from node.config import sends_keys_in_clear
 from node.consensus.driver import Consensus
 from node.host.api_certificate import Shown
@@ -20,6 +20,7 @@ from node.host.local_identity import LocalIdentity
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
 from node.ports import EngineError, Unavailable
+from node.state.host_removal import host_removal
 from node.state.tables.audit import LEAVE
 from protocol.ids import NodeId
 from protocol.join import Finding
@@ -86,7 +87,7 @@ class NodeOperations:
         except RefusedError as refused:
             raise ApiError(refused.code, str(refused)) from None
 
-    async def leave(self, *, force: bool) -> None:
+    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends."""
         consensus, me = self.consensus, self.identity.current.node
         host = host_of_node(consensus.state, me)
@@ -95,15 +96,21 @@ class NodeOperations:
             raise ApiError(
                 "Conflict", "this is the last host: leaving ends the cluster and forgets its stacks; use --force"
             )
-        if host is not None and others:
+        removal = None
+        if host is not None:
+            removal = host_removal(consensus.state, host, lose_data=lose_data, who=f"root on {host.name}")
+        if host is not None and removal is not None and others:
             try:
                 self._check_majority()
                 await self._leave_secrets(host)
                 await consensus.step_down()
                 self.wants_to_leave = True
                 await self._audit_leaving(host)
-                await consensus.submit(RemoveHost(id=host.id, who=f"root on {host.name}"))
+                await consensus.submit(removal)
                 await self._transfer_leadership()
+            except RefusedError:
+                self.wants_to_leave = False
+                raise
             except (Unavailable, ApiError):
                 if not force:
                     self.wants_to_leave = False

@@ -149,7 +149,7 @@ def check_name(name: str, node_id: str, hosts: Iterable[KnownHost]) -> Finding:
             "name",
             "fail",
             f"a host called {name} is a member and down",
-            f"`node host rm {name}` if it will not come back, or choose another with --name",
+            f"choose another with --name; only if that host will not come back, `node host rm {name}`",
         )
     return Finding("name", "ok", name)
 

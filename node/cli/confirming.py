@@ -55,6 +55,29 @@ def confirm(
         raise CliError("nothing was done")
 
 
+def lose_data_option() -> Callable[[F], F]:
+    """The option without which a host that holds data is not removed."""
+    return click.option("--lose-data", is_flag=True, help="Give up the volumes and folders that only this host has.")
+
+
+def name_lost_data(session: ApiSession, host_path: str, name: str, *, lose_data: bool) -> None:
+    """Print the data that is lost with a host; CliError if there is some, and the user has not given it up."""
+    if "localData" not in session.client.get(host_path)["links"]:
+        return  # The node is of an earlier release.
+    data = session.client.get(f"{host_path}/localdata")
+    if not data["count"]:
+        return
+    more = data["count"] - len(data["volumes"])
+    named = clean(", ".join(data["volumes"])) + (f" and {more} more" if more else "")
+    if not lose_data:
+        try_ = (
+            f"keep {name}, or bring it back if it is down; or move its data first (Volumes in docs/services.md); "
+            "with --lose-data its services start elsewhere, empty"
+        )
+        raise CliError(f"{name} holds data that no other host has", named, try_)
+    session.note(f"This data on {name} is given up, and its services start empty: {named}")
+
+
 def count(number: int, noun: str) -> str:
     """Return a number with its noun."""
     return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -101,6 +101,8 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     BY = "people"
 
     id: int
+    lose_data: Annotated[bool, Since(4)] = False
+    """Without it, a host that holds data is not removed."""
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

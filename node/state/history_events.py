@@ -4,10 +4,12 @@ Events follow from the rows before and after a command, so a new command needs n
 names, scales and images are quoted: everything else may be a secret.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from node.commands import Command
+import msgspec
+
+from node.commands import Command, RemoveHost
 from node.model import (
     Container,
     Host,
@@ -19,6 +21,7 @@ from node.model import (
     StackConfig,
 )
 from node.state.history import Notes, is_moving
+from node.state.host_removal import summarize_data
 from node.state.jobs import START_ONCE
 from node.state.service_states import STAGES, UNFINISHED
 from node.state.tables.drains import runs_nothing
@@ -45,9 +48,18 @@ def note_history(txn: Txn, command: Command, since: Mark) -> None:
     if rows:
         notes = Notes(txn, command.who)
         why = "" if command.who else getattr(command, "why", None) or ""
+        if isinstance(command, RemoveHost) and command.lose_data:
+            why = _lost_data(txn, command.id, [old for old, _ in rows])
         for old, new in rows:
             _NOTERS[type(new)](notes, old, new, why)
         notes.save()
+
+
+def _lost_data(txn: Txn, host_id: int, before: Sequence[Any]) -> str:
+    """Name what was given up with a host; `before` has its containers as they were."""
+    containers = {row.id: row for row in before if isinstance(row, Container)}
+    data = summarize_data(msgspec.structs.replace(txn.view(), containers=containers), host_id)
+    return data and f"gave up the data in {data}"
 
 
 def _changes(old: Any, new: Any) -> Iterator[str]:

@@ -143,6 +143,10 @@ class Txn:
     def cluster(self) -> Cluster:
         return self._cluster or self._base.cluster
 
+    def view(self) -> State:
+        """Return the state with the rows and settings written so far; read it before the next write."""
+        return msgspec.structs.replace(self._base, settings=self.settings, **self._tables)
+
     def table(self, kind: type[AnyRowT]) -> Mapping[int, AnyRowT]:
         """Return the rows of a type by their id, as written so far."""
         rows = self._tables.get(TABLE_OF[kind])

@@ -11,11 +11,13 @@ from node.api.http_server.errors import ApiError
 from node.commands import RemoveHost
 from node.consensus.driver import Consensus
 from node.host.api_certificate import Shown
+from node.model import RefusedError
 from node.operations import NodeOperations, keeps_majority
 from node.ports import EngineError, Unavailable
 from protocol.ids import NodeId
 from protocol.raft.messages import make_config
-from tests.fakes.states import grown, node_id
+from tests.fakes.states import grown, launch, node_id
+from tests.node.plan.leader.services.test_lifecycle import settled, shop
 
 A, B, C = (NodeId(letter * 32) for letter in "abc")
 
@@ -93,3 +95,10 @@ async def test_host_that_leaves_tells_its_parts_so_and_takes_it_back_when_it_sta
     with pytest.raises(ApiError if is_up else Unavailable):
         await operations.leave(force=False)
     assert operations.wants_to_leave == is_up
+
+
+async def test_host_with_data_does_not_leave_even_by_force() -> None:
+    cluster = _Cluster(is_up=True)
+    cluster.state = settled(shop(hosts=1, scale=1, launch=launch(data_volumes=("db:/db",))))
+    with pytest.raises(RefusedError, match="only h1 has db"):
+        await on_stuck_host(cluster).leave(force=True)

@@ -1128,6 +1128,13 @@ BUGS: tuple[Bug, ...] = (
         "return None if self.hosts else",
         STATE_AND_SERVICES,
     ),
+    Bug(
+        "host removed with data that nobody gave up",
+        "node.state.host_removal",
+        "if data := summarize_data(state, host.id):",
+        'if data := "":',
+        STATE,
+    ),
     # Drained hosts.
     Bug(
         "drained container removed before its replacement runs",

@@ -22,7 +22,14 @@ from tests.sim.state_parts import PRIVATE_IMAGE, Seat
 from tests.sim.state_placement import EVERYWHERE, why_not_everywhere, why_wrong_plan
 from tests.sim.state_plans import may_wait
 from tests.sim.state_secrets import SecretsChecker, lacks_value, rotates_several, why_not_rotated
-from tests.sim.state_upgrades import is_stuck, why_wrong_end, why_wrong_removal, why_wrong_rollback, why_wrong_stack
+from tests.sim.state_upgrades import (
+    is_stuck,
+    why_data_is_lost,
+    why_wrong_end,
+    why_wrong_removal,
+    why_wrong_rollback,
+    why_wrong_stack,
+)
 
 
 class StateBroken(AssertionError):
@@ -101,6 +108,7 @@ class StateChecker:
                 if before is not None and proposal.id not in self.confused:
                     wrong = (
                         why_wrong_removal(command, before)
+                        or why_data_is_lost(command, before)
                         or why_wrong_stack(command, before, state)
                         or why_wrong_rollback(command, before, state)
                     )

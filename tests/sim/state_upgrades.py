@@ -1,6 +1,6 @@
 """What must hold of upgrades in the scene of the state, whoever leads and however late plans come in."""
 
-from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, SetContainerDesired, SingleCommand
+from node.commands import ChangeStackUpgrade, RemoveHost, RollBackFailedUpgrade, SetContainerDesired, SingleCommand
 from node.model import Container, Service, State
 from node.state.resources.volumes import MOVE_LABEL
 from node.state.service_states import STAGES
@@ -31,6 +31,15 @@ def why_wrong_removal(command: SingleCommand, before: State) -> str | None:
     if is_open and is_old and not is_moved and not any(each in command.why for each in _MAY_GIVE_UP):
         return f"{row.title} is lost for a rollback: {command.why}"
     return None
+
+
+def why_data_is_lost(command: SingleCommand, before: State) -> str | None:
+    """Return whose data went with its host although nobody had given it up."""
+    if not isinstance(command, RemoveHost) or command.lose_data or before.feature_level < 4:
+        return None
+    rows = (row for row in before.containers.values() if row.host_id == command.id and row.removed is None)
+    lost = (row for row in rows if OWN_DATA in row.launch.data_volumes and MOVE_LABEL not in row.launch.labels)
+    return next((f"the data of {row.title} is lost with its host" for row in lost), None)
 
 
 def why_wrong_rollback(command: SingleCommand, before: State, after: State) -> str | None:

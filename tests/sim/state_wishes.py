@@ -103,7 +103,7 @@ OFTEN: Mapping[type[Any], float] = {
     c.SetHostState: 0.5,
     c.DrainHost: 0.3,
     c.MoveContainer: 1.5,
-    c.RemoveHost: 0.2,
+    c.RemoveHost: 0.3,
     **dict.fromkeys((c.RemoveStack, c.DisableLocalAuth), 0.15),
     c.InitCluster: 0.05,
 }

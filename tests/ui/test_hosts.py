@@ -119,6 +119,19 @@ def test_unused_volume_of_another_host_is_named_and_deleted(page: Page, cluster:
     expect(row).to_have_count(0)
 
 
+def test_deleting_a_host_names_its_data_and_waits_for_its_name(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    wanted = {"name": "pg", "imageUuid": "docker:redis", "dataVolumes": ["tables:/data"], "requestedHostId": "1h2"}
+    wait_state(node, f"containers/{node.ask('POST', '/v1/projects/1a5/containers', wanted).body['id']}", "running")
+    node.ask("POST", "/v1/projects/1a5/hosts/1h2/?action=deactivate")
+    page.goto(address_of(node, "/env/1a5/infra/hosts/1h2"))
+    page.get_by_role("button", name="More: h2").click()
+    page.get_by_role("menuitem", name="Delete").click()
+    expect(page.get_by_role("dialog")).to_contain_text("tables (pg)")
+    expect(page.get_by_role("button", name="Delete and lose the data")).to_be_disabled()
+    node.ask("POST", "/v1/projects/1a5/hosts/1h2/?action=activate")
+
+
 def test_hosts_are_evened_out_after_the_moves_were_shown(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     node.ask("POST", "/v1/projects/1a5/hosts/1h2/?action=deactivate")

@@ -35,8 +35,8 @@ class Operations(Protocol):
     async def transfer(self, host_id: int | None) -> None:
         """Transfer leadership to a host, or to any other; return when that is done.  Raises ApiError or Unavailable."""
 
-    async def leave(self, *, force: bool) -> None:
-        """Start to leave the cluster.  Raises ApiError if that is not possible."""
+    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
+        """Start to leave the cluster.  Raises ApiError if that is not possible, RefusedError if data would be lost."""
 
 
 class HostUsages(Protocol):

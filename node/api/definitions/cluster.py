@@ -122,7 +122,7 @@ async def _transfer(operations: Operations, data: Input) -> Values:
 
 
 async def _leave(operations: Operations, data: Input) -> Values:
-    await operations.leave(force=bool(data.get("force")))
+    await operations.leave(force=bool(data.get("force")), lose_data=bool(data.get("loseData")))
     return {}
 
 
@@ -198,7 +198,10 @@ CLUSTER_MEMBER = Definition(
 LEAVE_INPUT = Definition(
     id="leaveInput",
     plural="leaveInputs",
-    fields={"force": define("boolean", "c", default=False)},
+    fields={
+        "force": define("boolean", "c", default=False),
+        "loseData": define("boolean", "c", default=False, description="needed if the host holds data"),
+    },
     acl={"admin": "c"},
     is_admins=True,
 )

@@ -28,8 +28,11 @@ from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.problems import problem_text
+from node.state.host_removal import describe_data, host_removal
 from node.state.resources.reservations import amounts_of, reserved_on
+from node.state.resources.volumes import data_on_host
 
+MAX_LISTED = 100
 COMPUTE_TOTAL = 1_000_000
 """Rancher reports this for all hosts; it has no meaning."""
 
@@ -104,7 +107,25 @@ def _update(call: Call, row: Host, data: Input) -> UpdateHost:
 
 
 def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
-    return RemoveHost(id=row.id)
+    return host_removal(call.state, row, lose_data=call.query.get("loseData") == "true")
+
+
+def _data_values(call: Call, row: Host) -> Values:
+    found = describe_data(call.state, data_on_host(call.state, row.id)) if row.removed is None else []
+    return {"count": len(found), "volumes": found[:MAX_LISTED]}
+
+
+HOST_DATA = Definition(
+    id="hostData",
+    plural="hostData",
+    fields={
+        "count": define("int", description="volumes and folders that only this host has"),
+        "volumes": define("array[string]", description=f"the first {MAX_LISTED}, each with its services in brackets"),
+    },
+    acl={"admin": "", "project": ""},
+    values=_data_values,
+    is_fleeting=True,
+)
 
 
 _INACTIVE = frozenset({"inactive"})
@@ -141,6 +162,7 @@ HOST = Definition(
         ),
         Relationship("instances", "instance", _containers, many=True),
         Relationship("ipAddresses", "ipAddress", _addresses, many=True),
+        Relationship("localData", "hostData", lambda call, row: row),
         Relationship("physicalHost", "physicalHost", lambda call, row: machine_of(row)),
         Relationship("serviceEvents", "serviceEvent", none_yet, many=True),
         Relationship("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),

@@ -8,6 +8,7 @@ import click
 
 from node.cli.commands.drains import drain
 from node.cli.completing import complete_names
+from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import AWAY, candidates_of
@@ -235,23 +236,25 @@ def activate(session: ApiSession, hosts: tuple[str, ...]) -> None:
     _act(session, hosts, "activate", "activated")
 
 
-@command.command("rm", examples=("node host rm h3", "node host rm h3 --force --yes"))
+@command.command("rm", examples=("node host rm h3", "node host rm h3 --force --yes", "node host rm h3 --lose-data"))
 @click.argument("host", shell_complete=complete_names("host"))
 @click.option("--force", is_flag=True, help="Remove it even if it is active and answers.")
+@lose_data_option()
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: ApiSession, host: str, force: bool, yes: bool) -> None:
+def rm(session: ApiSession, host: str, force: bool, lose_data: bool, yes: bool) -> None:
     """Remove a host that will not come back; otherwise run `node leave` on the host itself."""
     found = session.find("host", host)
     name = found.names[0]
     if found.row["state"] == "active" and found.row.get("agentState") not in AWAY and not force:
         try_ = f"run `node leave` on {name} itself; or `node host drain {name}` first, or --force"
         raise CliError(f"{name} is active", "only hosts that are down or inactive can be removed", try_)
+    name_lost_data(session, session.path("host", found.id), name, lose_data=lose_data)
     session.confirm(f"Remove {name}{session.where}, and its containers from the cluster?", yes=yes)
     if found.row["state"] == "active":
         session.act("host", found.id, "deactivate")
-    session.client.delete(session.path("host", found.id))
+    session.client.delete(session.path("host", found.id) + ("?loseData=true" if lose_data else ""))
     wait_for(session, [Goal("host", name, found.id, is_removal=True)])
     session.printer.one(found.row, f"removed {name}")

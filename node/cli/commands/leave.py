@@ -7,6 +7,7 @@ import struct
 
 import click
 
+from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError, Interrupted, NotConverged, program
 from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
@@ -18,10 +19,11 @@ END_TIMEOUT = 30.0
 
 @click.command("leave", cls=CliCommand, examples=("node leave", "node leave --force --yes"))
 @click.option("--force", is_flag=True, help="Leave without the others' confirmation, or as the last host.")
+@lose_data_option()
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @reach_options()
 @pass_session
-def command(session: ApiSession, force: bool, yes: bool) -> None:
+def command(session: ApiSession, force: bool, lose_data: bool, yes: bool) -> None:
     """Remove this host from its cluster, with its containers, its overlay network and its data."""
     from node.cli.client import ApiFailure
 
@@ -39,11 +41,15 @@ def command(session: ApiSession, force: bool, yes: bool) -> None:
     if is_last and not force:
         why = "this is the last host: the cluster would end, and its stacks would be forgotten"
         raise CliError(f"{name} does not leave", why, "`node leave --force` if you want that")
+    if own.get("hostId"):
+        name_lost_data(session, f"/v1/hosts/{own['hostId']}", name, lose_data=lose_data)
     session.confirm(f"Remove {name} from cluster {cluster['uuid'][:12]}, with all its containers?", yes=yes)
     session.note(f"{name} leaves: its containers are removed, then its overlay and its names")
     daemon = _daemon_behind(session.target.socket)
     try:
-        session.client.post(f"{CLUSTER}/?action=leave", {"force": force}, timeout=LEAVE_TIMEOUT, is_patient=False)
+        session.client.post(
+            f"{CLUSTER}/?action=leave", {"force": force, "loseData": lose_data}, timeout=LEAVE_TIMEOUT, is_patient=False
+        )
         _wait_until_ended(daemon)
     except ApiFailure as failure:
         try_ = "`node leave --force`" if not force else "see its log"

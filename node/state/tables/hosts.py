@@ -18,9 +18,10 @@ from node.commands import (
 )
 from node.model import SILENT_ENGINE, Container, Done, Host, RefusedError
 from node.state.handlers import handles
+from node.state.host_removal import LOSE_DATA_SINCE, check_has_no_data
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
-from node.state.resources.volumes import without_volumes
+from node.state.resources.volumes import data_on_host, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
 from node.state.tables.environments import live_environment
@@ -211,17 +212,18 @@ def set_host_state(txn: Txn, command: SetHostState) -> Done:
 def remove_host(txn: Txn, command: RemoveHost) -> Done:
     """Remove the host; its containers count as gone at once, since no one is left to report them."""
     row = live_host(txn, command.id)
+    if txn.feature_level >= LOSE_DATA_SINCE and not command.lose_data:
+        check_has_no_data(txn.view(), row)
+    lost = data_on_host(txn.view(), row.id) if command.lose_data else ()
+    with_data = {each for data in lost for each in data.container_ids}
     there = txn.allocations.rows_on_host.get(row.id, {}).values()
     jobs = [each for each in there if txn.feature_level >= 4 and outlives_host(txn.allocations.unit_of(each))]
     for job in sorted(jobs, key=lambda each: each.id):
         txn.put(without_host(job))
     for container in list(txn.table(Container).values()):
         if container.host_id == row.id and container.removed is None:
-            txn.put(
-                msgspec.structs.replace(
-                    container, desired="removed", removed=txn.at, message=f"its host {row.name} was removed"
-                )
-            )
+            message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
+            txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)

@@ -32,6 +32,7 @@ DIFFERENCES = (
     (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
+    (r"type hostData|host link extra localData", "the data that is lost with a host"),
     (r"type stackPlan", "what compose files would change"),
     (
         r"\w+ field extra (imageDigests?|imageIds|previousImageDigests|digestsOfVersion|launchVersion)",

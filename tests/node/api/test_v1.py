@@ -295,7 +295,7 @@ class FakeOperations:
     async def doctor(self) -> Sequence[Mapping[str, Any]]:
         return [{"check": "clock", "ok": True}]
 
-    async def leave(self, *, force: bool) -> None:
+    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         if not force:
             raise ApiError("Conflict", "this is the last voter; add force to leave anyway")
         self.left.append(force)

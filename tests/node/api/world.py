@@ -39,7 +39,7 @@ class QuietOperations:
     async def transfer(self, host_id: int | None) -> None:
         pass
 
-    async def leave(self, *, force: bool) -> None:
+    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         pass
 
 

@@ -138,7 +138,7 @@ class Chores:
         """Note whom leadership was to go to."""
         self.transferred.append(host_id)
 
-    async def leave(self, *, force: bool) -> None:
+    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Note that the node was told to leave."""
         self.left.append(force)
 

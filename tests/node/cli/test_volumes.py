@@ -79,3 +79,18 @@ def test_host_that_does_not_answer_stays_the_home_of_its_volume(db: Typed, serve
     refused = db("volume", "rm", "far", "--yes")
     assert (refused.code, "h2 does not answer" in refused.err) == (1, True)
     assert served.replica.state.hosts[2].volumes == (("far", 0),)
+
+
+def test_host_with_data_is_removed_only_with_lose_data(db: Typed, served: Served) -> None:
+    for line in ("host rm h1 --force --yes", "leave --force --yes"):
+        refused = db(*line.split())
+        assert (refused.code, "data (shop/db)" in refused.err, "--lose-data" in refused.err) == (1, True, True)
+    assert (served.replica.state.hosts[1].state, served.chores.left) == ("active", [])
+    assert db("host", "deactivate", "h1").code == 0
+    for request in (("DELETE", "hosts/1h1"), ("POST", "hosts/1h1?action=remove"), ("DELETE", "hosts/1h1?loseData=no")):
+        assert "only h1 has data (shop/db)" in db("api", *request).out
+    removed = db("host", "rm", "h1", "--lose-data", "--yes")
+    assert (removed.code, "data (shop/db)" in removed.err) == (0, True)
+    history = db("history", "--environment", "Default").out
+    assert "removed h1: gave up the data in data (shop/db)" in history
+    assert "its host h1 was removed, with its data" in history

@@ -231,7 +231,7 @@ def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
             if said := describe_engine(host):
                 return f"{row.title} is on {host.name}: {said}; {_describe_grace(plan, row, host)}"
             why = why_unit_waits(plan, row) or _describe_move(plan, row)
-            remedy = f"bring it back or remove it with `node host rm {host.name}`"
+            remedy = f"bring it back; only if it is lost for good, `node host rm {host.name}` says what goes with it"
             return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
     return None
 

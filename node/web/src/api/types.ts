@@ -637,6 +637,11 @@ export interface HostAccess extends Resource {
   readonly url: string;
 }
 
+export interface HostData extends Resource {
+  readonly count: number;
+  readonly volumes: readonly string[];
+}
+
 export interface HostEvacuation extends Resource {
   readonly deadlineMillis: number | null;
 }
@@ -914,6 +919,7 @@ export interface LaunchVersion extends Resource {
 
 export interface LeaveInput extends Resource {
   readonly force: boolean;
+  readonly loseData: boolean;
 }
 
 export interface LoadBalancerAppCookieStickinessPolicy extends Resource {

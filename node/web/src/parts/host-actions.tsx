@@ -5,7 +5,7 @@ import { get, post, put, remove } from "../api/client.ts";
 import { changedFields, withChanges } from "../api/edits.ts";
 import { drainOf, isAway, labelsOf, nameOf } from "../api/hosts.ts";
 import { amountOf } from "../api/numbers.ts";
-import type { Host } from "../api/types.ts";
+import type { Host, HostData } from "../api/types.ts";
 import { store } from "../context.ts";
 import { common } from "../words/common.ts";
 import { count, speak } from "../words/index.ts";
@@ -13,6 +13,7 @@ import { ActionButton, Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { TextField } from "./form.tsx";
 import { type Pairs, PairsField } from "./inputs.tsx";
+import { useLoaded } from "./loaded.ts";
 import type { MenuItem } from "./menu.tsx";
 
 const words = speak(
@@ -31,6 +32,9 @@ const words = speak(
     labelNames: "Each label needs a name of its own.",
     labelsHint: "Services can ask for hosts with a label.",
     deleteTitle: (name: string) => `Delete ${name}?`,
+    deleteData: "Only this host has the following data. If you delete it, its services start elsewhere, empty:",
+    deleteSafe: "To keep the data, keep the host, or bring it back if it is down.",
+    loseData: "Delete and lose the data",
     deleteEmpty: "It has no containers.",
     deleteServices: (n: number) =>
       `${count(n, "container")} of services will start on other hosts, without data that is here.`,
@@ -51,6 +55,9 @@ const words = speak(
     labelNames: "每个标签都需要一个不重复的名称。",
     labelsHint: "服务可以要求主机带有某个标签。",
     deleteTitle: (name: string) => `删除 ${name}？`,
+    deleteData: "以下数据只存在于此主机上。删除主机后，相关服务将在其他主机上以空数据启动：",
+    deleteSafe: "要保留数据，请保留此主机；如果它已宕机，请先将其恢复。",
+    loseData: "删除并丢弃数据",
     deleteEmpty: "它没有容器。",
     deleteServices: (n: number) => `${n} 个服务容器将在其他主机上启动，但不包含此主机上的数据。`,
     deleteAlone: (n: number) => `${n} 个独立容器及其全部数据将会丢失。`,
@@ -151,20 +158,33 @@ function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
   const containers = store.value?.where("containers", "hostId", host.id) ?? [];
   const alone = containers.filter((each) => each.serviceId === null).length;
   const others = containers.length - alone;
+  const data = useLoaded<HostData>(host.links["localData"]);
+  const lost = data.value?.volumes ?? [];
   const act = async () => {
     const { deactivate } = host.actions;
     if (!host.actions["remove"] && deactivate) await post(deactivate);
-    await remove(host.links["self"] ?? "");
+    await remove(`${host.links["self"]}${lost.length > 0 ? "?loseData=true" : ""}`);
   };
   return (
     <Ask
       title={words.deleteTitle(nameOf(host))}
-      verb={common.delete}
+      verb={lost.length > 0 ? words.loseData : common.delete}
       isBad
-      {...(alone > 0 && { name: nameOf(host) })}
+      {...((alone > 0 || lost.length > 0) && { name: nameOf(host) })}
       onClose={onClose}
       act={act}
     >
+      <Problem error={data.error} />
+      {lost.length > 0 && (
+        <>
+          <p>{words.deleteData}</p>
+          <ul>
+            {lost.map((each) => (<li key={each}><code>{each}</code></li>))}
+            {(data.value?.count ?? 0) > lost.length && <li>…</li>}
+          </ul>
+          <p>{words.deleteSafe}</p>
+        </>
+      )}
       {containers.length === 0 && <p>{words.deleteEmpty}</p>}
       {others > 0 && <p>{words.deleteServices(others)}</p>}
       {alone > 0 && <p>{words.deleteAlone(alone)}</p>}

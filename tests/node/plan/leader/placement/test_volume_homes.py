@@ -48,7 +48,7 @@ def test_next_container_waits_for_the_host_with_the_volume(commands: tuple[c.Sin
     assert not live(state)
     assert "without the volume db (h2, h3)" in (state.services[max(state.services)].message or "")
     assert hosts(after(state, OPEN)) == [1]
-    assert hosts(after(state, c.RemoveHost(id=1))) == [2]
+    assert hosts(after(state, c.RemoveHost(id=1, lose_data=True))) == [2]
 
 
 def test_container_that_is_removed_from_a_dead_host_does_not_start_empty_elsewhere() -> None:
