@@ -3,6 +3,7 @@
 Each resource shows whether it is still changing (`transitioning`), and why.
 """
 
+import math
 import shutil
 import sys
 import time
@@ -64,6 +65,8 @@ class GoalStatus:
     """What to add to advice: the command that takes the change back, if there is one."""
     lacks_only_health: bool = False
     """Whether it would be done if its containers were healthy."""
+    monitored: float = 0.0
+    """Seconds for which its upgrade monitors new containers: a timeout is that much longer."""
 
 
 class Display(Protocol):
@@ -184,7 +187,7 @@ def wait_for(
             passed = now - started
             for watch, each in zip(watches, seen, strict=True):
                 watch.note(each.containers, now)
-            is_over = passed >= session.settings.wait_timeout
+            is_over = passed >= session.settings.wait_timeout + max(each.monitored for each in seen)
             is_done = all(each.is_done for each in seen)
             _raise_crashes(session, goals, seen, watches, now, is_over=is_done and is_over)
             if is_done and (is_over or all(watch.is_steady(now, steady) for watch in watches)):
@@ -228,7 +231,15 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     is_stable = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
     waits = is_stable and _waits_for_health(goal, row)
     staying = _staying(containers, row)
-    return GoalStatus(is_stable and not waits, text, reason, containers=staying, undo=undo, lacks_only_health=waits)
+    return GoalStatus(
+        is_stable and not waits,
+        text,
+        reason,
+        containers=staying,
+        undo=undo,
+        lacks_only_health=waits,
+        monitored=_monitored(row),
+    )
 
 
 def _waits_for_health(goal: Goal, row: Json) -> bool:
@@ -244,6 +255,15 @@ def _waits_for_health(goal: Goal, row: Json) -> bool:
 def lacks_health(container: Json) -> bool:
     """Whether a container has a health check, and has not passed it."""
     return container.get("healthState") not in (None, "healthy")
+
+
+def _monitored(row: Json) -> float:
+    """Return the seconds for which an upgrade monitors all its batches."""
+    strategy = (row.get("upgrade") or {}).get("inServiceStrategy") or {}
+    if not strategy.get("monitorMillis"):
+        return 0.0
+    batches = math.ceil(max(row["scale"], count_running(row)) / strategy["batchSize"])
+    return float(batches * strategy["monitorMillis"] / 1000)
 
 
 def _staying(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:

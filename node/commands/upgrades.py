@@ -28,6 +28,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """As in `Upgrade`."""
     builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
     """By the name of the image; all other images are resolved again."""
+    monitor_ms: Annotated[int, Since(4)] = 0
+    """As in `Upgrade`."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

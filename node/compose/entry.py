@@ -167,6 +167,7 @@ _STRATEGY: Converters = {
     "interval_millis": ("interval_ms", values.integer),
     "parallelism": ("batch_size", lambda value: values.integer(value) or MAX_SCALE),
     "delay": ("interval_ms", values.milliseconds),
+    "monitor": ("monitor_ms", values.milliseconds),
     "order": ("start_first", lambda value: values.one_of("start-first", "stop-first")(value) == "start-first"),
 }
 

@@ -41,6 +41,7 @@ class UpgradeStrategy:
     interval_ms: int = 1000
     start_first: bool = False
     roll_back_after_ms: int | None = None
+    monitor_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,6 +46,8 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     roll_back_after_ms: int | None = None
     """How long new containers may take to run and be healthy before the upgrade rolls back by itself; None: it waits
     for people."""
+    monitor_ms: Annotated[int, Since(4)] = 0
+    """How long the new containers of each batch must keep running before the next batch, or the end."""
     is_complete: bool = False
     """Whether it was finished from `upgraded`: then no old container stays, as some do after a cancel."""
     interim: Annotated[tuple[int, ...], Since(4)] = ()

@@ -918,6 +918,20 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "upgrade goes on before it has monitored a batch",
+        UPGRADES,
+        'service.state == "upgrading" and (monitored :=',
+        "not waiting and (monitored :=",
+        SERVICES,
+    ),
+    Bug(
+        "crash of a monitored container takes no upgrade back",
+        "node.plan.leader.services.failed_upgrades",
+        "if upgrade.monitor_ms and (crash :=",
+        "if False and (crash :=",
+        SERVICES,
+    ),
+    Bug(
         "failed upgrade never rolls back by itself",
         "node.plan.leader.services.failed_upgrades",
         "    if late:\n",

@@ -104,7 +104,7 @@ class ServicesStory:
         self._create()
         await self._rest()
         acts = [self._upgrade, self._upgrade, self._take_back, self._take_back, self._fail_to_upgrade, self._restart]
-        acts += [self._upgrade_again, self._upgrade_again]
+        acts += [self._upgrade_again, self._upgrade_again, self._crash_late]
         acts += [self._finish_stack, self._drain, self._lose_host, self._refuse]
         acts += [self._drain_in_time] * 3 if self.kind in STAYING else []
         acts += [self._replace] if self.kind != "global" else []
@@ -207,6 +207,26 @@ class ServicesStory:
             await self._until(lambda: len(self._slots_with(image)) == self.scale, "it does not go forward")
         await self._wait(self.rng.randint(0, 10))
         self._ask(c.RollBackUpgrade(id=1))
+        await self._rest()
+        self._require_image(before)
+
+    async def _crash_late(self) -> None:
+        """A version that ends after 15 s, while each batch is monitored for longer, gets no further than the first."""
+        before, patience = self.service.launch.image, self.rng.choice([None, 120_000])
+        image = self._begin_upgrade(None, patience, may_storm=False, monitor_ms=30_000)
+        batch = self.service.upgrade.batch_size if self.service.upgrade else 0
+        self._promise.fewest = self.scale - batch
+        for _ in range(70):
+            for machine, one in self.world.held():
+                row, age = self._known[one.uuid], self.world.now - (one.started or 0)
+                if row.launch.image == image and not row.sidekick and one.status == "running" and age >= 15_000:
+                    machine.engine.exit(one.external_id, 1)
+            await self._wait(1)
+            is_held = len(self._slots_with(image)) <= batch and self.service.state != "upgraded"
+            self._require(is_held, "a version that crashes goes on")
+        if patience is None:
+            self._ask(c.RollBackUpgrade(id=1))
+        self._require(self.service.launch.image == before, "a crash does not take the upgrade back")
         await self._rest()
         self._require_image(before)
 
@@ -447,7 +467,9 @@ class ServicesStory:
         self._promise = Promise(fewest, most, self.world.rows() if keeps else [])
         self._storm_until = self.world.now + STORM_MS if may_storm and self.rng.random() < 0.6 else 0
 
-    def _begin_upgrade(self, image: str | None = None, patience: int | None = None, *, may_storm: bool = True) -> str:
+    def _begin_upgrade(
+        self, image: str | None = None, patience: int | None = None, *, may_storm: bool = True, monitor_ms: int = 0
+    ) -> str:
         service, batch = self.service, self.rng.randint(1, 2)
         image = image or self.rng.choice([each for each in IMAGES if each != service.launch.image])
         start_first = self.rng.random() < 0.5 and not service.retain_ip and not service.launch.ports
@@ -460,6 +482,7 @@ class ServicesStory:
             interval_ms=self.rng.choice([0, 2000]),
             start_first=start_first,
             roll_back_after_ms=patience,
+            monitor_ms=monitor_ms,
         )
         self._ask(upgrade)
         return image

@@ -276,6 +276,7 @@ FIELDS: dict[str, Draw] = {
     "batch_size": some(1, 3),
     "interval_ms": one_of(0, 1000),
     "UpgradeService.roll_back_after_ms": one_of(None, None, 1000, 5000, 60_000),
+    "UpgradeService.monitor_ms": one_of(0, 0, 0, 2000),
     "CancelUpgrade.id": ready_for("cancelupgrade"),
     "ContinueUpgrade.id": ready_for("continueupgrade"),
     "FinishUpgrade.id": ready_for("finishupgrade"),

@@ -26,6 +26,7 @@ def _batches() -> dict[str, Field]:
     }
 
 
+_MONITOR = "how long each batch, also the last one, must keep running; with rollbackAfterMillis a crash rolls back"
 _ROLLBACK_AFTER = (
     "new containers that do not run, or are not healthy, for so long take the upgrade back; null: people do"
 )
@@ -65,6 +66,7 @@ _SERVICES = (
         **_batches(),
         digestsOfVersion=define("int", "cN", description="a launchVersion whose digests to use, not the newest"),
         launchConfig=define("launchConfig", "cN"),
+        monitorMillis=define("int", "cN", min=0, description=_MONITOR),
         newAfterIndex=define("int", "N", description="its new containers have a higher createIndex"),
         newUntilIndex=define("int", "N", description="and, once it is rolled back, none above this one"),
         previousImageDigests=define("map[string]", description="those that a rollback restores"),

@@ -43,6 +43,7 @@ def upgrade_values(row: Service) -> Values | None:
         "batchSize": upgrade.batch_size,
         "intervalMillis": upgrade.interval_ms,
         "launchConfig": launch_config_values(row.launch),
+        "monitorMillis": upgrade.monitor_ms or None,
         "newAfterIndex": upgrade.after,
         "newUntilIndex": upgrade.until,
         "previousImageDigests": digest_values(upgrade.previous_builds),
@@ -85,6 +86,7 @@ def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeT
         interval_ms=strategy.get("intervalMillis") or 2000,
         start_first=bool(strategy.get("startFirst")),
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
+        monitor_ms=strategy.get("monitorMillis") or 0,
     )
 
 

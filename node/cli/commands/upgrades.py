@@ -99,7 +99,7 @@ class _UpgradeCommand(CliCommand):
         "node service upgrade web/nginx --env MODE=fast --batch-size 2 --start-first",
         "node service upgrade shop/cache -- memcached -m 256",
         "node service upgrade web/nginx nginx:1.9-alpine --finish",
-        "node service upgrade web/nginx nginx:1.9-alpine --auto-rollback 2m --finish",
+        "node service upgrade web/nginx nginx:1.9-alpine --auto-rollback 2m --monitor 30s --finish",
     ),
 )
 @click.argument("service", shell_complete=complete_names("service"))
@@ -113,6 +113,12 @@ class _UpgradeCommand(CliCommand):
     metavar="TIME",
     callback=lambda ctx, param, value: None if value is None else parse_span(value),
     help="Roll back by itself if new containers do not run, or are not healthy, after so long, such as 90s or 5m.",
+)
+@click.option(
+    "--monitor",
+    metavar="TIME",
+    callback=lambda ctx, param, value: None if value is None else parse_span(value),
+    help="Each batch, also the last one, must keep running for so long.  With --auto-rollback a crash rolls back.",
 )
 @launch_options(starts=False)
 @wait_options()
@@ -128,6 +134,7 @@ def upgrade(
     start_first: bool,
     finish: bool,
     rollback_after: float | None,
+    monitor: float | None,
     **launch: Any,
 ) -> None:
     """Replace a service's containers by new ones, batch by batch.
@@ -152,6 +159,8 @@ def upgrade(
     strategy |= {} if image else {"digestsOfVersion": found.row.get("launchVersion")}
     if rollback_after is not None:
         strategy["rollbackAfterMillis"] = round(rollback_after * 1000)
+    if monitor:
+        strategy["monitorMillis"] = round(monitor * 1000)
     name = found.names[0]
     act(session, found, "upgrade", {"inServiceStrategy": strategy})
     wait_for(session, [replace_fields(_goal(found), undoes_itself=rollback_after is not None)])

@@ -279,6 +279,7 @@ def _strategy(wanted: ComposeService) -> Json:
         "intervalMillis": interval(wanted.strategy.interval_ms),
         "startFirst": wanted.strategy.start_first,
         "rollbackAfterMillis": wanted.strategy.roll_back_after_ms,
+        "monitorMillis": wanted.strategy.monitor_ms or None,
         **launch_bodies(wanted.config),
     }
 

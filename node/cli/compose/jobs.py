@@ -86,7 +86,7 @@ def run_jobs(
             report.progress({job.name: _status(job) for job in waiting if job.is_begun and not job.is_done})
             if not known.issuperset(marks := set(_marks(jobs))):
                 moved_at, known = now, known | marks
-            if now - moved_at >= settings.wait_timeout:
+            if now - moved_at >= settings.wait_timeout + max(job.seen.monitored for job in waiting):
                 raise _stuck(stack, jobs, waiting)
             sleep(
                 max(

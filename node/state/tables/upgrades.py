@@ -78,16 +78,23 @@ def check_pace(service: ServiceConfig, pace: UpgradePace) -> None:
         raise RefusedError("InvalidOption", message, "startFirst")
 
 
+def _check_times(command: UpgradeService) -> None:
+    rollback_after = command.roll_back_after_ms
+    if rollback_after is not None and not MIN_ROLLBACK_AFTER_MS <= rollback_after <= MAX_INTERVAL_MS:
+        message = f"expected 1 s to a day until an upgrade rolls back, got {rollback_after} ms"
+        raise RefusedError("InvalidOption", message, "rollbackAfterMillis")
+    if not 0 <= command.monitor_ms <= MAX_INTERVAL_MS:
+        message = f"expected at most a day to monitor new containers, got {command.monitor_ms} ms"
+        raise RefusedError("InvalidOption", message, "monitorMillis")
+
+
 @handles(UpgradeService)
 def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     """A service that runs keeps its old containers; one that is stopped has none to take back, and loses them."""
     row = changeable_service(txn, command.id)
     refuse_without_containers(row.name, row.kind)
     check_pace(row, command)
-    rollback_after = command.roll_back_after_ms
-    if rollback_after is not None and not MIN_ROLLBACK_AFTER_MS <= rollback_after <= MAX_INTERVAL_MS:
-        message = f"expected 1 s to a day until an upgrade rolls back, got {rollback_after} ms"
-        raise RefusedError("InvalidOption", message, "rollbackAfterMillis")
+    _check_times(command)
     sidekicks = _changed(row, command.sidekicks)
     check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
     check_unit(row.name, command.launch, sidekicks)
@@ -125,7 +132,8 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         interim=interim,
         previous_builds=row.builds if unfinished is None else unfinished.previous_builds,
         after=row.create_index,
-        roll_back_after_ms=rollback_after,
+        roll_back_after_ms=command.roll_back_after_ms,
+        monitor_ms=command.monitor_ms,
     )
     txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, builds, txn.at), upgrade=upgrade))
     return done

@@ -1,4 +1,5 @@
-"""Decides when an upgrade rolls back by itself: its new containers do not run, or are not healthy, in time.
+"""Decides when an upgrade rolls back by itself: its new containers do not run, or are not healthy, in time, or
+crash although it monitors them.
 
 Only if the upgrade was to do so.  The time is counted from rows of the state, so it does not matter who leads.
 A rollback that fails is never given up by itself: the service says how to do that.
@@ -27,6 +28,9 @@ def roll_back_if_late(
     rollback_after = upgrade.roll_back_after_ms
     if rollback_after is None:
         return False
+    if upgrade.monitor_ms and (crash := _find_crash(plan, new)):
+        plan.emit(RollBackFailedUpgrade(id=service.id, why=f"the upgrade was rolled back: {crash}"[:MAX_MESSAGE]))
+        return True
     begun_at = max(service.since or 0, *(row.created for row in new), 0)
     late = [
         row
@@ -44,6 +48,31 @@ def roll_back_if_late(
     told = f"the upgrade was rolled back after {rollback_after / 1000:g} s: {why}"
     plan.emit(RollBackFailedUpgrade(id=service.id, why=told[:MAX_MESSAGE]))
     return True
+
+
+def _find_crash(plan: PlanBuilder, new: Sequence[Container]) -> str | None:
+    """Say which container has started and did not keep running or healthy, unless its host may be the reason."""
+    for row in (row for row in new if is_reachable(plan, row) and _up_since(plan, row) <= row.created):
+        for part in plan.allocations.unit_of(row):
+            if _has_restarted(part) or (part.seen.starts and fails(part)):
+                return find_problem(plan, [row]) or f"{part.title} has ended by itself"
+    return None
+
+
+def _has_restarted(row: Container) -> bool:
+    return row.seen.starts > row.restarts_wanted + 1
+
+
+def why_it_monitors(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container]) -> str | None:
+    """Say which of the `new` containers has yet to run for `monitor_ms` without a break."""
+    for row in new if upgrade.monitor_ms else ():
+        for part in plan.allocations.unit_of(row):
+            # A quick restart shows only in the host's own time.  A clock that is far ahead must not hold the upgrade up.
+            starts = (part.since or 0, part.seen.started or 0)
+            if part.seen.status == "running" and any(abs(plan.now - at) < upgrade.monitor_ms for at in starts):
+                again = "has ended by itself, and " if _has_restarted(part) else ""
+                return f"{part.title} {again}has to keep running for {upgrade.monitor_ms / 1000:g} s"
+    return None
 
 
 def _is_lacking(plan: PlanBuilder, row: Container) -> bool:

@@ -17,7 +17,7 @@ from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays
-from node.plan.leader.services.failed_upgrades import fails, find_way_out, roll_back_if_late
+from node.plan.leader.services.failed_upgrades import fails, find_way_out, roll_back_if_late, why_it_monitors
 from node.plan.leader.services.steps import (
     Requeue,
     add,
@@ -169,6 +169,9 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
         settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
         # A rollback also gets stuck by time alone.
         return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
+    if service.state == "upgrading" and (monitored := why_it_monitors(plan, upgrade, _begun(slots))):
+        settle(plan, service, service.state, f"{_progress(plan, service, slots)}; {monitored}")
+        return "next plan"
     if not waiting:
         return (yield from _complete(plan, service, slots))
     batch = _next_batch(plan, service, upgrade, slots)

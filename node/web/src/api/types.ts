@@ -680,6 +680,7 @@ export interface InServiceUpgradeStrategy extends Resource {
   readonly digestsOfVersion: number | null;
   readonly intervalMillis: number | null;
   readonly launchConfig: LaunchConfig | null;
+  readonly monitorMillis: number | null;
   readonly newAfterIndex: number | null;
   readonly newUntilIndex: number | null;
   readonly previousImageDigests: Readonly<Record<string, string>>;

@@ -39,6 +39,8 @@ const words = speak(
     portsKept: "The old containers keep their ports until Finish: each new one then needs a host without an old one.",
     rollBack: "Roll back by itself after … seconds",
     rollBackHint: "If new containers do not run, or are not healthy; empty: never",
+    monitor: "Monitor each batch for … seconds",
+    monitorHint: "New containers must keep running for so long before the upgrade goes on or ends",
   },
   {
     title: "升级",
@@ -59,6 +61,8 @@ const words = speak(
     portsKept: "旧容器在“完成”之前会占用端口：每个新容器都需要一台没有旧容器的主机。",
     rollBack: "多少秒后自动回滚",
     rollBackHint: "当新容器未运行或不健康时；不填则不自动回滚",
+    monitor: "每批观察多少秒",
+    monitorHint: "新容器须持续运行这么久，升级才会继续或结束",
   },
 );
 
@@ -69,9 +73,10 @@ interface Draft {
   readonly interval: string;
   readonly startFirst: boolean;
   readonly rollBackAfter: string;
+  readonly monitor: string;
 }
 
-const EMPTY: Draft = { changes: [], batchSize: "1", interval: "2", startFirst: false, rollBackAfter: "" };
+const EMPTY: Draft = { changes: [], batchSize: "1", interval: "2", startFirst: false, rollBackAfter: "", monitor: "" };
 
 export default function UpgradeService({ params }: PageProps) {
   return (
@@ -124,6 +129,7 @@ function Form({ service }: { service: Service }) {
       intervalMillis: millis(value.interval),
       startFirst: value.startFirst,
       ...(value.rollBackAfter.trim() && { rollbackAfterMillis: millis(value.rollBackAfter) }),
+      ...(value.monitor.trim() && { monitorMillis: millis(value.monitor) }),
     };
     await post(service.actions["upgrade"] ?? "", { inServiceStrategy });
     draft.drop();
@@ -221,6 +227,15 @@ function How({ service, value, change, error }: HowProps) {
         hint={words.rollBackHint}
         value={value.rollBackAfter}
         onChange={(rollBackAfter) => change({ rollBackAfter })}
+      />
+      <TextField
+        label={words.monitor}
+        name="monitorMillis"
+        type="number"
+        error={error}
+        hint={words.monitorHint}
+        value={value.monitor}
+        onChange={(monitor) => change({ monitor })}
       />
     </fieldset>
   );

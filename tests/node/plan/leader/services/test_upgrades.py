@@ -284,6 +284,30 @@ def test_container_that_its_host_says_nothing_of_takes_the_upgrade_back() -> Non
     assert cluster.state.services[1].upgrade_failure.endswith("after 30 s: shop_web_1 does not run yet")
 
 
+def test_each_batch_is_monitored_also_the_last_one() -> None:
+    cluster = Cluster(scale=2)
+    cluster.upgrade(monitor_ms=10_000)
+    assert (cluster.run(9), cluster.images().count(NEW_IMAGE)) == ("upgrading", 1)
+    assert (cluster.run(10), cluster.images().count(NEW_IMAGE)) == ("upgrading", 2)
+    assert cluster.state.services[1].message == "2 of 2 replaced; shop_web_2 has to keep running for 10 s"
+    assert cluster.run(3) == "upgraded"
+
+
+@pytest.mark.parametrize(("rolls_back", "state"), [(PATIENCE, "rolling-back"), (None, "upgrading")])
+def test_restart_that_was_too_quick_to_be_seen_counts_as_a_crash(rolls_back: int | None, state: str) -> None:
+    cluster = Cluster(scale=1)
+    cluster.upgrade(monitor_ms=10_000, roll_back_after_ms=rolls_back)
+    cluster.run(8)
+    row = cluster.rows[-1]
+    again = Observation(container_id=row.id, seen=msgspec.structs.replace(row.seen, starts=2, started=cluster.now))
+    cluster.do(ReportContainers(node=cluster.state.hosts[row.host_id or 0].node, observations=(again,)))
+    cluster.now += 8000
+    cluster.step(acts=False)
+    service = cluster.state.services[1]
+    assert service.state == state
+    assert "shop_web_1 has ended by itself" in (service.message or service.upgrade_failure)
+
+
 def test_upgrade_without_that_option_waits_for_people() -> None:
     cluster = Cluster(scale=2)
     cluster.upgrade()
