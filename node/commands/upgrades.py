@@ -69,7 +69,7 @@ class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: the new containers took too long, and the upgrade was to roll back then (upgrading → rolling-back)."""
+    """Planner: an upgrade has failed, and was to roll back then or has made no container (upgrading → rolling-back)."""
 
     BY = "leader"
 

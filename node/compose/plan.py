@@ -217,8 +217,8 @@ def needed_by(project: Project, name: str, *, links: bool = True, dependencies: 
 def _order(project: Project, *, upgrades: bool) -> dict[str, set[str]]:
     """Return for each service those that come first.
 
-    The cluster itself keeps the order of depends_on at a start, but not in upgrades.  Where links close a cycle with
-    dependencies they give way: the service that came first would wait for one that is not begun.
+    The cluster keeps the order of depends_on, but waits only for upgrades that it knows of.  Where links close
+    a cycle with dependencies they give way: the service that came first would wait for one that is not begun.
     """
     graph = {name: needed_by(project, name) for name in project.services}
     try:

@@ -1,5 +1,6 @@
 """Steps 13 and 14 of the walk-through: a service gets another image, goes back, and is replaced by another service."""
 
+import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -92,3 +93,51 @@ def test_service_is_replaced_by_another_one(shop: Cluster) -> None:
     assert running(shop) == {}
     scales = {row["name"]: (row["state"], row["scale"]) for row in shop.rows("h1", "services")}
     assert (scales["web"], scales["web-v2"]) == (("upgraded", 0), ("active", 2))
+
+
+FILE = """
+services:
+  migrate:
+    image: "busybox:latest"
+    restart: "no"
+    command: [sh, -c, "${MIGRATE:-true}"]
+  web:
+    image: "busybox:latest"
+    init: true
+    command: [sh, -c, "${WEB:-exec sleep 1001}"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy:
+      replicas: 2
+      update_config: {parallelism: 1, delay: 100ms, monitor: "${MONITOR:-1s}", failure_action: "${FAILURE:-pause}"}
+"""
+
+
+def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_forward(day: Day) -> None:
+    cluster = day.cluster
+
+    def up(options: str, *variables: str) -> "subprocess.CompletedProcess[str]":
+        line = f'printf %s "$0" | node compose -p shop -f - up -d {options}'
+        return cluster.lab.exec("h2", ["env", *variables, "sh", "-c", line, FILE], check=False, timeout=300)
+
+    def fails(*variables: str) -> str:
+        result = up("--upgrade", *variables)
+        assert result.returncode == 1, result.stderr
+        return result.stderr
+
+    try:
+        assert up("").returncode == 0
+        before = running(cluster)
+        assert "exited with code 7" in fails("MIGRATE=sleep 3; exit 7", "WEB=exec sleep 1002")
+        assert running(cluster) == before
+        assert "rolled back" in fails("WEB=sleep 3; exit 1", "MONITOR=1m", "FAILURE=rollback")
+        assert running(cluster) == before
+        assert "does not keep running" in fails("WEB=exit 3", "MONITOR=1m")
+        assert before.items() & running(cluster).items()
+        mended = up("--upgrade", "WEB=exec sleep 1003")
+        assert mended.returncode == 0, mended.stderr
+        assert sorted(running(cluster)) == [*BOXES]
+        assert not before.items() & running(cluster).items()
+        assert up("--rollback").returncode == 0
+        assert running(cluster) == before
+    finally:
+        cluster.node("h1", "stack", "rm", "shop", "--yes")

@@ -14,6 +14,7 @@ from node.model import Container, ContainerStatus, Done, EngineProblem, Host, Se
 from node.plan.engine_health import GRACE, answers
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply
+from node.state.jobs import has_ended
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.invariants import check_invariants
@@ -120,7 +121,7 @@ class ServiceWorld:
                 return _seen(was, "exited" if was.status == "running" else "gone")
             case "stopped":
                 return _seen(was, "exited") if was.status == "running" else was
-        if was.status == "running" and was.starts > row.restarts_wanted:
+        if has_ended(row) or (was.status == "running" and was.starts > row.restarts_wanted):
             return was
         if (row.host_id in self.broken or row.launch.image in self.broken_images) and was.status != "running":
             return _seen(was, "error")

@@ -1131,9 +1131,23 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "service starts before its dependency",
         "node.plan.leader.services.lifecycle",
-        "    if waits is not None:\n",
+        "    if (yield from wait_for_dependencies(plan, service, rows)):\n",
         "    if False:\n",
         ONLY_STATE,
+    ),
+    Bug(
+        "application is upgraded during its migration",
+        "node.plan.leader.services.dependencies",
+        "if runs and not begins_upgrade:",
+        "if runs:",
+        SERVICES,
+    ),
+    Bug(
+        "upgrade waits for ever for a migration that has failed",
+        "node.plan.leader.services.dependencies",
+        "if wait.is_in_vain:",
+        "if False:",
+        SERVICES,
     ),
     Bug(
         "container placed away from its volume",

@@ -104,7 +104,7 @@ class ServicesStory:
         self._create()
         await self._rest()
         acts = [self._upgrade, self._upgrade, self._take_back, self._take_back, self._fail_to_upgrade, self._restart]
-        acts += [self._upgrade_again, self._upgrade_again, self._crash_late]
+        acts += [self._upgrade_again, self._upgrade_again, self._crash_late, self._migrate]
         acts += [self._finish_stack, self._drain, self._lose_host, self._refuse]
         acts += [self._drain_in_time] * 3 if self.kind in STAYING else []
         acts += [self._replace] if self.kind != "global" else []
@@ -229,6 +229,39 @@ class ServicesStory:
         self._require(self.service.launch.image == before, "a crash does not take the upgrade back")
         await self._rest()
         self._require_image(before)
+
+    async def _migrate(self) -> None:
+        """No new container is made before the new version of a job has completed, and none if that fails."""
+        before, world, code = self.service.launch.image, self.world, self.rng.choice([0, 1])
+        self._begin(self.scale, self.scale + 1, keeps=True, may_storm=False)
+        job = self._create_other(labels={START_ONCE: "true"}, health_check=None)
+        self._ask(c.UpdateService(id=job, scale=1))
+        self._ask(c.UpdateService(id=1, depends_on={world.state.services[job].name: "completed"}))
+        await self._end_job(job, 0)
+        await self._wait(2)
+        self._ask(
+            c.UpgradeService(id=job, launch=replace(world.state.services[job].launch, image_uuid=f"docker:{IMAGES[1]}"))
+        )
+        image = self._begin_upgrade(may_storm=False)
+        self._promise.most += 1
+        self._promise.kept = self._units()
+        await self._end_job(job, code)
+        self._require(not self._slots_with(image), "the application is upgraded before its migration has ended")
+        await self._until_state("active" if code else "upgraded")
+        self._promise.kept = []
+        self._ask(c.UpdateService(id=1, depends_on={}))
+        self._ask(c.RemoveService(id=job))
+        world.ask(c.FinishUpgrade(id=1))
+        await self._rest()
+        self._require_image(before if code else image)
+
+    async def _end_job(self, job: int, code: int) -> None:
+        """Let the container of a job run for a while and exit; return before the leader hears of that."""
+        await self._until(lambda: (job, 1) in self._serving(), "the job does not start")
+        await self._wait(self.rng.randint(3, 10))
+        for machine, one in self.world.held():
+            if self._known[one.uuid].service_id == job and one.status == "running":
+                machine.engine.exit(one.external_id, code)
 
     async def _finish_stack(self) -> None:
         """Only as a whole: not while one of its services is on its way."""

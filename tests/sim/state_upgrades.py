@@ -48,6 +48,7 @@ def why_wrong_rollback(command: SingleCommand, before: State, after: State) -> s
         return None
     service = before.services[command.id]
     is_told = service.upgrade is not None and service.upgrade.roll_back_after_ms is not None
+    is_told |= service.upgrade is not None and service.upgrade.after == service.create_index  # It has replaced nothing.
     return None if is_told and service.state == "upgrading" else f"{service.name} was rolled back while {service.state}"
 
 

@@ -164,7 +164,7 @@ def upgrade(
     name = found.names[0]
     act(session, found, "upgrade", {"inServiceStrategy": strategy})
     wait_for(session, [replace_fields(_goal(found), undoes_itself=rollback_after is not None)])
-    if rollback_after is not None and session.settings.wait:
+    if session.settings.wait:
         _fail_if_rolled_back(session, found)
     if finish and session.settings.wait:
         act(session, found, "finishupgrade")

@@ -264,11 +264,17 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
 def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
     """Refused if people have decided otherwise in the meantime."""
     row = changeable_service(txn, command.id)
-    if row.state != "upgrading" or row.upgrade is None or row.upgrade.roll_back_after_ms is None:
+    if row.state != "upgrading" or row.upgrade is None or not _may_undo_itself(txn, row, row.upgrade):
         raise RefusedError("Conflict", f"service {row.name} is {row.state}, and does not roll back by itself")
     done = roll_back_upgrade(txn, RollBackUpgrade(id=row.id))
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade_failure=command.why))
     return done
+
+
+def _may_undo_itself(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
+    """Whether people have asked for that, or it touches no container."""
+    has_not_begun = upgrade.after == service.create_index and not upgrade.interim
+    return upgrade.roll_back_after_ms is not None or (txn.feature_level >= 4 and has_not_begun)
 
 
 @handles(FinishUpgrade)

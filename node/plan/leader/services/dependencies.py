@@ -1,12 +1,17 @@
-"""Decides whether a service that is activated must wait for others of its stack, as its `depends_on` says.
+"""Decides whether a service must wait for others of its stack, as its `depends_on` says.
 
-It waits only before its first container starts.  What happens to the others later does not concern it.
+It waits before its first container starts, and before the first container of an upgrade.  An upgrade waits for jobs,
+and for services that are being started or upgraded; not for others, so that it can mend a service whose database is
+down.  What happens to the others later does not concern it.
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
+from node.commands import RollBackFailedUpgrade
 from node.model import Container, DependencyCondition, Service
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.services.steps import settle, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
 from node.state.service_states import STAGES
@@ -14,29 +19,86 @@ from node.state.tables.health import container_health
 from node.state.units import part_named
 
 _GOALS = {"started": "start", "healthy": "be healthy", "completed": "complete"}
+_ON_ITS_WAY = ("upgrading", "canceling-upgrade", "canceled-upgrade")
+"""States in which the containers of a service are not yet those that an upgrade of another one needs."""
 
 
-def why_it_waits(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[str | None]:
-    """Return the message of a service that may start no container yet; a dependency in trouble is named first."""
-    if not service.depends_on or not _is_before_start(service, rows):
-        return None
-    first = None
+class _Unmet(NamedTuple):
+    """A dependency whose condition does not hold."""
+
+    name: str
+    lack: str
+    """What is wrong; empty if it only takes time."""
+    is_in_vain: bool = False
+
+
+def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
+    """Return whether a service may start no container yet, and have it say why; a dependency in trouble comes first."""
+    upgrade = service.upgrade if service.state == "upgrading" and service.scale else None
+    begins_upgrade = upgrade is not None and upgrade.after == service.create_index
+    if not service.depends_on or not (begins_upgrade or service.state == "activating"):
+        return False
+    runs = any(row.desired == "running" for row in rows)
+    if runs and not begins_upgrade:
+        return False
+    waits = list[_Unmet]()
     for name, condition in sorted(service.depends_on.items()):
         yield
-        lack = _find_lack(plan, plan.service_named(service.stack_id, name), name, condition)
-        message = f"waits for {name} to {_GOALS[condition]}"
-        if lack:
-            return f"{message}: {lack}"
-        if lack is not None:
-            first = first or message
-    return first
+        if wait := _find_wait(plan, service, name, condition, runs=runs):
+            waits.append(wait)
+    if not waits:
+        return False
+    wait = max(waits, key=lambda each: (each.is_in_vain, bool(each.lack)))
+    message = ": ".join(filter(None, (f"waits for {wait.name} to {_GOALS[service.depends_on[wait.name]]}", wait.lack)))
+    settle(plan, service, service.state, message)
+    # With `interim` a rollback would replace containers that serve.
+    if runs and upgrade is not None and not upgrade.interim:
+        _give_up(plan, service, rows, wait)
+    return True
 
 
-def _is_before_start(service: Service, rows: Sequence[Container]) -> bool:
-    """An upgrade of a service that still waits must not start it either."""
-    upgrade = service.upgrade if service.state == "upgrading" and service.scale else None
-    begins = service.state == "activating" or (upgrade is not None and upgrade.after == service.create_index)
-    return begins and not any(row.desired == "running" for row in rows)
+def _find_wait(
+    plan: PlanBuilder, service: Service, name: str, condition: DependencyCondition, *, runs: bool
+) -> _Unmet | None:
+    """Return why a service waits for one dependency; `runs` says that it has containers, and is to be upgraded."""
+    other = plan.service_named(service.stack_id, name)
+    has_failed = other is not None and _has_failed(plan, other, name, condition)
+    if runs and not has_failed:
+        if other is not None and _is_taken_back(other, service):
+            return _Unmet(name, f"the upgrade of {other.name} is rolled back", is_in_vain=True)
+        if other is not None and other.state in _ON_ITS_WAY:
+            return _Unmet(name, ": ".join(filter(None, (f"it is {other.state}", other.message))))
+        is_starting = other is not None and (other.state == "activating" or other.health == "initializing")
+        if condition != "completed" and not is_starting:
+            return None
+    lack = _find_lack(plan, other, name, condition)
+    return None if lack is None else _Unmet(name, lack, is_in_vain=has_failed)
+
+
+def _give_up(plan: PlanBuilder, service: Service, rows: Sequence[Container], wait: _Unmet) -> None:
+    """Take an upgrade back that waits in vain, or keeps a lost container from being made again of the old version."""
+    lost = next((row for row in rows if plan.is_lost(row) and not why_unit_waits(plan, row)), None)
+    if wait.is_in_vain:
+        why = f"it was not upgraded, since it depends on {wait.name}: {wait.lack}"
+    elif lost is not None:
+        why = f"it was not upgraded: it lost {lost.title} while it waited for {wait.name}"
+    else:
+        return
+    plan.emit(RollBackFailedUpgrade(id=service.id, why=why[:MAX_MESSAGE]))
+
+
+def _is_taken_back(other: Service, service: Service) -> bool:
+    """Whether a dependency has begun to roll back since the upgrade of a service began."""
+    return other.state == "rolling-back" and (other.since or 0) >= (service.since or 0)
+
+
+def _has_failed(plan: PlanBuilder, other: Service, name: str, condition: DependencyCondition) -> bool:
+    """Whether the present version of a job that is to complete has ended with an error for good."""
+    parts = _parts_meant(other, name, condition) if condition == "completed" else set()
+    rows = plan.allocations.by_service.get(other.id, {}).values()
+    present = (row for row in rows if other.upgrade is None or other.upgrade.made(row.create_index))
+    ended = (row for row in present if row.desired == "running" and row.sidekick in parts and has_ended(row))
+    return other.state not in ("rolling-back", "restarting") and any(row.seen.exit_code != 0 for row in ended)
 
 
 def _find_lack(plan: PlanBuilder, other: Service | None, name: str, condition: DependencyCondition) -> str | None:

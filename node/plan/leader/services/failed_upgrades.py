@@ -67,7 +67,7 @@ def why_it_monitors(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container
     """Say which of the `new` containers has yet to run for `monitor_ms` without a break."""
     for row in new if upgrade.monitor_ms else ():
         for part in plan.allocations.unit_of(row):
-            # A quick restart shows only in the host's own time.  A clock that is far ahead must not hold the upgrade up.
+            # A quick restart shows only in the host's own time.  A clock that is far ahead must not stall it.
             starts = (part.since or 0, part.seen.started or 0)
             if part.seen.status == "running" and any(abs(plan.now - at) < upgrade.monitor_ms for at in starts):
                 again = "has ended by itself, and " if _has_restarted(part) else ""

@@ -18,7 +18,7 @@ from node.commands import (
 from node.model import Container, Service
 from node.plan.leader.builder import Failure, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.services.dependencies import why_it_waits
+from node.plan.leader.services.dependencies import wait_for_dependencies
 from node.plan.leader.services.failing import move_failing
 from node.plan.leader.services.global_services import depends_on_neighbours, keep_on_each_host
 from node.plan.leader.services.migration import migrate
@@ -66,9 +66,7 @@ def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Requeue], t
 
 def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     rows = units_of(plan, service)
-    waits = yield from why_it_waits(plan, service, rows)
-    if waits is not None:
-        settle(plan, service, service.state, waits)
+    if (yield from wait_for_dependencies(plan, service, rows)):
         return "stack"
     return (yield from _plan_units(plan, service, rows))
 

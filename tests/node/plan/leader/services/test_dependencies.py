@@ -4,14 +4,24 @@ from random import Random
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from node.commands import ActivateService, Batch, CreateService, DeactivateService, UpdateService, UpgradeService
+from node.commands import (
+    ActivateService,
+    Batch,
+    CreateService,
+    DeactivateService,
+    RollBackUpgrade,
+    UpdateService,
+    UpgradeService,
+)
 from node.model import ContainerStatus, Sidekick, State
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.rounds import Planner
 from node.state import apply
 from node.state.jobs import START_ONCE
+from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.host.test_agent import make
 from tests.node.plan.leader.services.test_lifecycle import ALL_UP, NOW, live, planned, report, settled, shop
@@ -88,6 +98,66 @@ def test_upgrade_of_a_waiting_service_waits_too() -> None:
     state = planned(done(waiting("started"), UpgradeService(id=1, launch=launch(user="1"))), Random(2))
     assert not has_begun(state)
     assert settled(state, Random(2)).services[1].state == "upgraded"
+
+
+def both_upgraded(condition: str, **db: Any) -> ServiceWorld:
+    """`web` and `db` have run, and are told to upgrade at the same moment."""
+    state = seen(waiting(condition, **db), "exited" if condition == "completed" else "running", exit_code=0)
+    world = ServiceWorld(state)
+    go_on(world)
+    for each in state.services.values():
+        assert world.try_(UpgradeService(id=each.id, launch=replace(each.launch, user="new")))
+    return world
+
+
+def go_on(world: ServiceWorld) -> tuple[str, list[str | None]]:
+    """Return the state of `web` after a while, and the users of all its containers."""
+    for _ in range(20):
+        world.step()
+    return world.state.services[1].state, [row.launch.user for row in world.live(1)]
+
+
+@pytest.mark.parametrize(("code", "end"), [(0, ("upgraded", [None, "new"])), (3, ("active", [None]))])
+def test_upgrade_waits_for_its_migration_and_is_taken_back_if_that_fails(code: int, end: object) -> None:
+    world = both_upgraded("completed", launch=JOB)
+    assert go_on(world) == ("upgrading", [None])
+    (job,) = world.serving(2)
+    world.state = report(world.state, job, replace(job.seen, status="exited", exit_code=code))
+    assert go_on(world) == end
+    assert ("shop_db_1 exited with code 3" in world.state.services[1].upgrade_failure) == bool(code)
+
+
+def test_job_that_was_rolled_back_counts_as_completed_for_the_next_upgrade() -> None:
+    world = both_upgraded("completed", launch=JOB)
+    go_on(world)
+    assert world.try_(RollBackUpgrade(id=2))
+    assert go_on(world) == ("active", [None])
+    assert world.try_(UpgradeService(id=1, launch=launch(user="new")))
+    assert go_on(world) == ("upgraded", [None, "new"])
+
+
+@pytest.mark.parametrize("goes_back", [False, True])
+def test_upgrade_follows_that_of_its_dependency(goes_back: bool) -> None:
+    world = both_upgraded("started")
+    world.eager = 0.0
+    assert go_on(world) == ("upgrading", [None])
+    world.eager = 1.0
+    assert not goes_back or world.try_(RollBackUpgrade(id=2))
+    assert go_on(world) == (("active", [None]) if goes_back else ("upgraded", [None, "new"]))
+
+
+def test_upgrade_that_waits_is_taken_back_so_that_a_lost_container_is_replaced() -> None:
+    world = both_upgraded("completed", launch=JOB)
+    go_on(world)
+    world.dead = {world.live(1)[0].host_id or 0}
+    assert go_on(world) == ("active", [None])
+    assert world.live(1)[0].host_id not in world.dead
+
+
+def test_upgrade_does_not_wait_for_a_service_that_is_only_down() -> None:
+    world = ServiceWorld(settled(done(settled(waiting("healthy"), Random(2)), DeactivateService(id=2)), Random(3)))
+    assert world.try_(UpgradeService(id=1, launch=launch(user="new")))
+    assert go_on(world) == ("upgraded", [None, "new"])
 
 
 def test_same_leader_goes_on_in_the_round_after_the_report() -> None:
