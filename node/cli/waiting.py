@@ -227,10 +227,10 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     text, undo = f"{state}{count}", _undo(goal, row)
     if row.get("transitioning") == "error" and not goal.is_removal:
         return GoalStatus(False, text, reason, message or state, undo=undo)
-    containers = () if goal.is_removal or goal.may_end else _containers_in(goal, row)
+    containers = () if goal.is_removal else _containers_in(goal, row)
     is_stable = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
     waits = is_stable and _waits_for_health(goal, row)
-    staying = _staying(containers, row)
+    staying = () if goal.may_end else _staying(containers, row)
     return GoalStatus(
         is_stable and not waits,
         text,

@@ -190,6 +190,15 @@ def test_mended_file_goes_forward_after_a_failed_upgrade_and_back_to_the_last_go
     assert running(served) == old
 
 
+def test_upgrade_that_may_roll_back_by_itself_ends_when_it_has_succeeded(compose: Compose, served: Served) -> None:
+    file = "services: {web: {image: %s, deploy: {update_config: {failure_action: rollback, monitor: 100ms}}}}"
+    write(file % "web")
+    lines(compose("up -d"))
+    write(file % "'web:2'")
+    lines(compose("up -d --upgrade --confirm-upgrade --wait-timeout 20"))
+    assert (states(served)["web"], services(served)["web"].launch.image) == ("active", "web:2")
+
+
 def test_named_service_brings_what_it_needs_and_upgrades_only_itself(compose: Compose, served: Served) -> None:
     write(SHOP + "other: {image: a}")
     lines(compose("up -d web"))
