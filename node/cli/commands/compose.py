@@ -224,7 +224,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
     if pull and (outdated := work.pull(names, cached=False)):
         plan = work.plan(services, replace(options, new_builds=outdated))
-    work.up(plan)
+    work.up(plan, no_deps=options.no_deps)
     _warn_of_unapplied(work, plan, *(["--no-deps"] if options.no_deps else []))
     _finish(work, choose_services(work.project, services), follows=not detach)
 

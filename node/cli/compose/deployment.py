@@ -1,7 +1,7 @@
 """Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import msgspec
@@ -43,6 +43,8 @@ class Deployment:
     stack: RemoteStack
     report: Report
     _done: int = 0
+    _suspended: dict[str, Json] = field(default_factory=dict)
+    """The dependencies to give back to services."""
 
     def plan(self, texts: Sequence[str], options: PlanOptions) -> list[Planned]:
         """Return the plan for the services that the user has named, or for all.  Raises CliError if it cannot work."""
@@ -56,7 +58,7 @@ class Deployment:
         except PlanError as error:
             raise self.stack.explain(error) from None
 
-    def up(self, plan: Sequence[Planned], *, starts: bool = True) -> None:
+    def up(self, plan: Sequence[Planned], *, starts: bool = True, no_deps: bool = False) -> None:
         """Carry out a plan; `starts` is false for that of `create`."""
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
         for each in plan:
@@ -68,14 +70,30 @@ class Deployment:
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
         self._run([self._removal(each.name) for each in plan if "remove" in each.steps])
-        jobs = [self._starting(each) for each in services]
+        chosen = {each.name for each in services} if no_deps else None
+        jobs = [self._starting(each, chosen) for each in services]
         try:
             self._run(jobs)
         except NotConverged as error:
             if not all(job.is_begun for job in jobs):
                 error.try_ = f"{error.try_}; `up --no-deps SERVICE` waits for no other service"
             raise
+        finally:
+            while self._suspended:
+                name, depends_on = self._suspended.popitem()
+                self.stack.update(name, {"dependsOn": depends_on})
         self.report.info(f"Project [{self.stack.name}]: Project started")
+
+    def _suspend_dependencies(self, planned: Planned, chosen: Collection[str] | None) -> None:
+        """The cluster itself waits for what a service depends on: until `up` ends, that is only the chosen services."""
+        if chosen is None:
+            return
+        row = self.stack.require(planned.name)
+        depends_on = row.get("dependsOn") or {}
+        kept = {name: need for name, need in depends_on.items() if self.project.names.get(name) in chosen}
+        if kept != depends_on and (planned.steps.keys() & {"start", "upgrade"} or row["transitioning"] == "yes"):
+            self._suspended[planned.name] = depends_on
+            self.stack.update(planned.name, {"dependsOn": kept})
 
     def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
         """Make the secrets and services that are missing, and then all links: those may form a cycle."""
@@ -98,19 +116,21 @@ class Deployment:
             raise Interrupted("some services may be created, and are not started", try_="run this again") from None
         say(f"Project [{self.stack.name}]: Project created")
 
-    def _starting(self, planned: Planned) -> Job:
+    def _starting(self, planned: Planned, chosen: Collection[str] | None) -> Job:
         name, wanted = planned.name, planned.wanted
         undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
-        steps = self._announced(name, "Starting", "Started", self._up_steps(planned))
+        steps = self._announced(name, "Starting", "Started", self._up_steps(planned, chosen))
         return Job(name, steps, planned.after, may_end=undoes_itself, may_be_unhealthy="rollback" in planned.steps)
 
-    def _up_steps(self, planned: Planned) -> Iterator[None]:
+    def _up_steps(self, planned: Planned, chosen: Collection[str] | None) -> Iterator[None]:
+        """With `chosen`, the service waits for no others than these."""
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
         if wanted and "link" in steps:
             stack.set_links(name, wanted.links)
         if wanted and "update" in steps:
             self.report.info(f"Updating {name}")
             stack.update(name, service_body(wanted.config))
+        self._suspend_dependencies(planned, chosen)
         if wanted and "upgrade" in steps:
             self.report.info(f"Upgrading {name}")
             stack.act(name, "upgrade", {"inServiceStrategy": _strategy(wanted)})

@@ -234,6 +234,15 @@ def test_no_deps_upgrades_a_service_while_the_host_of_its_database_is_down(
     assert states(served) == {"db": "updating-active", "web": "upgraded"}
 
 
+@pytest.mark.parametrize(("more", "code"), [("", 0), (", health_check: {port: 80}", 3)])
+def test_no_deps_starts_a_service_without_its_dependencies_and_leaves_them_in_place(
+    compose: Compose, served: Served, more: str, code: int
+) -> None:
+    write(f"db: {{image: db}}\nweb: {{image: web, depends_on: [db]{more}}}")
+    assert compose("up -d --no-deps web" + " --wait-timeout 0.01" * bool(code)).code == code
+    assert (states(served), services(served)["web"].depends_on) == ({"web": "active"}, {"db": "started"})
+
+
 def test_services_are_stopped_started_restarted_scaled_and_removed(compose: Compose, served: Served) -> None:
     compose("create")
     assert set(states(served).values()) == {"inactive"}
