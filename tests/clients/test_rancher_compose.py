@@ -44,6 +44,13 @@ async def test_up_starts_what_is_missing_and_changes_nothing_the_second_time(
     assert ([await compose.found(name) for name in SHOP], compose.said) == (before, [])
 
 
+async def test_up_goes_on_to_the_next_service_before_the_first_is_healthy(server: Server) -> None:
+    compose = await server.run(SHOP | {"cache": replace(CACHE, health_check={"port": 6379})})
+    await compose.up()
+    found = [await compose.found(name) for name in SHOP]
+    assert [(row["state"], row["healthState"]) for row in found] == [("active", "healthy"), ("active", "initializing")]
+
+
 async def test_up_asks_in_the_documented_order(server: Server) -> None:
     await (await server.run({"web": Wanted("nginx")})).up()
     lookup = "GET /v1/services?environmentId=1e1&name=web&removed_null=%3Cnil%3E"
