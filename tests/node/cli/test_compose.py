@@ -17,6 +17,7 @@ from node.cli.compose.stack import RemoteStack
 from node.cli.errors import Interrupted, NotConverged
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
+from node.commands import HealthVerdict, ReportHealth
 from node.model import Service
 from node.plan.leader.rounds import ClusterView
 from tests.clients.rancher_compose import RancherCompose, Wanted
@@ -26,7 +27,6 @@ from tests.node.cli.conftest import Result, Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import VARIABLES, files_of
 from tests.node.compose.test_round_trip import ACCEPTED
-from tests.node.state.tables.test_health import judged
 
 SHOP = "web: {image: 'web:1', links: [my_db], ports: [80]}\nmy_db: {image: 'db:1'}\n"
 NEVER = "z: {image: a, ports: [81:80], deploy: {mode: global, update_config: {order: start-first}}}"
@@ -394,7 +394,9 @@ def test_wait_ends_although_unhealthy_containers_are_replaced_again_and_again(co
     def fail_check() -> None:
         replica = served.replica
         for row in running(served):
-            replica.restore(judged(replica.state, healthy=False, row=row, why=f"no answer at {len(looks)}"))
+            verdict = HealthVerdict(container_id=row, starts=1, is_healthy=False, why=f"no answer at {len(looks)}")
+            for host in replica.state.hosts.values():
+                replica.apply(ReportHealth(node=host.node, verdicts=(verdict,)))
         replica.settle()
 
     def sleep(seconds: float) -> None:
