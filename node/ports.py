@@ -75,7 +75,9 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     volumes_from: tuple[str, ...] = ()
     """The engine's ids of containers whose volumes it has as well."""
     replaces: str | None = None
-    """The engine's id of a container whose volumes without a name it goes on with."""
+    """The engine's id of a container whose anonymous volumes it takes over."""
+    anonymous_volumes: dict[str, str] = {}
+    """More that it takes over, whatever its image declares: path in the container → name."""
     address: str | None = None
     ports: tuple[PortBinding, ...] = ()
     """The ports of `launch`, with their public ports decided."""
@@ -132,6 +134,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """That of its SecretFiles; 0 if it has none, as after a reboot."""
     stop_timeout: int | None = None
     """That of its launch config, once it has started: it counts also when the cluster has forgotten the container."""
+    anonymous_volumes: dict[str, str] = {}
+    """Those that hold data, or may: path in the container → name.  Known once it has started."""
 
 
 class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
@@ -295,7 +299,7 @@ class Engine(Protocol):
         """Stop a container, after `timeout` seconds by force; stopping a stopped one is no error."""
 
     async def remove(self, external_id: str) -> None:
-        """Remove a container, running or not, and its anonymous volumes."""
+        """Remove a container, running or not, and its anonymous volumes that hold no data."""
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         """Return all volumes, also those of others, without sizes."""

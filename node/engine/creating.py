@@ -7,9 +7,10 @@ import docker
 import msgspec
 from docker.types import HostConfig, LogConfig
 
+from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, kept_mounts
 from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
 from node.engine.secret_folder import SecretFolder
-from node.engine.volumes import KEPT_LABEL, ensure_volumes, kept_by, kept_mounts
+from node.engine.volumes import ensure_volumes
 from node.ports import ContainerSpec
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
@@ -20,7 +21,11 @@ NANOS_PER_MILLI = 10**6
 
 
 def create_container(
-    client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None, secrets: SecretFolder
+    client: docker.APIClient,
+    spec: ContainerSpec,
+    resolv_conf: Path | None,
+    secrets: SecretFolder,
+    contents: VolumeContents,
 ) -> str:
     """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors."""
     launch = spec.launch
@@ -32,9 +37,6 @@ def create_container(
     kept = kept_mounts(client, spec, (*inherited, *mounts))
     if mounts or kept:
         host_config["Mounts"] = [*mounts, *kept]
-    # The last container that has such a volume removes it, also if it has it from another one.
-    if names := {each["Source"] for each in kept}.union(*map(kept_by, lenders)):
-        said["labels"] = {**launch.labels, KEPT_LABEL: " ".join(sorted(names))}
     ensure_volumes(client, launch)
     networking = None
     if spec.address is not None:
@@ -54,6 +56,10 @@ def create_container(
         **{argument: said[ours] for ours, argument in NEWER_ARGUMENTS.items() if ours in said},
         **{argument: said[ours] for ours, (_, argument) in CONFIG.items() if ours in said},
     )
+    older = {each["Source"] for each in kept} | {each.get("Name") for each in inherited}
+    for mount in anonymous_mounts(client.inspect_container(created["Id"])):
+        if mount.name not in older:
+            contents.note_new(mount)
     return str(created["Id"])
 
 

@@ -19,6 +19,7 @@ import docker.errors
 import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERSION
 
+from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.creating import UUID_LABEL, create_container
 from node.engine.errors import engine_error
 from node.engine.images import ask_digest, find_build, pull_image
@@ -28,7 +29,7 @@ from node.engine.pulled import PulledImages
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
-from node.engine.volumes import kept_by, list_volumes, measure_volumes, remove_unused, remove_volume
+from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
 from node.model import EngineHealth, ImageBuild
 from node.ports import (
@@ -62,6 +63,8 @@ PULLS_AT_ONCE = 3
 STOPS_AT_ONCE = 64
 """They mostly wait, some for hours, and must not take the threads of other calls."""
 RECONNECT_AFTER = 1.0
+WRITES_EVERY = 1.0
+"""Seconds between two looks at the anonymous volumes without data; more if looking takes over 5 % of the time."""
 OPEN_TIMEOUT = 5.0
 """For an answer on a new connection; systemd accepts these while it restarts Docker."""
 MAX_RESOLV_CONF = 16_384
@@ -83,6 +86,9 @@ class DockerEngine:
         self._cluster_id = cluster_id
         self._resolv_dir = resolv_dir
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
+        self._contents = VolumeContents(resolv_dir)
+        self._unwritten: dict[str, list[AnonymousMount]] = {}
+        """Running container → its anonymous volumes without data."""
         self._url = url
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
         self._log_limits = LogLimits()
@@ -139,12 +145,15 @@ class DockerEngine:
         found = self._known | found
         if stale:
             self._touched.clear()
-            for container in await self._call(lambda client: [_inspect(client, each, self._secrets) for each in stale]):
-                if container is None:
-                    continue
+            inspected = await self._call(
+                lambda client: [_inspect(client, each, self._secrets, self._contents) for each in stale]
+            )
+            for container, unwritten in filter(None, inspected):
+                self._unwritten[container.external_id] = unwritten if container.status == "running" else []
                 found[container.external_id] = container
                 if container.external_id not in self._touched:
                     self._known[container.external_id] = container
+        self._unwritten = {each: mounts for each, mounts in self._unwritten.items() if mounts and each in listed}
         return tuple(found[external_id] for external_id in listed if external_id in found)
 
     async def has_image(self, image: str) -> bool:
@@ -212,7 +221,11 @@ class DockerEngine:
         """Create a container."""
         return await self._call(
             lambda client: create_container(
-                client, self._log_limits.apply(client, spec), self._write_resolv_conf(spec), self._secrets
+                client,
+                self._log_limits.apply(client, spec),
+                self._write_resolv_conf(spec),
+                self._secrets,
+                self._contents,
             )
         )
 
@@ -238,12 +251,12 @@ class DockerEngine:
         self._forget(external_id)
 
     async def remove(self, external_id: str) -> None:
-        """Remove a container and its anonymous volumes."""
+        """Remove a container, and its anonymous volumes that hold no data."""
 
         def remove(client: docker.APIClient) -> None:
             found = client.inspect_container(external_id)
-            client.remove_container(external_id, v=True, force=True)
-            remove_unused(client, kept_by(found))
+            client.remove_container(external_id, force=True)
+            self._contents.remove_unwritten(client, anonymous_mounts(found))
             _delete(self._resolv_conf_of(found["Config"].get("Labels") or {}))
 
         try:
@@ -358,6 +371,21 @@ class DockerEngine:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(pump, ours, heard)
             nursery.start_soon(pump, {"type": "image"}, lambda event: wake())
+            nursery.start_soon(self._notice_writes, wake)
+
+    async def _notice_writes(self, wake: Callable[[], None]) -> None:
+        """Call `wake` at the first write to an anonymous volume: Docker has no event for that."""
+
+        def find_written(unwritten: Mapping[str, list[AnonymousMount]]) -> list[str]:
+            return [each for each, mounts in unwritten.items() if any(map(self._contents.has_data, mounts))]
+
+        while True:
+            began = trio.current_time()
+            if self._unwritten:
+                for each in await trio.to_thread.run_sync(find_written, dict(self._unwritten), abandon_on_cancel=True):
+                    self._forget(each)
+                    wake()
+            await trio.sleep(max(WRITES_EVERY, 20 * (trio.current_time() - began)))
 
     async def _pump(self, filters: dict[str, str], heard: Callable[[dict[str, Any]], None]) -> None:
         """Pass on the engine's events until it stops."""
@@ -533,7 +561,10 @@ def _is_in(known: EngineContainer, state: str) -> bool:
     return (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
 
 
-def _inspect(client: docker.APIClient, external_id: str, secrets: SecretFolder) -> EngineContainer | None:
+def _inspect(
+    client: docker.APIClient, external_id: str, secrets: SecretFolder, contents: VolumeContents
+) -> tuple[EngineContainer, list[AnonymousMount]] | None:
+    """Return a container and its anonymous volumes without data; None if it is gone."""
     try:
         found: dict[str, Any] = client.inspect_container(external_id)
     except docker.errors.NotFound:
@@ -543,7 +574,9 @@ def _inspect(client: docker.APIClient, external_id: str, secrets: SecretFolder) 
     labels = found["Config"].get("Labels") or {}
     health = str((state.get("Health") or {}).get("Status", ""))
     health = health if health in get_args(EngineHealth) else ""
-    return EngineContainer(
+    mounts = anonymous_mounts(found)
+    unwritten = [each for each in mounts if not contents.has_data(each)]
+    container = EngineContainer(
         external_id=found["Id"],
         uuid=labels.get(UUID_LABEL, ""),
         given_name=labels.get(NAME_LABEL, ""),
@@ -561,7 +594,9 @@ def _inspect(client: docker.APIClient, external_id: str, secrets: SecretFolder) 
         out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
         stop_timeout=found["Config"].get("StopTimeout"),
+        anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
     )
+    return container, unwritten
 
 
 def _complaint_in(state: Mapping[str, Any]) -> str:

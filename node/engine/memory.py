@@ -7,6 +7,7 @@ have what the commands of node.engine.memory_shell print.  Tests can request err
 import hashlib
 import itertools
 import os
+import posixpath
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -62,6 +63,8 @@ def build_with(digest: str) -> ImageBuild:
 class _Held:
     spec: ContainerSpec
     seen: EngineContainer
+    mounts: Mapping[str, str] = field(default_factory=dict)
+    """Its anonymous volumes: path → name."""
 
 
 @dataclass(slots=True, eq=False)
@@ -87,6 +90,8 @@ class MemoryEngine:
     secrets: dict[str, SecretFiles] = field(default_factory=dict)
     """By the uuid of their container."""
     named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
+    volumes: dict[str, set[str]] = field(default_factory=dict)
+    """Anonymous volume → the files that were written to it."""
 
     async def version(self) -> EngineVersion:
         await self._reach()
@@ -199,8 +204,30 @@ class MemoryEngine:
         )
         for name in spec.launch.named_volumes:
             self.named_volumes.setdefault(name, EngineVolume(name, name not in spec.launch.volume_options, 0))
-        self._put(external_id, _Held(spec, seen))
+        self._put(external_id, _Held(spec, seen, self._mounts_for(spec, external_id)))
         return external_id
+
+    def _mounts_for(self, spec: ContainerSpec, external_id: str) -> dict[str, str]:
+        """Make or take over the anonymous volumes of a new container; images declare none."""
+        volumes = [each.split(":") for each in spec.launch.data_volumes]
+        old = {} if spec.replaces is None else self._find(spec.replaces).mounts
+        made_for = f"{spec.launch.labels.get(UUID_LABEL)} {external_id}"
+        mounts = {
+            path: old.get(path) or hashlib.sha256(f"{made_for} {path}".encode()).hexdigest()
+            for path in (posixpath.normpath(parts[0]) for parts in volumes if len(parts) == 1)
+        } | spec.anonymous_volumes
+        taken = {posixpath.normpath(parts[1]) for parts in volumes if len(parts) > 1}
+        mounts = {path: name for path, name in mounts.items() if path not in taken}
+        self.volumes |= {name: set() for name in mounts.values() if name not in self.volumes}
+        return mounts
+
+    def touch(self, external_id: str, file: str) -> None:
+        """Write a file, as a container would; only its anonymous volumes keep it."""
+        for path, name in self._find(external_id).mounts.items():
+            if file.startswith(f"{path}/"):
+                self.volumes[name].add(file)
+        for each, held in list(self._held.items()):
+            self._put(each, held)
 
     async def start(self, external_id: str) -> None:
         await self._reach()
@@ -214,6 +241,8 @@ class MemoryEngine:
                 raise EngineError("invalid", "bind source path does not exist")
             seen = msgspec.structs.replace(seen, secrets_version=self.secrets[seen.uuid].version)
         self._put(external_id, replace(held, seen=seen))
+        if (command := held.spec.launch.command) and command[0] == "touch":
+            self.touch(external_id, command[-1])
         if (steps := run_script(held.spec.launch.command or ())) is not None:
             await self._run(external_id, steps)
 
@@ -224,7 +253,11 @@ class MemoryEngine:
 
     async def remove(self, external_id: str) -> None:
         await self._reach()
-        self._held.pop(external_id, None)
+        if (held := self._held.pop(external_id, None)) is not None:
+            in_use = {name for other in self._held.values() for name in other.mounts.values()}
+            for name in set(held.mounts.values()) - in_use:
+                if not self.volumes[name]:
+                    del self.volumes[name]
         if (log := self._logs.pop(external_id, None)) is not None:
             log.wake()
         self._wake()
@@ -396,6 +429,9 @@ class MemoryEngine:
                     raise EngineError("port-taken", f"port is already allocated: {port.public}/{port.protocol}")
 
     def _put(self, external_id: str, held: _Held) -> None:
+        if held.mounts and held.seen.status != "created":
+            written = {path: name for path, name in held.mounts.items() if self.volumes[name]}
+            held = replace(held, seen=msgspec.structs.replace(held.seen, anonymous_volumes=written))
         self._held[external_id] = held
         self._wake()
 

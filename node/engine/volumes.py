@@ -1,13 +1,10 @@
 """Creates, lists and measures named volumes.
 
-Also hands volumes without a name on to the container that replaces theirs, and removes them with the last one.
-
 Named volumes are never changed, and removed only for a person.  Messages never show options, which may hold passwords.
 """
 
-import posixpath
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -15,19 +12,15 @@ import docker
 import docker.errors
 
 from node.model import LaunchConfig, VolumeOptions
-from node.ports import ContainerSpec, EngineError, EngineVolume
+from node.ports import EngineError, EngineVolume
 
 OWNER_LABEL = "io.corral.cluster"
 """Has the id of the cluster that made a plain volume, as on its containers.  No others are pruned."""
 OPTIONS_LABEL = "io.corral.volume.options"
 """Marks volumes that were created with options.  They may lead to any folder of the host, so a container gets one only
 if its launch config has these options, too: the API has judged its privileges by that."""
-KEPT_LABEL = "io.corral.kept-volumes"
-"""Lists the volumes that a container has from one that it replaced: Docker keeps them, as if they had been named."""
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
-_MADE_UP = re.compile(r"[0-9a-f]{64}")
-"""What Docker calls a volume without a name."""
 
 
 def ensure_volumes(client: docker.APIClient, launch: LaunchConfig) -> None:
@@ -74,40 +67,3 @@ def _fits(found: Mapping[str, Any], wanted: VolumeOptions) -> bool:
     # Docker does not know the options of a plugin's volume that another host has created.
     are_compared = OPTIONS_LABEL in (found.get("Labels") or {}) or (wanted.options and found["Driver"] == "local")
     return not are_compared or (found.get("Options") or {}) == wanted.options
-
-
-def kept_mounts(
-    client: docker.APIClient, spec: ContainerSpec, others: Iterable[Mapping[str, Any]]
-) -> list[dict[str, Any]]:
-    """Return Docker's `Mounts` for the volumes without a name that a container takes over.
-
-    `others` are the mounts that it has from elsewhere; they win.
-    """
-    if spec.replaces is None:
-        return []
-    old = client.inspect_container(spec.replaces)
-    of_image = client.inspect_image(old["Image"])["Config"].get("Volumes") or ()  # type: ignore[no-untyped-call]
-    volumes = [each.split(":") for each in spec.launch.data_volumes]
-    wanted = (*of_image, *(parts[0] for parts in volumes if len(parts) == 1))
-    taken = (*(parts[1] for parts in volumes if len(parts) > 1), *spec.launch.tmpfs)
-    taken += tuple(each.get("Destination") or each["Target"] for each in others)
-    places = set(map(posixpath.normpath, wanted)) - set(map(posixpath.normpath, taken))
-    named = {each.partition(":")[0] for each in old["HostConfig"]["Binds"] or ()}
-    return [
-        {"Type": "volume", "Source": each["Name"], "Target": each["Destination"]}
-        for each in old["Mounts"]
-        if each["Destination"] in places and _MADE_UP.fullmatch(each.get("Name", "")) and each["Name"] not in named
-    ]
-
-
-def kept_by(container: Mapping[str, Any]) -> set[str]:
-    """Return the volumes that an inspected container has taken over.  Images can set the label: only mounts count."""
-    listed = (container["Config"].get("Labels") or {}).get(KEPT_LABEL, "").split()
-    return {each["Name"] for each in container["Mounts"] if each.get("Name") in listed}
-
-
-def remove_unused(client: docker.APIClient, names: Iterable[str]) -> None:
-    """Remove those of these volumes that no container has; Docker refuses the others."""
-    for name in filter(_MADE_UP.fullmatch, names):
-        with suppress(docker.errors.APIError):
-            client.remove_volume(name)

@@ -61,6 +61,23 @@ class EngineContract:
         await engine.remove(external_id)
         assert await self.find(engine, external_id) is None
 
+    async def test_anonymous_volume_with_data_is_reported_and_outlives_its_container(
+        self, engine: Engine, image: str
+    ) -> None:
+        async def run_and_remove(file: str, **decided: object) -> dict[str, str]:
+            said = {"data_volumes": ("/data", "/empty"), "command": ("touch", file)}
+            external_id = await engine.create(self.spec(image, said=said, **decided))
+            await engine.start(external_id)
+            await engine.stop(external_id, 10)
+            found = await self.find(engine, external_id)
+            await engine.remove(external_id)
+            assert found is not None
+            return found.anonymous_volumes
+
+        written = await run_and_remove("/data/row")
+        assert list(written) == ["/data"]
+        assert await run_and_remove("/elsewhere", anonymous_volumes=written) == written
+
     async def test_containers_that_run_are_found_without_the_engine(self, engine: Engine, image: str) -> None:
         await engine.ping()
         runs, waits = [await engine.create(self.spec(image)) for _ in range(2)]

@@ -76,6 +76,9 @@ class FakeClient:
         self.told = {"image": image, **told}
         return {"Id": "c" * 64}
 
+    def inspect_container(self, external_id: str) -> dict[str, Any]:
+        return {"HostConfig": {}, "Mounts": []}
+
     def events(self, *, decode: bool, filters: dict[str, str]) -> "FakeStream":
         return FakeStream(self.event_streams.pop(0) if self.event_streams else None)
 

@@ -1,0 +1,126 @@
+"""Anonymous volumes: which of them hold data, and how a container takes them over from another one.
+
+A volume holds data if its files are not those that Docker copied into it from the image; empty folders do not count.
+If that cannot be told, it holds data.  Such a volume is never removed here.
+"""
+
+import hashlib
+import os
+import posixpath
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import docker
+import docker.errors
+
+from node.ports import ContainerSpec
+
+MAX_ENTRIES = 1000
+"""Files and folders that are looked at; a volume with more holds data."""
+_MADE_UP = re.compile(r"[0-9a-f]{64}")
+"""What Docker calls a volume without a name."""
+
+
+class AnonymousMount(NamedTuple):
+    """An anonymous volume in a container."""
+
+    name: str
+    path: str
+    """In the container."""
+    folder: str | None
+    """Where this host has its files; None if a plugin has them."""
+
+
+def anonymous_mounts(container: Mapping[str, Any]) -> list[AnonymousMount]:
+    """Return the anonymous volumes of an inspected container."""
+    named = {each.partition(":")[0] for each in container["HostConfig"].get("Binds") or ()}
+    return [
+        AnonymousMount(each["Name"], each["Destination"], each["Source"] if each.get("Driver") == "local" else None)
+        for each in container["Mounts"]
+        if _MADE_UP.fullmatch(each.get("Name", "")) and each["Name"] not in named
+    ]
+
+
+class VolumeContents:
+    """Compares volumes with what they had when they were new; all methods block."""
+
+    def __init__(self, folder: Path) -> None:
+        """`folder` gets a file for each volume that its image has filled, until the volume is written to."""
+        self._folder = folder
+
+    def note_new(self, mount: AnonymousMount) -> None:
+        """Note the files of a volume that no container has run with."""
+        if digest := _digest_of(mount):
+            self._folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+            self._note_of(mount).write_text(digest)
+
+    def has_data(self, mount: AnonymousMount) -> bool:
+        """Whether a volume has other files than at first, or may have."""
+        digest = _digest_of(mount)
+        with suppress(OSError):
+            if digest == self._note_of(mount).read_text():
+                return False
+            self._note_of(mount).unlink()
+        return digest != ""
+
+    def remove_unwritten(self, client: docker.APIClient, mounts: Iterable[AnonymousMount]) -> None:
+        """Remove those of these volumes that hold no data; Docker refuses those that a container has."""
+        for mount in mounts:
+            if not self.has_data(mount):
+                with suppress(docker.errors.APIError):
+                    client.remove_volume(mount.name)
+                    self._note_of(mount).unlink(missing_ok=True)
+
+    def _note_of(self, mount: AnonymousMount) -> Path:
+        return self._folder / f"{mount.name}.files"
+
+
+def _digest_of(mount: AnonymousMount) -> str | None:
+    """Return what changes with each write to a file: "" if there is no file, None if it cannot be told.
+
+    It has the time of the last change of each inode, which no program can set.  Links are not followed.
+    """
+    if mount.folder is None:
+        return None
+    folders, files = [mount.folder], list[tuple[str, int, int]]()
+    try:
+        for folder in folders:
+            with os.scandir(folder) as entries:
+                for entry in entries:
+                    if len(folders) + len(files) > MAX_ENTRIES:
+                        return None
+                    if entry.is_dir(follow_symlinks=False):
+                        folders.append(entry.path)
+                    else:
+                        found = entry.stat(follow_symlinks=False)
+                        files.append((entry.path, found.st_size, found.st_ctime_ns))
+    except OSError:
+        return None
+    return hashlib.sha256(ascii(sorted(files)).encode()).hexdigest() if files else ""
+
+
+def kept_mounts(
+    client: docker.APIClient, spec: ContainerSpec, others: Iterable[Mapping[str, Any]]
+) -> list[dict[str, Any]]:
+    """Return Docker's `Mounts` for the anonymous volumes that a container takes over.
+
+    `others` are the mounts that it has from elsewhere; they win.
+    """
+    volumes = [each.split(":") for each in spec.launch.data_volumes]
+    kept: dict[str, str] = {}
+    if spec.replaces is not None:
+        old = client.inspect_container(spec.replaces)
+        image = client.inspect_image(old["Image"])  # type: ignore[no-untyped-call]
+        wanted = (*(image["Config"].get("Volumes") or ()), *(parts[0] for parts in volumes if len(parts) == 1))
+        places = set(map(posixpath.normpath, wanted))
+        kept = {each.path: each.name for each in anonymous_mounts(old) if each.path in places}
+    taken = (*(parts[1] for parts in volumes if len(parts) > 1), *spec.launch.tmpfs)
+    taken += tuple(each.get("Destination") or each["Target"] for each in others)
+    return [
+        {"Type": "volume", "Source": name, "Target": path}
+        for path, name in (kept | spec.anonymous_volumes).items()
+        if path not in map(posixpath.normpath, taken)
+    ]
