@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 
 from node.compose.diff import Difference, compare, upgraded
 from node.compose.project import HASH, ComposeService, Project
+from node.state.resources.volumes import why_old_stops_first
 from node.state.units import launches_of
 
 Step = Literal["create", "update", "upgrade", "scale", "link", "confirm", "rollback", "start", "remove"]
@@ -23,6 +24,8 @@ class RunningService(NamedTuple):
     service: ComposeService
     state: str
     actions: Collection[str]
+    anonymous_volumes: Collection[str] = ()
+    """Where its containers have data in such volumes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +72,8 @@ class Planned:
     steps: dict[Step, str] = field(default_factory=dict)
     differences: Sequence[Difference] = ()
     warning: str = ""
+    note: str = ""
+    """Why a step is not carried out the way that the files say."""
     wanted: ComposeService | None = None
     """The values for the steps; None unless the files describe the service.  `create` includes its links."""
     after: Collection[str] = ()
@@ -197,6 +202,9 @@ def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeServ
         planned.steps["update"] = why
     if upgrade:
         planned.steps["upgrade"] = upgrade
+        if wanted.strategy.start_first:
+            before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
+            planned.note = why_old_stops_first(before, after, running.anonymous_volumes) or ""
 
 
 def _changed(differences: Sequence[Difference], effect: str) -> str:

@@ -106,6 +106,7 @@ class Agent:
         self._is_leaving: bool = False
         self._started_at = inf
         self._has_returned = False
+        self._report_again_at = 0.0
         self._pulls: dict[str, trio.CancelScope] = {}
         """Running pulls, by the key of their container."""
         self._images = Wakeup()
@@ -218,6 +219,9 @@ class Agent:
         host = host_of_node(self._consensus.state, self._me)
         if host is None:
             return AT_LEAST_EVERY
+        if trio.current_time() >= self._report_again_at:
+            # Reports lack their new fields until all hosts know them, so the state may miss what was sent.
+            self._memory, self._report_again_at = note_report_lost(self._memory), trio.current_time() + AT_LEAST_EVERY
         # Taken before the listing: a step that ends meanwhile may not show in the list, and must still count as busy.
         memory = self._memory
         have = await self._list()

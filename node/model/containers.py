@@ -52,6 +52,8 @@ class ContainerStatus(
     """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
     build: Annotated[ImageBuild | None, Since(4)] = None
     """What its host has for its image: told only while the container has no build, or if it has got another."""
+    anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
+    """Those with data: path in the container → name."""
 
     @property
     def has_only_exited(self) -> bool:
@@ -104,7 +106,7 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     health: Health | None = None
     """None: no host has told of a health check yet."""
     anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
-    """Those with data, path in the container → name: as its host last saw them, or as it is to take them over."""
+    """Those with data, path in the container → name: all that its host has reported or that it has taken over."""
     build: Annotated[ImageBuild | None, Since(4)] = None
     """That of its version (node.state.builds); it is not created while this is UNRESOLVED.  None: its tag counts."""
     was_unhealthy: Annotated[bool, Since(4)] = False

@@ -39,6 +39,7 @@ from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
 from node.model import Container, DependencyCondition, Service, ServiceConfig, ServiceKind
 from node.state.launch_history import versions_of
+from node.state.resources.volumes import anonymous_paths
 from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.service_states import STAGES, states_before
 from node.state.units import MAX_SIDEKICKS
@@ -83,6 +84,7 @@ def _values(call: Call, row: Service) -> Values:
     return {
         **{name: getattr(row, field) for field, name in _API_NAMES.items()},
         **values,
+        "anonymousVolumes": anonymous_paths(containers_of(call, row)) or None,
         "createIndex": row.create_index or None,
         "currentScale": _count_running(call, row) if KINDS[row.kind].has_containers else None,
         "environmentId": format_id("environment", row.stack_id),
@@ -147,6 +149,7 @@ SERVICE = Definition(
     plural="services",
     fields={
         **common_fields(SERVICE_STATES),
+        "anonymousVolumes": define("array[string]", "N", description="paths of anonymous volumes with data"),
         "assignServiceIpAddress": define("boolean", "c", default=False, later=_VIPS, is_filter=False),
         "createIndex": define("int", "N", max_length=255),
         "currentScale": define("int", "N", description="containers that run, without sidekicks"),

@@ -12,6 +12,7 @@ from node.commands import SetSetting
 from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
+from node.state.resources.volumes import SHARED_SETTING, is_folder
 from node.state.tables.accounts import ACCESS_MODE, PROVIDER, SECURITY
 
 PLATFORMS = ("linux", "darwin", "windows")
@@ -35,6 +36,7 @@ DEFAULTS = {
     **{f"rancher.compose.{platform}.url": "" for platform in PLATFORMS},
     "rancher.compose.version": "v0.7.3",
     "rancher.server.image": "",
+    SHARED_SETTING: "",
     "vm.enabled": "false",
 }
 PUBLIC = frozenset({
@@ -95,6 +97,8 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is a whole number from 0 to {move_delay.MOST}", field="value")
     if value and name == "api.host" and read_api_host(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
+    if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
+        raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
     return SetSetting(name=name, value=value)
 
 

@@ -163,7 +163,7 @@ def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> b
     shown = [each for each in plan if each.steps or each.differences]
     colour = is_coloured(sys.stdout, session.settings, session.variables)
     if session.settings.json:
-        keys = ("kind", "name", "steps", "differences", "warning")
+        keys = ("kind", "name", "steps", "differences", "warning", "note")
         entries = [{key: getattr(each, key) for key in keys} | {"steps": list(each.steps)} for each in shown]
         click.echo(json.dumps(msgspec.to_builtins(entries), indent=2))
         return bool(shown)
@@ -175,6 +175,8 @@ def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> b
         click.secho(f"{mark} {each.kind} {each.name}{steps and ': '}{steps}", fg=_MARKS[mark], color=colour)
         for one in each.differences:
             click.secho(clean(f"    {one.field}: {_shown(one.old)} → {_shown(one.new)}"), color=colour)
+        if each.note:
+            click.echo(clean(f"    {each.note}"))
     return bool(shown)
 
 

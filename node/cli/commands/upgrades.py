@@ -105,7 +105,11 @@ class _UpgradeCommand(CliCommand):
 @click.argument("service", shell_complete=complete_names("service"))
 @click.argument("image", required=False)
 @pace_options
-@click.option("--start-first", is_flag=True, help="Start each new container before the old one stops.")
+@click.option(
+    "--start-first",
+    is_flag=True,
+    help="Start each new container before the old one stops, unless they write to a volume.",
+)
 @click.option("--finish", is_flag=True, help="Remove the old containers when all new ones run.")
 @click.option(
     "--auto-rollback",
@@ -163,6 +167,8 @@ def upgrade(
         strategy["monitorMillis"] = round(monitor * 1000)
     name = found.names[0]
     act(session, found, "upgrade", {"inServiceStrategy": strategy})
+    if start_first:
+        _tell_if_old_stops_first(session, found)
     wait_for(session, [replace_fields(_goal(found), undoes_itself=rollback_after is not None)])
     if session.settings.wait:
         _fail_if_rolled_back(session, found)
@@ -183,6 +189,13 @@ def _require_new_build(session: ApiSession, service: Json, image: str | None) ->
     if task["imageDigests"] and not has_other_build(task, service):
         failed = next((f" ({clean(text)})" for text in task["status"].values() if text != DONE), "")
         raise click.UsageError(f"nothing to change: {image} is still {short_digest(runs)}{failed}")
+
+
+def _tell_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
+    strategy = (session.client.get(session.path("service", found.id)).get("upgrade") or {}).get("inServiceStrategy")
+    if strategy and not strategy["startFirst"]:
+        why = "each old container stops first, or both would write to the same data"
+        session.note(f"{why}: --label corral.start_first=always allows that")
 
 
 def _fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:

@@ -64,6 +64,8 @@ class Deployment:
         for each in plan:
             if each.warning:
                 self.report.warn(each.warning)
+            if each.note:
+                self.report.warn(clean(f"{each.name}: {each.note}"))
         self._create(plan, self.report.debug if starts else self.report.info)
         if not starts:
             return

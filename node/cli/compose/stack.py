@@ -57,7 +57,10 @@ class RemoteStack:
     def running(self, project: Project, options: PlanOptions) -> RunningStack:
         """Return the stack for the planner; secrets and other stacks are read only if the files have them."""
         rows = self.services.items()
-        services = {key: RunningService(self._described(row), row["state"], row["actions"]) for key, row in rows}
+        services = {
+            key: RunningService(self._described(row), row["state"], row["actions"], row.get("anonymousVolumes") or ())
+            for key, row in rows
+        }
         found = (name for name in secrets_of(project, options) if name in self.secrets)
         secrets = {name: self._has_value(name, project.secrets[name]) for name in found}
         leads_out = any("/" in link.target for each in project.services.values() for link in each.links)

@@ -43,6 +43,7 @@ from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import has_ended, is_job, starts_again
+from node.state.resources.slot_volumes import bounded
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.units import uses_of
 
@@ -599,6 +600,7 @@ def observe(
         out_of_memory=there.out_of_memory,
         secrets_version=there.secrets_version,
         step_failed=attempt.error is not None,
+        anonymous_volumes=bounded(there.anonymous_volumes),
     )
 
 

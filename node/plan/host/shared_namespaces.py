@@ -96,12 +96,11 @@ def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> Con
 
 
 def predecessor_of(row: Container, rows: Iterable[Container], known: Mapping[str, EngineContainer]) -> str | None:
-    """Return the engine's id of the sidekick whose volumes without a name a new one goes on with.
+    """Return the engine's id of the container whose anonymous volumes a new one takes over, also those without data.
 
-    Rancher leaves a sidekick alone that an upgrade does not change, so people keep data in one.  A sidekick that gets
-    another image starts with new volumes: it is there to bring the files of that image.
+    A sidekick that gets another image takes over only those with data: it is there to bring the files of that image.
     """
-    if not row.sidekick:
+    if row.service_id is None:
         return None
     earlier = (
         old
@@ -110,4 +109,9 @@ def predecessor_of(row: Container, rows: Iterable[Container], known: Mapping[str
         if old.create_index < row.create_index and old.desired != "removed" and old.uuid in known
     )
     old = max(earlier, key=lambda each: each.create_index, default=None)
-    return None if old is None or old.launch.image != row.launch.image else known[old.uuid].external_id
+    return None if old is None or (row.sidekick and _has_other_image(row, old)) else known[old.uuid].external_id
+
+
+def _has_other_image(row: Container, old: Container) -> bool:
+    is_rebuilt = row.build is not None and old.build is not None and row.build.text != old.build.text
+    return is_rebuilt or row.launch.image != old.launch.image

@@ -34,6 +34,7 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
         network=OVERLAY_NETWORK if is_managed else container.launch.network_mode,
         address=container.address,
         ports=tuple(bound_on(state.hosts[container.host_id or 0], port) for port in container.ports),
+        anonymous_volumes=container.anonymous_volumes,
         resolv_conf=resolv_conf_of(container, state) if uses_names(container.launch) else None,
         ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
     )

@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from node.model import Container, PortBinding
 from node.state.resources.addresses import address_number
 from node.state.resources.ports import HostPorts
-from node.state.resources.volumes import local_volumes
+from node.state.resources.volumes import folder_keys, local_folders, local_volumes
+from node.state.rules.affinity import is_global
 
 
 class Allocations:
@@ -39,9 +40,9 @@ class Allocations:
         self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
         """Host → its published ports."""
         self.volumes: dict[tuple[int, str], dict[int, int]] = {}
-        """Environment and name of a local volume → host → containers that have it there."""
+        """Environment and local volume, or one of the `folder_keys` → host → containers that have it there."""
         self.volumes_of_service: dict[tuple[int, str], dict[int, int]] = {}
-        """Service and name of a local volume → host → its containers that have it, and are to stay there."""
+        """Service and local volume or folder → host → its containers that have it, and are to stay there."""
         for container in containers:
             self.add(container)
 
@@ -112,9 +113,14 @@ class Allocations:
                 self.of_service_on_host[container.service_id, host_id] -= 1
 
     def _count_volumes(self, container: Container, host_id: int, change: int) -> None:
-        for name in local_volumes(container.launch):
-            _count_on_host(self.volumes, (container.environment_id, name), host_id, change)
-            if container.service_id is not None and container.desired != "removed":
+        launch = container.launch
+        if not launch.data_volumes:
+            return
+        names, folders = local_volumes(launch), {} if is_global(launch.labels) else local_folders(launch)
+        for key in (*names, *(key for path, writes in folders.items() for key in folder_keys(path, writes=writes))):
+            _count_on_host(self.volumes, (container.environment_id, key), host_id, change)
+        if container.service_id is not None and container.desired != "removed":
+            for name in (*names, *folders):
                 _count_on_host(self.volumes_of_service, (container.service_id, name), host_id, change)
 
     def count_image(self, host_id: int, image: str, change: int) -> None:

@@ -6,6 +6,7 @@ none of it by itself, and the leader's placement brings containers back to it.
 
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Literal
 
 import msgspec
@@ -14,6 +15,8 @@ from node.model import Container, Host, LaunchConfig, State, VolumeOptions
 
 MOVE_LABEL = "corral.move"
 """A container's label: `no` keeps it on its host, `always` moves it without its data."""
+START_FIRST_LABEL = "corral.start_first"
+"""A container's label: with `always` an upgrade may start it while the old one writes to the same data."""
 SHARED_SETTING = "storage.shared.folders"
 """Folders that have the same files on every host, such as mounts of NFS; separated by commas."""
 NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre"})
@@ -23,6 +26,8 @@ MAX_REMEMBERED = 512
 """Of one host."""
 MAX_NAME = 255
 """Docker cannot create a volume with a longer one."""
+MAX_DEPTH = 12
+"""A folder that is deeper in the tree is not connected with those below it."""
 _PLAIN = VolumeOptions()
 _SYSTEM_FOLDERS = frozenset({
     "/", "/etc", "/tmp", "/usr", "/var", "/var/lib", "/var/log", "/var/lib/docker", "/var/lib/docker/volumes",
@@ -170,9 +175,23 @@ def anonymous_data(row: Container) -> Mapping[str, str]:
     return {} if may_lose_data(row.launch) else row.anonymous_volumes
 
 
-def with_volumes_of(host: Host, row: Container) -> Host:
-    """Return a host that remembers the volumes of a container."""
-    names = local_volumes(row.launch)
+def folder_keys(path: str, *, writes: bool) -> list[str]:
+    """Return the keys of a folder in an index: its path, and those of the folders above with a slash for "below"."""
+    return [each if writes else f"ro:{each}" for each in (path, *(f"{above}/" for above in _parents(path)))]
+
+
+def overlapping_keys(path: str, *, writes: bool) -> list[str]:
+    """Return the `folder_keys` that find this folder, those above it and those below it."""
+    return [each if writes else f"ro:{each}" for each in (path, f"{path}/", *_parents(path))]
+
+
+def _parents(path: str) -> list[str]:
+    parts = path.split("/")
+    return ["/".join(parts[:end]) for end in range(2, min(len(parts), MAX_DEPTH + 2))]
+
+
+def with_volumes_of(host: Host, row: Container, names: Collection[str]) -> Host:
+    """Return a host that remembers these volumes and folders of a container."""
     volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
     return msgspec.structs.replace(host, volumes=volumes[-MAX_REMEMBERED:])
 
@@ -181,3 +200,27 @@ def without_volumes(host: Host, names: Collection[str]) -> Host:
     """Return a host that has forgotten these volumes."""
     gone = set(names)
     return msgspec.structs.replace(host, volumes=tuple(each for each in host.volumes if each[0] not in gone))
+
+
+def why_old_stops_first(
+    old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str]
+) -> str | None:
+    """Return why an upgrade must not start new containers first, None if it may.
+
+    `anonymous` are the paths of the old ones' anonymous volumes with data.  Two programs that write to the same files
+    can destroy them, on shared storage too.
+    """
+    if any(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new):
+        return None
+    later = any(writes for launch in new for writes in sources_of(launch).values())
+    both = (name for launch in old for name, writes in sources_of(launch).items() if writes and later)
+    name = next(chain(both, anonymous), None)
+    if name is None:
+        return None
+    remedy = f"the label {START_FIRST_LABEL}=always allows that"
+    return f"each old container stops first, or both would write to {name[:MAX_NAME]}: {remedy}"
+
+
+def anonymous_paths(rows: Iterable[Container]) -> list[str]:
+    """Return where these containers have anonymous volumes with data."""
+    return sorted({path for row in rows for path in row.anonymous_volumes})

@@ -38,7 +38,14 @@ from node.state.jobs import kind_of_stop
 from node.state.resources.addresses import next_address, parse_subnet
 from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import NOTHING, amounts_of, reserved_by, reserved_on
-from node.state.resources.volumes import local_volumes, with_volumes_of, without_volumes
+from node.state.resources.slot_volumes import bounded, handed_on, left_by, slot_number
+from node.state.resources.volumes import (
+    local_data,
+    local_volumes,
+    why_old_stops_first,
+    with_volumes_of,
+    without_volumes,
+)
 from node.state.rules.affinity import is_global
 from node.state.rules.configs import (
     MAX_SCALE,
@@ -58,7 +65,7 @@ from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
 from node.state.txn import Txn
-from node.state.units import check_alone, part_named
+from node.state.units import check_alone, launches_of, part_named
 
 SHORT_RUN_MS = 600_000
 """Servers end with 0 too, when their host shuts down: only a shorter run counts as a completion."""
@@ -138,7 +145,16 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     txn.put(row)
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
     _add_sidekicks(txn, command, row, predecessors)
+    for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
+        _hand_volumes_on(txn, part, slot_number(service.launch, part.number), predecessors)
     return Done("container", row.id)
+
+
+def _hand_volumes_on(txn: Txn, row: Container, number: int, predecessors: Iterable[Container]) -> None:
+    host, row = handed_on(txn.table(Host)[row.host_id or 0], row, number, predecessors)
+    if row.anonymous_volumes:
+        txn.put(host)
+        txn.put(row)
 
 
 def address_givers(service: Service, predecessors: Iterable[Container]) -> tuple[Container, ...]:
@@ -375,9 +391,10 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         row = txn.table(Container).get(observation.container_id)
         if row is None or row.removed is not None or row.host_id != host.id:
             continue
-        seen = observation.seen
+        seen = msgspec.structs.replace(observation.seen, anonymous_volumes=bounded(observation.seen.anonymous_volumes))
         if seen.build is not None and not seen.build.is_valid:
             seen = msgspec.structs.replace(seen, build=None)
+        row = msgspec.structs.replace(row, anonymous_volumes=bounded(row.anonymous_volumes | seen.anonymous_volumes))
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
         if txn.feature_level >= 4 and _has_completed(host, row, seen):
@@ -385,7 +402,9 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         observed = _observed(row, seen, txn.at)
         txn.put(observed)
         pin_build(txn, observed)
-        if row.seen.starts or seen.starts:
+        if row.anonymous_volumes:
+            _end_overlap(txn, row)
+        if row.seen.starts or seen.starts or row.anonymous_volumes:
             _remember_volumes(txn, observed)
         if seen.starts and not row.seen.starts:
             _forget_other_copies(txn, observed)
@@ -402,15 +421,35 @@ def _has_completed(host: Host, row: Container, seen: ContainerStatus) -> bool:
     return is_news and is_wanted and is_short and seen.status == "exited" and seen.exit_code == 0
 
 
+def _end_overlap(txn: Txn, row: Container) -> None:
+    """An upgrade that starts new containers first stops doing so when its service turns out to have data."""
+    service = txn.table(Service).get(row.service_id or 0)
+    if service is None or service.upgrade is None or not service.upgrade.start_first:
+        return
+    if why_old_stops_first((), launches_of(service.launch, service.sidekicks), row.anonymous_volumes):
+        txn.put(msgspec.structs.replace(service, upgrade=msgspec.structs.replace(service.upgrade, start_first=False)))
+
+
 def _remember_volumes(txn: Txn, row: Container) -> None:
-    """Note the volumes of a container that may have run, once it is gone."""
-    if row.removed is not None and row.host_id is not None and local_volumes(row.launch):
-        txn.put(with_volumes_of(txn.table(Host)[row.host_id], row))
+    """Note the data of a container that may have run, once it is gone."""
+    if row.removed is None or row.host_id is None:
+        return
+    if names := _followed(txn, row.launch):
+        txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names))
+    service = txn.table(Service).get(row.service_id or 0)
+    if row.anonymous_volumes and service is not None and service.state != "removing":
+        others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
+        txn.put(left_by(txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others))
+
+
+def _followed(txn: Txn, launch: LaunchConfig) -> list[str]:
+    """Return the named volumes and folders whose host is remembered."""
+    return local_data(launch) if txn.feature_level >= 4 else local_volumes(launch)
 
 
 def _forget_other_copies(txn: Txn, row: Container) -> None:
     """A container that was requested on a host has started there: so users say where its volumes are now."""
-    if row.launch.requested_host_id is None or not (names := local_volumes(row.launch)):
+    if row.launch.requested_host_id is None or not (names := _followed(txn, row.launch)):
         return
     for host in list(txn.table(Host).values()):
         if host.volumes and host.environment_id == row.environment_id and host.id != row.host_id:

@@ -27,6 +27,7 @@ from node.model import (
     Container,
     Done,
     Host,
+    LaunchConfig,
     RefusedError,
     RollingRestart,
     Service,
@@ -42,6 +43,7 @@ from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.launch_history import with_launch
 from node.state.resources.service_ports import keep_public_ports
+from node.state.resources.volumes import anonymous_paths, why_old_stops_first
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
@@ -126,7 +128,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     upgrade = Upgrade(
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
-        start_first=command.start_first,
+        start_first=command.start_first and _may_overlap(txn, row, launches_of(launch, sidekicks)),
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,
@@ -165,6 +167,13 @@ def _serves(txn: Txn, rows: list[Container]) -> bool:
         all(_does_its_work(txn, part) for part in unit) and any(part.seen.status == "running" for part in unit)
         for unit in map(txn.allocations.unit_of, rows)
     )
+
+
+def _may_overlap(txn: Txn, service: Service, new: tuple[LaunchConfig, ...]) -> bool:
+    """Whether new containers may run beside the old ones."""
+    rows = txn.allocations.by_service.get(service.id, {}).values()
+    old = (row.launch for row in rows)
+    return txn.feature_level < 4 or why_old_stops_first(old, new, anonymous_paths(rows)) is None
 
 
 def _give_rollback_up(txn: Txn, service: Service) -> Service:

@@ -39,6 +39,7 @@ DIFFERENCES = (
         r"\w+ field extra (imageDigests?|imageIds|previousImageDigests|digestsOfVersion|launchVersion)",
         "each version of a service is one build of its images",
     ),
+    (r"service field extra anonymousVolumes", "where its containers have data that no launch config shows"),
     (r"service field extra currentScale", "how many containers run, as later releases of Rancher 1 tell"),
     (r"\w+ field extra (memory|milliCpu)(Reservation|Reserved)?", "what hosts have, and keep for containers"),
     (

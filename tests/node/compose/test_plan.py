@@ -164,7 +164,7 @@ def carried_out(stack: RunningStack, planned: Sequence[Planned]) -> RunningStack
         elif "remove" in each.steps:
             del services[each.name]
         elif each.wanted is not None:
-            service, state, _ = in_state(each.wanted, "inactive") if "create" in each.steps else services[each.name]
+            service, state, *_ = in_state(each.wanted, "inactive") if "create" in each.steps else services[each.name]
             for step in each.steps:
                 service = changed(service, **{name: getattr(each.wanted.config, name) for name in fields.get(step, ())})
                 service = replace(service, links=each.wanted.links) if step == "link" else service
@@ -209,3 +209,19 @@ def test_planning_again_after_a_plan_is_carried_out_gives_no_steps(
     assert not [each for each in again if each.steps]
     if options.upgrade and options.command == "up":
         assert not [each for each in again if each.differences]
+
+
+@pytest.mark.parametrize(
+    ("keys", "anonymous", "told"),
+    [
+        ("volumes: ['db:/db']", (), "write to db:"),
+        ("tty: false", ("/var/lib/pg",), "write to /var/lib/pg:"),
+        ("volumes: ['db:/db:ro', '/run/a.sock:/a']", (), ""),
+        ("volumes: ['db:/db'], labels: {corral.start_first: always}", (), ""),
+    ],
+)
+def test_plan_says_when_old_containers_stop_first_after_all(keys: str, anonymous: tuple[str, ...], told: str) -> None:
+    text = f"db: {{image: a, upgrade_strategy: {{start_first: true}}, {keys}}}"
+    stack = RunningStack({"db": running(text).services["db"]._replace(anonymous_volumes=anonymous)})
+    (planned,) = plan(text.replace("image: a", "image: b"), stack, UPGRADE)
+    assert (told in planned.note, bool(planned.note)) == (True, bool(told))

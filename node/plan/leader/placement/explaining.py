@@ -15,7 +15,6 @@ from node.model import Container, Host, Service, Sidekick, State
 from node.plan.leader.builder import Steps
 from node.plan.leader.placement.ranking import Load
 from node.plan.leader.placement.scheduler import NoPlace, Scheduler, Search
-from node.plan.leader.services.steps import next_free
 from node.state import Allocations
 
 MAX_EXPLAINED = 100
@@ -98,10 +97,10 @@ def explain(state: State, service: Service) -> Steps[Explanation]:
 
 
 def _explain_next(service: Service, allocations: Allocations, scheduler: Scheduler) -> tuple[Host | None, str]:
-    number = next_free(0, allocations.numbers(service.id))
+    number = next(scheduler.free_slots(service))
     retained = service.retained.get(str(number))
     search = scheduler.search_for(service)
-    placement = search.place(retained)
+    placement = search.place_in(service, number)
     if isinstance(placement, NoPlace):
         return None, placement.why
     host = next(each for each in scheduler.members(service.environment_id) if each.id == placement.host_id)

@@ -6,7 +6,7 @@ Pure and deterministic.  `node.state.Allocations` says what is in use; the calle
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, count
 
 import msgspec
 
@@ -75,6 +75,13 @@ class Scheduler:
     def search_for(self, service: Service) -> "Search":
         """Start to search for places for the next containers of a service."""
         return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
+
+    def free_slots(self, service: Service) -> Iterator[int]:
+        """Return the slots for the next containers of a service: those with data, then the lowest."""
+        held = self._allocations.numbers(service.id)
+        with_data = self.volumes(service.environment_id).slots_with_data(service)
+        numbers = chain(with_data, (number for number in count(1) if number not in with_data))
+        return (number for number in numbers if number not in held)
 
     def _named_ports(self, environment_id: int) -> HostPorts:
         """Return the public ports that services of the environment name."""
@@ -154,18 +161,24 @@ class Search:
         if wishes != self._preferences:
             self._preferences, self._ranking, self._last = wishes, None, None
 
-    def _follow_volumes(self) -> None:
+    def _follow_volumes(self, of_slot: tuple[Filter, ...] = ()) -> None:
         """Each place can change where the next container must be, and bring back hosts that were excluded."""
-        filters = (*self._volumes.filters(self._launches, self._service_id), *self._fixed)
+        of_volumes = self._volumes.filters(self._launches, self._service_id, in_place=bool(of_slot))
+        filters = (*of_slot, *of_volumes, *self._fixed)
         if filters != self._filters:
             self._filters, self._ranking, self._last = filters, None, None
 
-    def place(self, retained: str | None = None) -> Placement | NoPlace:
+    def place_in(self, service: Service, number: int) -> Placement | NoPlace:
+        """Choose the place of the next container in a free slot, with the slot's data and address."""
+        home = self._volumes.slots_with_data(service).get(number)
+        return self.place(service.retained.get(str(number)), () if home is None else (home,))
+
+    def place(self, retained: str | None = None, of_slot: tuple[Filter, ...] = ()) -> Placement | NoPlace:
         """Choose the host that suits best, and an address and ports there.
 
         With an address to retain, take that and its host if both are free: an address cannot move to another host.
         """
-        self._follow_volumes()
+        self._follow_volumes(of_slot)
         refusal = self._scheduler.refusal(self._environment_id, self._filters)
         if refusal is not None:
             return refusal

@@ -3,16 +3,13 @@
 from collections.abc import Collection, Mapping
 from functools import cached_property
 
-from node.model import Container, LaunchConfig, Service, State
+from node.model import Container, Service, State
 from node.state.jobs import has_ended, is_job, is_over, may_repeat, runs_once
-from node.state.resources.volumes import MOVE_LABEL, is_on_network
+from node.state.resources.volumes import MOVE_LABEL, is_folder, is_on_network, is_within, shared_folders, sources_of
 from node.state.rules.affinity import is_global
 
-_OF_THE_SYSTEM = ("/dev", "/etc", "/lib/modules", "/proc", "/run", "/sys", "/usr", "/var/run")
-"""Folders of a host that are the same on every host: mounting them is no reason to stay."""
 
-
-def why_it_stays(row: Container) -> str | None:
+def why_it_stays(state: State, row: Container) -> str | None:
     """Return why a container must wait for its host, None if it can be replaced elsewhere."""
     if is_global(row.launch.labels):
         return "its service has one container on each host"
@@ -21,7 +18,7 @@ def why_it_stays(row: Container) -> str | None:
         return f"its label {MOVE_LABEL} is no"
     if row.launch.requested_host_id is not None:
         return "it was requested there"
-    data = next(filter(None, (_own_data(row.launch, each) for each in row.launch.data_volumes)), None)
+    data = _own_data(row, shared_folders(state.settings))
     if data is not None and label != "always":
         return f"it has data there in {data}; the label {MOVE_LABEL}=always would start it elsewhere without"
     return None
@@ -40,13 +37,13 @@ class AwaitedJobs:
     """Which services others wait for to complete; reads the services once, at the first question."""
 
     def __init__(self, state: State) -> None:
-        self._state = state
+        self.state = state
 
     @cached_property
     def _waiting(self) -> Mapping[tuple[int, str], Service]:
         return {
             (other.stack_id, name.lower()): other
-            for other in self._state.services.values()
+            for other in self.state.services.values()
             if other.depends_on and other.removed is None
             for name, condition in other.depends_on.items()
             if condition == "completed"
@@ -72,7 +69,7 @@ def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[
         upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
     ):
         return f"the upgrade of {service.name} would replace it: finish that or roll it back"
-    return next(filter(None, map(why_it_stays, unit)), None)
+    return next(filter(None, (why_it_stays(jobs.state, row) for row in unit)), None)
 
 
 def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str | None:
@@ -84,10 +81,9 @@ def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str |
     return None if other is None else f"it is a job that {other.name} waits for, and would begin again elsewhere"
 
 
-def _own_data(launch: LaunchConfig, volume: str) -> str | None:
-    """Return the source of a mount that holds data of this host only, such as a named volume."""
-    source, colon, inside = volume.partition(":")
-    if not source.startswith("/"):
-        return None if is_on_network(launch, source) else source
-    is_shared = any(source == each or source.startswith(f"{each}/") for each in _OF_THE_SYSTEM)
-    return None if not colon or is_shared or "ro" in inside.partition(":")[2].split(",") else source
+def _own_data(row: Container, shared: Collection[str]) -> str | None:
+    """Return a named volume, a folder or the path of an anonymous volume with data of this host only."""
+    for name, writes in sources_of(row.launch).items():
+        if (writes and not is_within(name, shared)) if is_folder(name) else not is_on_network(row.launch, name):
+            return name
+    return next(iter(row.anonymous_volumes), None)

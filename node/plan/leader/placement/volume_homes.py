@@ -1,19 +1,33 @@
-"""Brings containers to their named volumes: on any other host Docker would silently create an empty one.
+"""Brings containers to their data: on any other host Docker would silently create an empty volume or folder.
 
 A volume's homes are the hosts where a container has it, also one of this plan, or has left it.  A volume without a home
 goes to those that some service needs together with it, or that service would fit nowhere.
+
+A folder that some container writes to counts as a volume, also for those that only read it, or a folder above or below
+it.  Anonymous volumes belong to one slot of a service.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import islice
+from itertools import chain, islice
+from typing import ClassVar
 
-from node.model import Host, LaunchConfig, Service, State
+from node.model import Host, LaunchConfig, Service, SlotVolume, State
 from node.plan.leader.placement.filters import Filter, RequestedHost, brief
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
-from node.state.resources.volumes import local_volumes
+from node.state.resources.slot_volumes import takes_over
+from node.state.resources.volumes import (
+    SHARED_SETTING,
+    folder_keys,
+    is_folder,
+    is_within,
+    local_folders,
+    local_volumes,
+    overlapping_keys,
+    shared_folders,
+)
 from node.state.rules.affinity import is_global
 from node.state.units import launches_of
 
@@ -28,11 +42,26 @@ class HasVolume(Filter):
     """The host has a volume that the container needs."""
 
     remedy = f"see Volumes in docs/services.md, for NFS and the label {VOLUMES_LABEL}=per-host"
+    what: ClassVar[str] = "the volume"
     name: str
     hosts: frozenset[int]
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return None if host.id in self.hosts else f"without the volume {brief(self.name)}"
+        return None if host.id in self.hosts else f"without {self.what} {brief(self.name)}"
+
+
+class HasFolder(HasVolume):
+    """The host has a folder that the container needs."""
+
+    remedy = f"see Volumes in docs/services.md, for the setting {SHARED_SETTING} and the label {VOLUMES_LABEL}=per-host"
+    what = "the folder"
+
+
+class HasSlotData(HasVolume):
+    """The host has the anonymous volumes of the container's slot; `name` is the path of one."""
+
+    remedy = "see Volumes in docs/services.md, for how to give that data up"
+    what = "its data in"
 
 
 class VolumeHomes:
@@ -42,30 +71,43 @@ class VolumeHomes:
         self._state = state
         self._allocations = allocations
         self._environment_id = environment_id
+        self._shared = shared_folders(state.settings)
+        self._slots: dict[int, dict[int, Filter]] = {}
+
+    def slots_with_data(self, service: Service) -> Mapping[int, Filter]:
+        """Return the slots whose anonymous volumes wait for a container, and where; those left last come first."""
+        if service.id not in self._slots:
+            found = self._slots[service.id] = {}
+            parts = {"": service.launch, **{each.name: each.launch for each in service.sidekicks}}
+            if not is_global(service.launch.labels) and all(each.requested_host_id is None for each in parts.values()):
+                for left, host_id in self._left_in_slots.get(service.id, ()):
+                    if left.number and takes_over(parts[left.sidekick], left.path):
+                        found.setdefault(left.number, HasSlotData(left.path, frozenset({host_id})))
+        return self._slots[service.id]
 
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
     ) -> tuple[Filter, ...]:
         """Return where the next unit must be; `in_place`: it replaces another one on its host."""
-        names = _volumes_of(launches)
+        names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
             return ()
         spreads = any(each.labels.get(VOLUMES_LABEL) == "per-host" for each in launches)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
-            linked = (name for service in self._linked(names) for name in _volumes_of(_launches(service)))
-            return tuple(islice((HasVolume(name, homes) for name in linked if (homes := self._homes(name))), 1))
+            linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
+            return tuple(islice((_has(name, homes) for name in linked if (homes := self._homes(name))), 1))
         found = []
         for name, homes in known.items():
             if not in_place and (vacant := self._vacant(name, homes, service_id)):
-                found.append(HasVolume(name, vacant))
+                found.append(_has(name, vacant))
             elif not spreads and len(homes) == 1:  # What is on several hosts already goes on like that.
-                found.append(HasVolume(name, homes))
+                found.append(_has(name, homes))
         return tuple(found)
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return what the services that will have to follow new volumes need of their host."""
-        names = _volumes_of(launches)
+        names = self._names(launches)
         if any(map(self._homes, names)):
             return ()
         found: list[Filter] = []
@@ -76,9 +118,30 @@ class VolumeHomes:
                 found += [] if launch.requested_host_id is None else [RequestedHost(launch.requested_host_id)]
         return tuple(dict.fromkeys(found))
 
+    def _mounted(self, launches: Sequence[LaunchConfig]) -> Iterator[tuple[str, bool]]:
+        """Yield the local volumes and folders of a unit, and whether they hold data; a global service has its own."""
+        for launch in () if is_global(launches[0].labels) else launches:
+            yield from ((name, True) for name in local_volumes(launch))
+            yield from (each for each in local_folders(launch).items() if not is_within(each[0], self._shared))
+
+    def _names(self, launches: Sequence[LaunchConfig]) -> list[str]:
+        """Return the volumes and folders that decide the host of a unit."""
+        return list(dict.fromkeys(name for name, writes in self._mounted(launches) if writes or self._is_written(name)))
+
+    def _is_written(self, folder: str) -> bool:
+        keys = overlapping_keys(folder, writes=True)
+        return bool(self._holders(keys)) or any(key in self._users for key in keys)
+
     def _homes(self, name: str) -> frozenset[int]:
-        in_use = self._allocations.volumes.get((self._environment_id, name), ())
-        return frozenset(in_use).union(self._left.get(name, ()))
+        """A new folder goes where one above or below it is written to, or else where one of them is read."""
+        homes = self._holders((name,))
+        if homes or not is_folder(name):
+            return homes
+        return self._holders(overlapping_keys(name, writes=True)) or self._holders(overlapping_keys(name, writes=False))
+
+    def _holders(self, keys: Sequence[str]) -> frozenset[int]:
+        in_use = (self._allocations.volumes.get((self._environment_id, key), ()) for key in keys)
+        return frozenset[int]().union(*in_use, *(self._left.get(key, ()) for key in keys))
 
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the homes without a container of the service; only those that it has left itself, if there are any."""
@@ -90,32 +153,50 @@ class VolumeHomes:
         found: dict[int, Service] = {}
         queue = list(names)
         for name in queue:
-            for service in self._users.get(name, ()):
-                if service.id not in found:
-                    found[service.id] = service
-                    queue += _volumes_of(_launches(service))
+            for service in chain.from_iterable(self._users.get(key, ()) for key in _keys_of_users(name)):
                 if len(found) >= MAX_LINKED:
                     return found.values()
+                if service.id not in found:
+                    found[service.id] = service
+                    queue += self._names(_launches(service))
         return found.values()
 
     @cached_property
+    def _hosts(self) -> list[Host]:
+        hosts = self._state.hosts.values()
+        return [host for host in hosts if host.environment_id == self._environment_id and host.removed is None]
+
+    @cached_property
     def _left(self) -> dict[str, dict[int, int]]:
-        """Volume → host → the service that has left it there."""
+        """Volume, or key of a folder → host → the service that has left it there."""
         found: dict[str, dict[int, int]] = {}
-        for host in self._state.hosts.values():
-            if host.environment_id == self._environment_id and host.removed is None:
-                for name, service_id in host.volumes:
-                    found.setdefault(name, {})[host.id] = service_id
+        for host in self._hosts:
+            for name, service_id in host.volumes:
+                service = self._state.services.get(service_id)
+                if not is_folder(name) or service is None or not is_global(service.launch.labels):
+                    for key in folder_keys(name, writes=True) if is_folder(name) else (name,):
+                        found.setdefault(key, {})[host.id] = service_id
+        return found
+
+    @cached_property
+    def _left_in_slots(self) -> dict[int, list[tuple[SlotVolume, int]]]:
+        """Service → its anonymous volumes without a container, each with its host; the latest first."""
+        found: dict[int, list[tuple[SlotVolume, int]]] = {}
+        everywhere = ((left, host.id) for host in self._hosts for left in host.anonymous_volumes)
+        for left, host_id in sorted(everywhere, key=lambda each: (-each[0].left_at, each[0].number)):
+            found.setdefault(left.service_id, []).append((left, host_id))
         return found
 
     @cached_property
     def _users(self) -> dict[str, list[Service]]:
+        """Volume, or key of a folder → the services that have it."""
         found: dict[str, list[Service]] = {}
         for service in self._state.services.values():
             may_have_some = service.launch.data_volumes or service.sidekicks
             if may_have_some and service.environment_id == self._environment_id and service.removed is None:
-                for name in _volumes_of(_launches(service)):
-                    found.setdefault(name, []).append(service)
+                for name, writes in self._mounted(_launches(service)):
+                    for key in folder_keys(name, writes=writes) if is_folder(name) else (name,):
+                        found.setdefault(key, []).append(service)
         return found
 
 
@@ -123,7 +204,11 @@ def _launches(service: Service) -> tuple[LaunchConfig, ...]:
     return launches_of(service.launch, service.sidekicks)
 
 
-def _volumes_of(launches: Sequence[LaunchConfig]) -> list[str]:
-    """Return the volumes that decide the host of a unit; a global service has its own on each."""
-    names = dict.fromkeys(name for each in launches for name in local_volumes(each))
-    return [] if is_global(launches[0].labels) else list(names)
+def _has(name: str, hosts: frozenset[int]) -> HasVolume:
+    return HasFolder(name, hosts) if is_folder(name) else HasVolume(name, hosts)
+
+
+def _keys_of_users(name: str) -> list[str]:
+    if not is_folder(name):
+        return [name]
+    return [*overlapping_keys(name, writes=True), *overlapping_keys(name, writes=False)]

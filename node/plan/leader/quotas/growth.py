@@ -256,7 +256,10 @@ def _delay(state: State, command: c.DelayMove) -> Growth:
 
 def _containers_seen(state: State, command: c.ReportContainers) -> Growth:
     texts = ((each.seen.external_id, each.seen.message) for each in command.observations)
-    return Growth(stored=sum(_beyond_free(external_id) + _beyond_free(message) for external_id, message in texts))
+    stored = sum(_beyond_free(external_id) + _beyond_free(message) for external_id, message in texts)
+    volumes = (each.seen.anonymous_volumes for each in command.observations)
+    # The row has them twice.
+    return Growth(stored=stored + sum(2 * size_of(each) for each in volumes if each))
 
 
 def _beyond_free(text: str | None) -> int:

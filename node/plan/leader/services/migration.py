@@ -14,6 +14,7 @@ from node.plan.leader.placement.staying import why_none_moves
 from node.plan.leader.services.recovery import SHARE
 from node.plan.leader.services.steps import Requeue, add, has_settled, is_reachable, removal
 from node.state.jobs import has_ended
+from node.state.resources.volumes import anonymous_data
 from node.state.service_states import RESTING
 from node.state.tables.drains import is_leaving
 
@@ -59,6 +60,8 @@ def _extra(plan: PlanBuilder, old: Container, new: Container) -> Container | Non
     """Return which of both has to go now, None while the new one has yet to settle."""
     if old.desired == "running" and has_ended(old):
         return new  # It was a job, and is done.
+    if any(map(anonymous_data, plan.allocations.unit_of(old))):
+        return new  # It has written its first data since the move began.
     if old.desired == "running" and is_leaving(plan.state.hosts, old):
         return old if has_settled(plan, new) else None
     return old if old.desired == "running" and has_settled(plan, new) and not has_settled(plan, old) else new

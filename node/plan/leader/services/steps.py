@@ -1,6 +1,7 @@
 """Steps that several planners of services take: fill slots, remove containers, say how a service is."""
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import Literal
 
 import msgspec
@@ -14,6 +15,7 @@ from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays, why_job_waits
 from node.state.jobs import has_ended, is_over
+from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import runs_nothing
 from node.state.tables.health import complaint, container_health, service_health
@@ -25,18 +27,15 @@ because this one has commands for it or was full ("next plan")."""
 
 
 def fill(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
-    """Add containers in the lowest free slots; return why some could not be added."""
-    held = plan.allocations.numbers(service.id)
-    number = 0
+    """Add containers in free slots; return why some could not be added."""
     search = plan.scheduler.search_for(service)
-    for _ in range(count):
+    for number in islice(plan.scheduler.free_slots(service), count):
         yield
         if plan.is_full:
             plan.was_cut = True
             return None
-        number = next_free(number, held)
         search.avoid(plan.unhealthy_on(service.id, number))
-        placement = search.place(service.retained.get(str(number)))
+        placement = search.place_in(service, number)
         if isinstance(placement, NoPlace):
             return placement.why
         add(plan, service, number, placement, f"the scale of {service.name} is {service.scale}")
@@ -78,14 +77,6 @@ def add(
         plan.reserve(row, Placement(host_id=placement.host_id, address=seat.address, ports=seat.ports))
 
 
-def next_free(number: int, held: set[int]) -> int:
-    """Return the first slot after `number` that is free."""
-    number += 1
-    while number in held:
-        number += 1
-    return number
-
-
 def units_of(plan: PlanBuilder, service: Service) -> list[Container]:
     """Return one container for each unit of a service, oldest first: its primary, or another if that is gone.
 
@@ -119,7 +110,7 @@ def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> St
         if row.desired == "stopped" and row.starts_by_itself:
             plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"service {service.name} is active"))
     kept = {row.id for row in staying}
-    leaving = [row for row in rows if row.id not in kept and is_reachable(plan, row)]
+    leaving = [row for row in rows if row.id not in kept and (is_reachable(plan, row) or _hands_on(plan, row))]
     missing = service.scale - len(staying)
     # A removed container is replaced once its host reports it gone, or at once if that host is down.
     problem = (yield from fill(plan, service, missing - len(leaving))) if missing > len(leaving) else None
@@ -128,6 +119,11 @@ def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> St
     parts = (part for row in staying for part in plan.allocations.unit_of(row))
     started = settled or (not is_lacking and all(map(_part_has_started, parts)))
     return Kept(staying, is_lacking, problem, started, settled)
+
+
+def _hands_on(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a unit has data that only the next one in its slot gets."""
+    return any(map(anonymous_data, plan.allocations.unit_of(row)))
 
 
 def removal(row: Container, why: str) -> SetContainerDesired:
@@ -216,7 +212,7 @@ def _describe_health(row: Container) -> str | None:
 
 def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:
     """Return why a container or one of its sidekicks must wait for its host."""
-    return next(filter(None, map(why_it_stays, plan.allocations.unit_of(row))), None)
+    return next(filter(None, (why_it_stays(plan.state, part) for part in plan.allocations.unit_of(row))), None)
 
 
 def why_unit_waits(plan: PlanBuilder, row: Container) -> str | None:

@@ -304,7 +304,7 @@ def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container
     search = plan.scheduler.search_for(service)
     if old is None or old.host_id is None:
         return search.place()
-    why = why_unit_stays(plan, old) and _why_new_one_stays(service, old)
+    why = why_unit_stays(plan, old) and _why_new_one_stays(plan, service, old)
     if upgrade.start_first and why is None:
         return search.place()
     unit = plan.allocations.unit_of(old)
@@ -319,9 +319,11 @@ def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container
     return search.place() if why is None else NoPlace(f"{old.title} cannot move, since {why}; {placement.why}")
 
 
-def _why_new_one_stays(service: Service, old: Container) -> str | None:
+def _why_new_one_stays(plan: PlanBuilder, service: Service, old: Container) -> str | None:
     launches = launches_of(service.launch, service.sidekicks)
-    return next(filter(None, (why_it_stays(msgspec.structs.replace(old, launch=each)) for each in launches)), None)
+    unit = sorted(plan.allocations.unit_of(old), key=lambda part: part.id)
+    rows = (msgspec.structs.replace(part, launch=each) for part, each in zip(unit, launches, strict=False))
+    return next(filter(None, (why_it_stays(plan.state, row) for row in rows)), None)
 
 
 def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:

@@ -425,6 +425,7 @@ export interface DnsLookupInput extends Resource {
 
 export interface DnsService extends Resource {
   readonly accountId: string | null;
+  readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
   readonly created: string | null;
   readonly createdTS: number | null;
@@ -1445,6 +1446,7 @@ export interface SecretMount extends Resource {
 
 export interface Service extends Resource {
   readonly accountId: string | null;
+  readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
   readonly createIndex: number | null;
   readonly created: string | null;

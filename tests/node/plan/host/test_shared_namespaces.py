@@ -121,4 +121,4 @@ def test_upgraded_sidekick_keeps_its_data_unless_it_brings_another_image(image: 
     state = planned(done(carried_out(state), upgrade), Random(2))
     made = created(state, *map(make, rows.values()))
     assert made["r-shop_web_data_1"].spec.replaces == (make(rows["data"]).external_id if keeps else None)
-    assert made["r-shop_web_1"].spec.replaces is None
+    assert made["r-shop_web_1"].spec.replaces == make(rows["web"]).external_id

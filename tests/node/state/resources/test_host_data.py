@@ -20,5 +20,6 @@ def test_data_of_a_host_is_its_volumes_and_the_folders_that_are_written_to() -> 
 
 def test_data_outlives_its_service_and_shared_storage_is_none() -> None:
     state = after(shop(scale=1, launch=launch(data_volumes=MOUNTS)), c.RemoveService(id=1))
+    assert [each.name for each in data_on_host(state, 1)] == ["/srv/pg", "db"]
     state = done(state, c.SetSetting(name=SHARED_SETTING, value="/mnt, /srv/"))
     assert data_on_host(state, 1) == (HostData(kind="volume", name="db"),)

@@ -36,6 +36,8 @@ const words = speak(
     batchSize: "Containers at a time",
     interval: "Seconds between batches",
     startFirst: "Start each new container before the old one stops",
+    stopsFirst:
+      "Containers that write to a volume or folder stop first all the same, unless they have the label corral.start_first=always.",
     portsKept: "The old containers keep their ports until Finish: each new one then needs a host without an old one.",
     rollBack: "Roll back by itself after … seconds",
     rollBackHint: "If new containers do not run, or are not healthy; empty: never",
@@ -58,6 +60,7 @@ const words = speak(
     batchSize: "每批容器数",
     interval: "批次间隔（秒）",
     startFirst: "先启动新容器，再停止旧容器",
+    stopsFirst: "会写入卷或目录的容器仍会先停止，除非带有标签 corral.start_first=always。",
     portsKept: "旧容器在“完成”之前会占用端口：每个新容器都需要一台没有旧容器的主机。",
     rollBack: "多少秒后自动回滚",
     rollBackHint: "当新容器未运行或不健康时；不填则不自动回滚",
@@ -188,6 +191,8 @@ interface HowProps {
 
 function How({ service, value, change, error }: HowProps) {
   const hasPorts = (service.publicEndpoints ?? []).length > 0;
+  const hasVolumes = [...(service.anonymousVolumes ?? []), ...(service.launchConfig?.dataVolumes ?? [])].length > 0;
+  const hint = [hasVolumes && words.stopsFirst, hasPorts && words.portsKept].filter(Boolean).join(" ");
   return (
     <fieldset class="stack">
       <legend class="heard">{words.how}</legend>
@@ -214,7 +219,7 @@ function How({ service, value, change, error }: HowProps) {
           label={words.startFirst}
           name="startFirst"
           error={error}
-          {...(value.startFirst && hasPorts && { hint: words.portsKept })}
+          {...(value.startFirst && hint !== "" && { hint })}
           value={value.startFirst}
           onChange={(startFirst) => change({ startFirst })}
         />

@@ -1,13 +1,17 @@
-"""Containers follow their named volumes."""
+"""Containers follow their volumes and folders."""
 
 from random import Random
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from node import commands as c
 from node.model import LaunchConfig, State, VolumeOptions
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
+from node.state.resources.slot_volumes import MAX_ANONYMOUS
+from node.state.resources.volumes import MOVE_LABEL, SHARED_SETTING, START_FIRST_LABEL, HostData, data_on_host
+from node.state.rules.affinity import GLOBAL_LABEL
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import live, planned, settled, shop
 from tests.node.plan.leader.services.test_moving import without_h1
@@ -93,3 +97,127 @@ def test_requested_host_becomes_the_home() -> None:
 def test_data_that_every_host_has_ties_nothing(config: LaunchConfig) -> None:
     state = after(shop(scale=2, launch=config))
     assert (hosts(state), hosts(without_h1(state))) == ([1, 2], [2, 3])
+
+
+def mounting(*volumes: str, **more: Any) -> LaunchConfig:
+    return launch(data_volumes=volumes, **more)
+
+
+PG = mounting("/srv/pg:/data")
+TO_ZERO_AND_BACK = c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=1)
+
+
+@pytest.mark.parametrize(
+    "commands", [(REPLACE,), TO_ZERO_AND_BACK, (c.RemoveService(id=1), replace(AGAIN, launch=mounting("/srv//pg/:/d")))]
+)
+def test_next_container_waits_for_the_host_with_the_folder(commands: tuple[c.SingleCommand, ...]) -> None:
+    state = after(shop(scale=1, launch=PG), CLOSE, *commands)
+    assert "without the folder /srv/pg (h2, h3)" in (state.services[max(state.services)].message or "")
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+
+
+@pytest.mark.parametrize("other", ["/srv/pg:/data:ro", "/srv/pg/dumps:/d:ro,z", "/srv:/srv:ro", "/srv/pg/wal:/wal"])
+@pytest.mark.parametrize("is_first", [False, True])
+@pytest.mark.parametrize("at_once", [False, True])
+def test_services_that_share_a_folder_get_one_host(other: str, is_first: bool, at_once: bool) -> None:
+    first, second = (mounting(other), PG) if is_first else (PG, mounting(other))
+    state = shop(scale=2 if at_once else 1, launch=first)
+    assert set(hosts(after(with_service(state if at_once else after(state), "second", launch=second)))) == {1}
+
+
+@pytest.mark.parametrize(
+    "volume",
+    ["/etc/localtime:/l", "/var/run/docker.sock:/s", "/opt/x.sock:/s", "/proc:/p", "/:/host", "/mnt/nfs/a:/a"],
+)
+def test_paths_of_every_host_and_shared_storage_tie_nothing(volume: str) -> None:
+    state = done(shop(scale=2, launch=mounting(volume)), c.SetSetting(name=SHARED_SETTING, value="/mnt/nfs"))
+    state = after(state)
+    assert (hosts(state), hosts(without_h1(state))) == ([1, 2], [2, 3])
+
+
+def test_neither_a_folder_beside_another_nor_that_of_a_global_service_draws_containers() -> None:
+    state = with_service(shop(scale=1, launch=PG), "beside", launch=mounting("/srv/pg2:/data"))
+    state = after(with_service(state, "agent", launch=mounting("/srv:/srv", labels={GLOBAL_LABEL: "true"})))
+    assert hosts(state) == [1, 1, 2, 2, 3]
+    state = after(with_service(state, "backup", launch=mounting("/srv/pg2/dumps:/dumps:ro")))
+    assert hosts(state) == [1, 1, 2, 2, 2, 3]
+
+
+ANONYMOUS = {"/var/lib/pg": "a" * 64}
+
+
+def written(state: State, row_id: int = 1, volumes: dict[str, str] = ANONYMOUS) -> State:
+    """Return the state after a host has reported data in an anonymous volume."""
+    row = state.containers[row_id]
+    seen = c.Observation(container_id=row.id, seen=replace(row.seen, anonymous_volumes=volumes))
+    return done(state, c.ReportContainers(node=state.hosts[row.host_id or 0].node, observations=(seen,)))
+
+
+def test_anonymous_volume_ties_its_container_once_it_is_written_to() -> None:
+    state = after(shop(scale=1))
+    assert hosts(without_h1(state)) == [2]
+    state = without_h1(written(state))
+    assert hosts(state) == [1]
+    assert "it has data there in /var/lib/pg" in (state.services[1].message or "")
+    assert hosts(without_h1(written(after(shop(scale=1, launch=launch(labels={MOVE_LABEL: "always"})))))) == [2]
+
+
+NEWER = c.UpgradeService(id=1, launch=launch(image_uuid="docker:pg:2"))
+
+
+@pytest.mark.parametrize(
+    "commands", [(REPLACE,), TO_ZERO_AND_BACK, (c.DeactivateService(id=1), NEWER, c.ActivateService(id=1))]
+)
+def test_next_container_of_a_slot_gets_its_anonymous_volumes(commands: tuple[c.SingleCommand, ...]) -> None:
+    state = after(written(after(shop(scale=1))), CLOSE, *commands)
+    assert "without its data in /var/lib/pg (h2, h3)" in (state.services[1].message or "")
+    left = HostData(kind="anonymous", name="a" * 64, path="/var/lib/pg", service_ids=(1,))
+    assert data_on_host(state, 1) == (left,)
+    state = planned(done(state, OPEN), Random(7))
+    assert [(row.host_id, row.anonymous_volumes) for row in live(state)] == [(1, ANONYMOUS)]
+    assert state.hosts[1].anonymous_volumes == ()
+
+
+def test_slot_with_data_is_filled_before_a_lower_one() -> None:
+    state = after(written(after(shop(scale=2)), 2), REPLACE, c.UpdateService(id=1, scale=1))
+    state = planned(done(after(state, c.UpdateService(id=1, scale=0)), c.UpdateService(id=1, scale=1)), Random(7))
+    assert [(row.number, row.host_id, row.anonymous_volumes) for row in live(state)] == [(2, 2, ANONYMOUS)]
+
+
+def test_move_is_called_off_when_the_old_container_writes_its_first_data() -> None:
+    state = planned(done(after(shop(scale=1)), c.DrainHost(id=1)), Random(7))
+    assert hosts(state) == [1, 2]
+    assert hosts(after(written(state))) == [1]
+
+
+def test_state_keeps_only_so_many_anonymous_volumes_of_a_container() -> None:
+    many = {"/" * 5000: "a", **{f"/{number}": "a" * 64 for number in range(500)}}
+    row = written(after(shop(scale=1)), volumes=many).containers[1]
+    assert len(row.anonymous_volumes) == len(row.seen.anonymous_volumes) == MAX_ANONYMOUS
+
+
+def starts_first(state: State) -> bool:
+    upgrade = state.services[1].upgrade
+    return upgrade is not None and upgrade.start_first
+
+
+@pytest.mark.parametrize(
+    ("config", "overlaps"),
+    [
+        (DB, False),
+        (PG, False),
+        (mounting("db:/db:ro", "/etc/localtime:/l", "/cache"), True),
+        (having("db", labels={START_FIRST_LABEL: "always"}), True),
+    ],
+)
+def test_containers_that_write_to_a_volume_stop_first_unless_people_insist(
+    config: LaunchConfig, overlaps: bool
+) -> None:
+    upgrade = c.UpgradeService(id=1, launch=replace(config, image_uuid="docker:pg:2"), start_first=True)
+    assert starts_first(done(after(shop(scale=1, launch=config)), upgrade)) == overlaps
+
+
+def test_data_in_an_anonymous_volume_ends_start_first_before_and_during_an_upgrade() -> None:
+    state, upgrade = after(shop(scale=1)), replace(NEWER, start_first=True)
+    assert not starts_first(done(written(state), upgrade))
+    assert not starts_first(written(done(state, upgrade)))

@@ -132,7 +132,7 @@ def test_service_with_sidekicks_hands_over_to_another_one() -> None:
 
 
 def test_unit_leaves_a_dead_host_as_one_unless_a_sidekick_has_data_there() -> None:
-    kept = Sidekick(name="data", launch=launch(data_volumes=("/srv/db:/data",)))
+    kept = Sidekick(name="data", launch=launch(data_volumes=("/srv/db:/data",), labels={"corral.volumes": "per-host"}))
     for sidekick, hosts in ((DATA, {2, 3}), (kept, {1, 2, 3})):
         after = without_h1(modern(scale=3, sidekicks=(sidekick, LOGS)))
         assert {row.host_id for row in live(after)} == hosts

@@ -1,0 +1,70 @@
+"""Anonymous volumes with data belong to a slot of their service: each container there hands them on to the next.
+
+While a container has them they are in its row; between two containers, in the row of their host.
+"""
+
+import posixpath
+from collections.abc import Iterable
+from itertools import islice
+
+from msgspec.structs import replace
+
+from node.model import Container, Host, LaunchConfig, SlotVolume
+from node.state.resources.volumes import MAX_NAME, MAX_REMEMBERED, anonymous_data, may_lose_data
+from node.state.rules.affinity import is_global
+
+MAX_ANONYMOUS = 16
+"""Of one container, that the state knows.  Its image says how many there are."""
+MAX_PATH = 1024
+
+
+def bounded(volumes: dict[str, str]) -> dict[str, str]:
+    """Return as many of a container's anonymous volumes as the state takes."""
+    fitting = (each for each in sorted(volumes.items()) if len(each[0]) <= MAX_PATH and len(each[1]) <= MAX_NAME)
+    return dict(islice(fitting, MAX_ANONYMOUS))
+
+
+def takes_over(launch: LaunchConfig, path: str) -> bool:
+    """Whether a new container gets the anonymous volume that its slot has at this path."""
+    taken = (*(each.split(":")[1] for each in launch.data_volumes if ":" in each), *launch.tmpfs)
+    return not may_lose_data(launch) and path not in map(posixpath.normpath, taken)
+
+
+def slot_number(launch: LaunchConfig, number: int | None) -> int:
+    """Return the number of a slot in `SlotVolume`; `launch` is that of the service."""
+    return 0 if is_global(launch.labels) else number or 0
+
+
+def handed_on(host: Host, row: Container, number: int, predecessors: Iterable[Container]) -> tuple[Host, Container]:
+    """Return a new container with the volumes that its slot has on its host, and the host without them."""
+    slot = row.service_id, number, row.sidekick
+    left = [each for each in host.anonymous_volumes if _slot_of(each) == slot]
+    found = {each.path: each.name for each in left}
+    for old in sorted(predecessors, key=lambda each: each.id):
+        if (old.host_id, old.sidekick) == (host.id, row.sidekick):
+            found |= anonymous_data(old)
+    taken = bounded({path: name for path, name in found.items() if takes_over(row.launch, path)})
+    others = tuple(each for each in host.anonymous_volumes if each not in left or each.path not in taken)
+    return replace(host, anonymous_volumes=others), replace(row, anonymous_volumes=taken)
+
+
+def left_by(host: Host, row: Container, number: int, others: Iterable[Container]) -> Host:
+    """Return a host that remembers the volumes of a container that is gone, except those that `others` have."""
+    held = {name for other in others for name in other.anonymous_volumes.values()}
+    left = tuple(
+        SlotVolume(
+            name=name,
+            path=path,
+            service_id=row.service_id or 0,
+            number=number,
+            sidekick=row.sidekick,
+            left_at=row.removed or 0,
+        )
+        for path, name in anonymous_data(row).items()
+        if name not in held
+    )
+    return replace(host, anonymous_volumes=(*host.anonymous_volumes, *left)[-MAX_REMEMBERED:])
+
+
+def _slot_of(left: SlotVolume) -> tuple[int, int, str]:
+    return left.service_id, left.number, left.sidekick
