@@ -34,6 +34,56 @@ SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
 
 BUGS: tuple[Bug, ...] = (
+    # Data.
+    Bug(
+        "a host does not report anonymous volumes",
+        "node.plan.host.agent",
+        "        anonymous_volumes=bounded(there.anonymous_volumes),\n",
+        "",
+        SERVICES,
+    ),
+    Bug(
+        "data in an anonymous volume ties no container",
+        "node.plan.leader.placement.staying",
+        "    return next(iter(row.anonymous_volumes), None)",
+        "    return None",
+        SERVICES,
+    ),
+    Bug(
+        "a new container does not get the anonymous volumes of its slot",
+        "node.plan.host.spec",
+        "        anonymous_volumes=container.anonymous_volumes,\n",
+        "",
+        SERVICES,
+    ),
+    Bug(
+        "a slot is filled away from its data",
+        "node.plan.leader.placement.scheduler",
+        "() if home is None else (home,)",
+        "()",
+        SERVICES,
+    ),
+    Bug(
+        "a volume with data is removed with its container",
+        "node.engine.memory",
+        "                if not self.volumes[name]:",
+        "                if name:",
+        SERVICES,
+    ),
+    Bug(
+        "the host of a folder is forgotten",
+        "node.state.tables.containers",
+        "local_data(launch) if txn.feature_level >= 4 else local_volumes(launch)",
+        "local_volumes(launch)",
+        SERVICES,
+    ),
+    Bug(
+        "a new container starts while the old one writes to its volume",
+        "node.state.tables.upgrades",
+        "txn.feature_level < 4 or why_old_stops_first(",
+        "True or why_old_stops_first(",
+        SERVICES,
+    ),
     # Elections.
     Bug(
         "vote twice in a term",

@@ -36,9 +36,12 @@ KINDS: dict[str, dict[str, Any]] = {
     "with a port": {"ports": ("8088:80/tcp",)},
     "kept apart": {"labels": APART},
     "with data": {"data_volumes": ("data:/data",), "labels": {"corral.volumes": "per-host"}},
+    "with a folder": {"data_volumes": ("/srv/web:/data",), "labels": {"corral.volumes": "per-host"}},
+    "with an anonymous volume": {"data_volumes": ("/data",)},
     "global": {"labels": {GLOBAL_LABEL: "true"}},
 }
-STAYING = ("with data", "global")
+WRITING = ("with data", "with a folder", "with an anonymous volume")
+STAYING = (*WRITING, "global")
 """Kinds whose containers wait for their host."""
 _BESIDE = LaunchConfig(
     image_uuid=f"docker:{IMAGES[0]}", network_mode="container", network_launch_config=PRIMARY_LAUNCH_CONFIG
@@ -76,6 +79,8 @@ class ServicesStory:
         self._promise = Promise()
         self._storm_until = 0
         self._act = "start"
+        self._data: dict[int | None, tuple[int, str | None]] = {}
+        """Slot → the host with its data, and the anonymous volume if it is in one."""
         self._known: dict[str, Container] = {}
         """By uuid, also those that the state has forgotten."""
         self._job_runs: dict[tuple[Slot, str], tuple[str, int]] = {}
@@ -103,6 +108,8 @@ class ServicesStory:
     async def _live(self) -> None:
         self._create()
         await self._rest()
+        if self.kind in WRITING:
+            await self._write()
         acts = [self._upgrade, self._upgrade, self._take_back, self._take_back, self._fail_to_upgrade, self._restart]
         acts += [self._upgrade_again, self._upgrade_again, self._crash_late, self._migrate]
         acts += [self._finish_stack, self._drain, self._lose_host, self._refuse]
@@ -135,6 +142,14 @@ class ServicesStory:
             start_on_create=True,
         )
         self._ask(create)
+
+    async def _write(self) -> None:
+        """Each container writes what no person ever gives up."""
+        for row in self._units():
+            engine = self.world.machines[(row.host_id or 0) - 1].engine
+            engine.touch(row.seen.external_id or "", "/data/row")
+            self._data[row.number] = row.host_id or 0, engine.mounts_of(row.seen.external_id or "").get("/data")
+        await self._wait(1)
 
     # Acts.
 
@@ -506,8 +521,9 @@ class ServicesStory:
         service, batch = self.service, self.rng.randint(1, 2)
         image = image or self.rng.choice([each for each in IMAGES if each != service.launch.image])
         start_first = self.rng.random() < 0.5 and not service.retain_ip and not service.launch.ports
-        self._begin(self.scale - (0 if start_first else batch), self.scale + batch, keeps=True, may_storm=may_storm)
-        self._promise.overlaps = start_first
+        overlaps = start_first and self.kind not in WRITING
+        self._begin(self.scale - (0 if overlaps else batch), self.scale + batch, keeps=True, may_storm=may_storm)
+        self._promise.overlaps = overlaps
         upgrade = c.UpgradeService(
             id=1,
             launch=replace(service.launch, image_uuid=f"docker:{image}"),
@@ -572,6 +588,7 @@ class ServicesStory:
                 self._promise.harmed.update(map(_slot, rows))
             self._check()
             self._check_jobs()
+            self._check_data()
 
     async def _until(self, holds: Callable[[], bool], otherwise: str, ticks: int = PATIENCE) -> None:
         for _ in range(ticks):
@@ -630,6 +647,17 @@ class ServicesStory:
             if START_ONCE in row.launch.labels and row.launch.restart_policy is None and one.started is not None:
                 first = self._job_runs.setdefault((_slot(row), row.launch.image), (one.uuid, one.started))
                 self._require(first == (one.uuid, one.started), f"the job {row.name} runs twice")
+
+    def _check_data(self) -> None:
+        """No volume with data is deleted or abandoned without a person's word."""
+        for host_id, name in self._data.values():
+            is_there = name is None or bool(self.world.machines[host_id - 1].engine.volumes.get(name))
+            self._require(is_there, "a volume with data is deleted")
+        for machine, one in self.world.held() if self._data else ():
+            row = self._known[one.uuid]
+            if row.service_id == 1 and not row.sidekick and one.status == "running":
+                has = machine.id, machine.engine.mounts_of(one.external_id).get("/data")
+                self._require(has in self._data.values(), f"{row.name} runs without its data")
 
     def _is_at_rest(self) -> bool:
         """Whether the hosts are well, and run one unit for each slot and nothing else."""

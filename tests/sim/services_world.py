@@ -3,7 +3,7 @@
 Time passes in ticks.  There is no Raft: a command counts at once, or is lost with its leader.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from hashlib import sha256
@@ -71,6 +71,9 @@ class TroubledEngine(MemoryEngine):
         if launch.image == self.lost_image and launch.network_launch_config is None:
             raise EngineError("failed", "its files are damaged")
         await super().start(external_id)
+
+    def mounts_of(self, external_id: str) -> Mapping[str, str]:
+        return self._find(external_id).mounts
 
     def held(self) -> tuple[EngineContainer, ...]:
         return tuple(each.seen for each in self._held.values())
