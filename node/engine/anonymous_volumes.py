@@ -48,7 +48,8 @@ class VolumeContents:
     """Compares volumes with what they had when they were new; all methods block."""
 
     def __init__(self, folder: Path) -> None:
-        """`folder` gets a file for each volume that its image has filled, until the volume is written to."""
+        """`folder` gets a file for each volume that its image has filled, until the volume is written to, and one for
+        each that has outlived a container."""
         self._folder = folder
 
     def note_new(self, mount: AnonymousMount) -> None:
@@ -69,10 +70,23 @@ class VolumeContents:
     def remove_unwritten(self, client: docker.APIClient, mounts: Iterable[AnonymousMount]) -> None:
         """Remove those of these volumes that hold no data; Docker refuses those that a container has."""
         for mount in mounts:
-            if not self.has_data(mount):
+            if self.has_data(mount):
+                with suppress(OSError):
+                    self._folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+                    (self._folder / f"{mount.name}.kept").touch()
+            else:
                 with suppress(docker.errors.APIError):
                     client.remove_volume(mount.name)
-                    self._note_of(mount).unlink(missing_ok=True)
+                    self.forget(mount.name)
+
+    def kept(self) -> set[str]:
+        """Return the volumes that were kept for their data; Docker does not know that they are the cluster's."""
+        return {path.stem for path in self._folder.glob("*.kept")}
+
+    def forget(self, name: str) -> None:
+        """Delete the files about a volume that is removed."""
+        for suffix in ("files", "kept") if _MADE_UP.fullmatch(name) else ():
+            (self._folder / f"{name}.{suffix}").unlink(missing_ok=True)
 
     def _note_of(self, mount: AnonymousMount) -> Path:
         return self._folder / f"{mount.name}.files"

@@ -268,7 +268,7 @@ class DockerEngine:
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         """List all volumes."""
-        return await self._call(lambda client: list_volumes(client, self._cluster_id))
+        return await self._call(lambda client: list_volumes(client, self._cluster_id, self._contents.kept()))
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the sizes that `docker system df` shows."""
@@ -277,6 +277,7 @@ class DockerEngine:
     async def remove_volume(self, name: str) -> None:
         """Remove a volume that no container has."""
         await self._call(lambda client: remove_volume(client, name))
+        await self._call(lambda client: self._contents.forget(name))
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         """Return a running container's process and its resolv.conf."""

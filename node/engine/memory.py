@@ -90,6 +90,7 @@ class MemoryEngine:
     secrets: dict[str, SecretFiles] = field(default_factory=dict)
     """By the uuid of their container."""
     named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
+    """Also the anonymous ones that have outlived a container."""
     volumes: dict[str, set[str]] = field(default_factory=dict)
     """Anonymous volume → the files that were written to it."""
 
@@ -258,6 +259,8 @@ class MemoryEngine:
             for name in set(held.mounts.values()) - in_use:
                 if not self.volumes[name]:
                     del self.volumes[name]
+                else:
+                    self.named_volumes[name] = EngineVolume(name, True, 0)
         if (log := self._logs.pop(external_id, None)) is not None:
             log.wake()
         self._wake()
@@ -272,9 +275,10 @@ class MemoryEngine:
 
     async def remove_volume(self, name: str) -> None:
         await self._reach()
-        if any(name in held.spec.launch.named_volumes for held in self._held.values()):
+        if any(name in (*held.spec.launch.named_volumes, *held.mounts.values()) for held in self._held.values()):
             raise EngineError("failed", f"remove {name}: volume is in use")
         self.named_volumes.pop(name, None)
+        self.volumes.pop(name, None)
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         await self._reach()

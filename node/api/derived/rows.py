@@ -205,8 +205,8 @@ def _without_mounts(index: Index, host_id: int) -> Iterator[Volume]:
     yield from (_left(host, name) for name, _ in host.volumes)
     for left in host.anonymous_volumes:
         service = index.state.services.get(left.service_id)
-        holders = (service,) if service is not None and service.removed is None else ()
-        yield msgspec.structs.replace(_left(host, left.name), name=None, path=left.path, holders=holders)
+        if service is not None and service.removed is None:
+            yield msgspec.structs.replace(_left(host, left.name), name=None, path=left.path, holders=(service,))
     for row in index.containers_of_host.get(host_id, ()):
         for path, name in row.anonymous_volumes.items() if row.removed is None else ():
             if path not in row.launch.data_volumes:
@@ -236,7 +236,8 @@ def _forgotten(index: Index, host_id: int, on_disk: OnDisk) -> dict[int, Volume]
     """Return the volumes that a host has and the state does not know, such as caches and old copies."""
     host, known = index.state.hosts.get(host_id), index.found(volumes_on, host_id)
     rows = () if host is None or host.removed is not None else (_left(host, name) for name in on_disk(host_id))
-    return {row.id: row for row in rows if row.id not in known or known[row.id].removed is not None}
+    names = {each.engine_name for each in known.values() if each.removed is None}
+    return {row.id: row for row in rows if row.engine_name not in names}
 
 
 def volumes_of_host(index: Index, host_id: int, on_disk: OnDisk) -> Iterator[Volume | None]:

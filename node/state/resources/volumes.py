@@ -85,7 +85,8 @@ def _uses_on(state: State, host: Host) -> Iterator[tuple[DataKind, str, str, int
     for name, service_id in host.volumes:
         yield _kind_of(name), name, "", service_id, 0
     for left in host.anonymous_volumes:
-        yield "anonymous", left.name, left.path, left.service_id, 0
+        if left.service_id in state.services and state.services[left.service_id].removed is None:
+            yield "anonymous", left.name, left.path, left.service_id, 0
     for row in state.containers.values():
         if row.host_id == host.id and row.removed is None:
             for name in local_data(row.launch):

@@ -7,6 +7,7 @@ import pytest
 from node.ports import EngineVolume
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
+from tests.node.plan.leader.placement.test_volume_homes import written
 
 
 @pytest.fixture
@@ -94,3 +95,17 @@ def test_host_with_data_is_removed_only_with_lose_data(db: Typed, served: Served
     history = db("history", "--environment", "Default").out
     assert "removed h1: gave up the data in data (shop/db)" in history
     assert "its host h1 was removed, with its data" in history
+
+
+def test_anonymous_volume_with_data_stays_until_its_service_is_removed_and_then_is_pruned(
+    db: Typed, served: Served
+) -> None:
+    name = "a" * 64
+    assert db("service", "create", "shop/pg", "pg", "-v", "/pg").code == 0
+    (row,) = (each for each in served.replica.state.containers.values() if each.name == "shop_pg_1")
+    served.replica.state = written(served.replica.state, row.id, {"/pg": name})
+    served.engine.named_volumes[name] = EngineVolume(name, True, 1)
+    for line in ("service scale shop/pg=0", "service scale shop/pg=1", "service rm shop/pg --yes"):
+        assert db("volume", "prune", "--yes", "--json").json == []
+        assert db(*line.split()).code == 0
+    assert [each["name"] for each in db("volume", "prune", "--yes", "--json").json] == [name]

@@ -77,6 +77,8 @@ class EngineContract:
         written = await run_and_remove("/data/row")
         assert list(written) == ["/data"]
         assert await run_and_remove("/elsewhere", anonymous_volumes=written) == written
+        assert EngineVolume(written["/data"], is_own=True) in await engine.list_volumes()
+        await engine.remove_volume(written["/data"])
 
     async def test_containers_that_run_are_found_without_the_engine(self, engine: Engine, image: str) -> None:
         await engine.ping()
