@@ -213,3 +213,8 @@ def age_column() -> Column:
     """Return the AGE column."""
     now = time.time()
     return Column("AGE", lambda row: render_age(row.get("createdTS"), now))
+
+
+def short_digest(text: str) -> str:
+    """Return a digest or an image id with as many digits as Docker shows."""
+    return text[: len("sha256:") + 12]

@@ -23,6 +23,11 @@ class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
         return self.digest or self.id
 
     @property
+    def short_id(self) -> str:
+        """The id as `docker images` shows it."""
+        return self.id.removeprefix("sha256:")[:12]
+
+    @property
     def is_valid(self) -> bool:
         """Whether it is known, and has the format of Docker."""
         return all(_HASH.fullmatch(each) for each in (self.id, self.text))
@@ -36,8 +41,3 @@ class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
 
 
 UNRESOLVED = ImageBuild()
-
-
-def short_digest(text: str) -> str:
-    """Return a digest or an image id with as many digits as Docker shows."""
-    return text[: len("sha256:") + 12]

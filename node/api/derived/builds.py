@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from node.model import Container, ImageBuild, Service, State, short_digest
+from node.model import Container, ImageBuild, Service, State
 from node.state.builds import build_in_use, is_present
 
 
@@ -20,7 +20,7 @@ def describe_mixed_builds(state: State, service: Service, rows: Iterable[Contain
         if is_present(service, row) and (host := state.hosts.get(row.host_id or 0)) is not None:
             return (
                 f"hosts have different builds of {row.launch.image}: {row.title} on {host.name} has "
-                f"{short_digest(has.id)}, not {short_digest(wanted.id)}; push one to a registry or load it on all "
+                f"{has.short_id}, not {wanted.short_id}; push one to a registry or load it on all "
                 "hosts, and upgrade the service"
             )
     return None

@@ -12,9 +12,8 @@ from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import list_options, reach_options
-from node.cli.output import Column, render_age
+from node.cli.output import Column, render_age, short_digest
 from node.cli.session import ApiSession, pass_session
-from node.model import short_digest
 
 Json = dict[str, Any]
 

@@ -16,11 +16,9 @@ from node.cli.inputs import launch_config, launch_options
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
-from node.cli.output import clean, message_of, parse_span
+from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
-from node.model import short_digest
-from node.model.images import typed_image
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -152,7 +150,7 @@ def upgrade(
     old = found.row.get("launchConfig") or {}
     changes = launch_config(image or str(old.get("imageUuid")), **launch)
     if changed_launch(old, changes) == old:
-        _require_new_build(session, found.row, image and typed_image(image))
+        _require_new_build(session, found.row, image and changes["imageUuid"].removeprefix("docker:"))
     strategy = {
         "launchConfig": changed_launch(old, changes),
         "batchSize": batch_size,

@@ -118,7 +118,7 @@ async def test_without_a_registry_the_service_warns_if_hosts_differ(other: Image
     world.versions = Versions()  # Without a registry it is not promised.
     assert await world.do(c.UpdateService(id=1, scale=2)) == [V1.id, other.id]
     said = describe_mixed_builds(world.state, world.state.services[1], world.rows())
-    assert (said is None) if other == V1 else f"on h2 has {V2.id[:19]}, not {V1.id[:19]}" in str(said)
+    assert (said is None) if other == V1 else f"on h2 has {V2.id[7:19]}, not {V1.id[7:19]}" in str(said)
 
 
 @pytest.mark.parametrize(("labels", "build"), [({}, V2), ({PULL_LABEL: "always"}, V1)])
