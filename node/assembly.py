@@ -384,6 +384,8 @@ class Node:
 
     def _on_state(self, state: State, changes: Sequence[Change]) -> None:
         before, self._woken_for = self._woken_for, state
+        if before is not None and before.feature_level != state.feature_level:
+            self._agent.report_again()
         self.parts.wake(*changed_topics(self.me, before, state, changes))
 
     def _on_member(self, event: Event) -> None:

@@ -154,6 +154,11 @@ class Agent:
                 wait = ENGINE_RETRY
             await self.wakeup.wait(at_most=wait, settle=SETTLE, apart=APART)
 
+    def report_again(self) -> None:
+        """Send all that the state lacks: earlier reports went without the fields that the cluster did not know then."""
+        self._memory = note_report_lost(self._memory)
+        self.wakeup.set()
+
     def _wake(self) -> None:
         self.wakeup.set()
         self._images.set()

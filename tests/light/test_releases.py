@@ -95,6 +95,8 @@ def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCl
     eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
     assert f"level {FEATURE_LEVEL}, that of all hosts" in status(last)
     work(light.nodes, "after")
+    rows = partial(ask, last, "GET", f"{SERVICES}?limit=-1")
+    eventually(lambda: all(row["imageDigests"] for row in rows()["data"]), "earlier services have their builds")
     for node in light.nodes:
         assert before.items() <= services(node).items()
         assert "cannot read" not in node.log()

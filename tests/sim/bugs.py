@@ -1283,9 +1283,9 @@ BUGS: tuple[Bug, ...] = (
     # Builds.
     Bug(
         "containers made from the tag, not from the digest",
-        "node.plan.host.agent",
-        "build=row.build, why",
-        "build=None, why",
+        "node.host.builds",
+        "    reference = build.reference(image)\n",
+        "    reference = image\n",
         SERVICES,
     ),
     Bug(
