@@ -1,10 +1,11 @@
 """One build for each image of a version of a service: the first that a host reports.
 
 No container of a new version is created before that.  Its host resolves the tag and reports the build; `pin_build`
-gives the first report to the service and to all containers that wait.  Later containers get it from the service.
+gives the first report to the service and to the containers that wait.  Later containers get it from the service.
 """
 
 from collections.abc import Iterable, Mapping
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -12,6 +13,10 @@ from node.model import UNRESOLVED, Container, ImageBuild, LaunchConfig, RefusedE
 from node.state.launch_history import with_builds
 from node.state.txn import Txn
 from node.state.units import launches_of
+
+MAX_PINNED = 64
+"""Other containers that one report gives their build, so that no command grows with the scale.  The hosts of the rest
+report, too, and get the same build."""
 
 
 def build_for(txn: Txn, service: Service, launch: LaunchConfig) -> ImageBuild | None:
@@ -42,19 +47,24 @@ def pin_build(txn: Txn, row: Container) -> None:
         return
     service, image = txn.table(Service)[row.service_id], row.launch.image
     is_now = is_present(service, row)
-    rows = sorted(txn.allocations.by_service[service.id].values(), key=lambda each: each.id)
-    alike = [each for each in rows if each.launch.image == image and is_present(service, each) == is_now]
-    alike = alike if is_now else [each for each in alike if each.launch == row.launch]
-    # The service knows the builds of its present version only; those of another one are in its containers.
-    known = [service.builds.get(image)] if is_now else [each.build for each in alike if each.desired != "removed"]
-    build = next((each for each in known if each is not None and each != UNRESOLVED), found)
-    for each in alike:
-        if each.build == UNRESOLVED:
-            txn.put(replace(each, build=build))
+    if is_now and image not in service.builds:
+        service = with_builds(service, {**service.builds, image: found})
+        txn.put(service)
     if row.build is None:  # An earlier release has made it from the tag.
         txn.put(replace(row, build=found))
-    if is_now and image not in service.builds:
-        txn.put(with_builds(service, {**service.builds, image: build}))
+        return
+    rows = sorted(txn.allocations.by_service[service.id].values(), key=lambda each: each.id)
+    if is_now:
+        build = service.builds.get(image, found)
+        alike = (each for each in rows if each.build == UNRESOLVED and is_present(service, each))
+    else:  # The service knows the builds of its present version only; those of another one are in its containers.
+        others = [each for each in rows if each.launch == row.launch and not is_present(service, each)]
+        known = (each.build for each in others if each.desired != "removed")
+        build = next((each for each in known if each is not None and each != UNRESOLVED), found)
+        alike = (each for each in others if each.build == UNRESOLVED)
+    waiting = (each for each in alike if each.launch.image == image and each.id != row.id)
+    for each in (row, *islice(waiting, MAX_PINNED)):
+        txn.put(replace(each, build=build))
 
 
 def build_in_use(row: Container) -> ImageBuild | None:

@@ -16,6 +16,7 @@ from node.model.images import split_image
 from node.plan.host.agent import PULL_LABEL, plan_host
 from node.plan.host.agent_steps import AgentMemory, Resolve
 from node.ports import EngineError, Login
+from node.state.builds import MAX_PINNED
 from node.state.launch_history import versions_of
 from tests.fakes.states import done, launch, node_id, resolved
 from tests.node.plan.leader.services.test_lifecycle import planned, shop
@@ -163,6 +164,12 @@ def test_first_report_counts_and_malformed_ones_do_not() -> None:
     state = planned(shop(hosts=1, scale=2))
     assert told(state, ImageBuild(id="../x")).containers[1].build == UNRESOLVED
     assert {row.build for row in told(resolved(state, V1), V2).containers.values()} == {V1}
+
+
+def test_one_report_changes_a_limited_number_of_containers_and_the_others_get_the_same_build() -> None:
+    state = told(planned(shop(hosts=1, scale=MAX_PINNED + 5)), V1)
+    assert sum(row.build == V1 for row in state.containers.values()) == MAX_PINNED + 1
+    assert {row.build for row in resolved(state, V2).containers.values()} == {V1}
 
 
 def test_containers_of_level_3_wait_for_nothing_and_later_give_their_service_its_build() -> None:
