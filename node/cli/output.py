@@ -22,8 +22,12 @@ _GLUE = "\x1f"
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _COLOURS = {"good": "\x1b[32m", "moving": "\x1b[33m", "bad": "\x1b[31m", "alarm": "\x1b[1;31m"}
 _RESET = "\x1b[0m"
-_GOOD = frozenset({"active", "running", "alive", "ok", "upgraded"})
-_BAD = frozenset({"error", "erroring", "dead", "FAIL", "fail", "reconnecting", "disconnected"})
+_GOOD = frozenset({"active", "running", "alive", "ok", "upgraded", "completed"})
+_TROUBLES = frozenset({"down", "failed", "unknown", "stuck", "unhealthy", "degraded"})
+"""The conditions of containers, services and stacks that need attention."""
+_PLAIN_STATES = frozenset({"active", "activating", "updating-active", "running", "starting", "stopped", "creating"})
+"""States that add nothing to such a condition."""
+_BAD = _TROUBLES | frozenset({"error", "erroring", "dead", "FAIL", "fail", "reconnecting", "disconnected"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +60,19 @@ def tone_of(state: str) -> str | None:
     """Return the colour for a state, if it has one."""
     if state in _GOOD:
         return "good"
-    if state in _BAD:
+    if state.rpartition(", ")[2] in _BAD:
         return "bad"
     return "moving" if state.endswith("ing") or state in ("paused", "requested", "suspect", "warn") else None
+
+
+def state_of(row: Json) -> str:
+    """Return the state of a container, a service or a stack, or its condition where the state would mislead."""
+    state, condition = str(row["state"]), row.get("condition")
+    if condition in (None, "ok", "changing") or state == "error":
+        return state
+    if state in _PLAIN_STATES:
+        return str(condition)
+    return f"{state}, {condition}" if condition in _TROUBLES else state
 
 
 def render_table(

@@ -191,6 +191,7 @@ class ServiceEntry:
     places: dict[str, Value] = field(default_factory=dict)
     """Where each field is set, for errors."""
     sets_scale: bool = False
+    says_restart: bool = False
     networks: frozenset[str] = frozenset({"default"})
     addresses: set[str] = field(default_factory=set)
     """The fixed ones that it asks for."""
@@ -369,6 +370,7 @@ def _read_deploy(entry: ServiceEntry) -> None:
 
 def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: bool) -> None:
     value = entry.said.get("restart")
+    entry.says_restart = value is not None or "condition" in deploy
     policy = value.text() if value is not None else "on-failure" if is_job else "always"
     if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
         raise value.expected("no, always, unless-stopped or on-failure[:TIMES]")

@@ -53,6 +53,8 @@ class ComposeService:
     strategy: UpgradeStrategy = field(default_factory=UpgradeStrategy)
     sets_scale: bool = False
     """Whether its scale also applies if it exists already."""
+    says_restart: bool = field(default=True, compare=False)
+    """Whether the files say what happens when its container ends."""
 
 
 @dataclass(frozen=True, slots=True)

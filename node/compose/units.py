@@ -203,7 +203,7 @@ def _service(unit: Sequence[ServiceEntry], links: tuple[NamedLink, ...], needs: 
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.said}
-    return ComposeService(with_hashes(config, checks), links, strategy, primary.sets_scale)
+    return ComposeService(with_hashes(config, checks), links, strategy, primary.sets_scale, primary.says_restart)
 
 
 def _check_strategy(config: ServiceConfig, strategy: UpgradeStrategy) -> None:

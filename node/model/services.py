@@ -122,7 +122,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """Why it is not ready, for users."""
     health: ServiceHealth = ""
     is_stuck: bool = False
-    """Whether its rollback may wait for ever, so that an upgrade may end it."""
+    """Whether it may wait for ever: no host has room, a dependency has failed, or its rollback fails."""
     create_index: int = 0
     """How many containers it has ever created."""
     retained: dict[str, str] = {}

@@ -117,6 +117,7 @@ def _sample(node: LightNode) -> tuple[dict[str, Any], dict[str, Any]]:
     wish = {"name": "sample", "environmentId": stack, "startOnCreate": True, "launchConfig": launch}
     made = node.ask("POST", f"{PROJECT}/services", wish).body["id"]
     fields = "accountId,createIndex,exitReason,healthState,hostId,hostPrivileges,imageUuid,movesToHostId,ports"
+    fields += ",condition,exitCode"
     listed = f"{PROJECT}/containers?serviceId={made}&state=running&fields={fields},transitioning,transitioningMessage"
     container = eventually(lambda: next(iter(node.ask("GET", listed).body["data"]), None), "a container runs")
     return node.ask("GET", f"{PROJECT}/services/{made}").body, container

@@ -41,6 +41,9 @@ def test_jobs_run_once(batch: Cluster) -> None:
     once = runs(batch)
     batch.lab.cut("h2")
     eventually(lambda: "it runs only once" in (service(batch, "long")["transitioningMessage"] or ""), "the job waits")
+    shown = batch.node("h1", "service", "ls", "--stack", "batch", "--format", "{{.name}} {{.status}}")
+    assert shown.splitlines() == ["fails failed", "long degraded"]
+    assert sorted(row["condition"] for row in jobs(batch)) == ["failed", "failed", "ok", "unknown"]
     batch.lab.heal()
     eventually(lambda: batch.is_active("h2") and service(batch, "long")["state"] == "active", "h2 is back")
     pruned = jobs(batch, "fails")[0]

@@ -67,3 +67,25 @@ def test_change_whose_answer_is_lost_may_have_happened(page: Page, cluster: Ligh
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("alert")).to_contain_text("It may have happened")
     expect(page.get_by_label("Name")).to_have_value("lost")
+
+
+def test_failed_job_and_service_on_a_silent_host_are_red_without_a_reload(page: Page, cluster: LightCluster) -> None:
+    first, second = cluster.nodes
+    stack = first.ask("POST", f"{PROJECT}/environments", {"name": "shop"}).body["id"]
+    hosts = {row["name"]: row["id"] for row in first.ask("GET", f"{PROJECT}/hosts").body["data"]}
+    job = {"command": ["sh", "-c", "exit 3"], "labels": {"io.rancher.container.start_once": "true"}}
+    for name, host, launch in (("db", "h2", {}), ("web", "h1", {}), ("migrate", "h1", job)):
+        config = {"imageUuid": "docker:busybox", "requestedHostId": hosts[host], **launch}
+        body = {"name": name, "environmentId": stack, "startOnCreate": True, "launchConfig": config}
+        first.ask("POST", f"{PROJECT}/services", body)
+    page.goto(address_of(first, "/env/1a5/infra/containers"))
+    stacks = page.context.new_page()
+    stacks.goto(address_of(first, STACKS))
+    expect(page.locator(".state.is-good")).to_have_text(["running", "running"])
+    expect(page.locator(".state.is-bad")).to_have_text(["failed (3)"])
+    expect(stacks.get_by_text("migrate: failed")).to_be_visible()
+    cluster.kill(second)
+    expect(page.locator(".state.is-bad")).to_have_text(["unknown", "failed (3)"])
+    expect(stacks.get_by_text("db: down, migrate: failed")).to_be_visible()
+    cluster.start(second)
+    expect(page.locator(".state.is-good")).to_have_text(["running", "running"])

@@ -7,7 +7,7 @@ from typing import Any
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.api.derived.reach import describe_isolation, isolated_since
+from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.model import Cluster, Host
 from node.plan.engine_health import describe_engine, hosts_without_engine
 from node.plan.host.problems import host_problems
@@ -100,6 +100,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "role": view.role,
         "snapshotIndex": view.snapshot_index,
         "snapshotted": view.snapshot_at,
+        "spareVoters": spare_voters(call),
         "staleSince": view.stale_since,
         "state": "active",
         "term": view.term,
@@ -149,6 +150,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     ),
     "refused": define("map[int]", description="how often the answering node refused invalid input, by kind"),
     "role": define("string", description="leader, candidate, follower or learner"),
+    "spareVoters": define("int", description="how many more voters may fail; negative if the majority is lost"),
     "staleSince": define("date", "N", description="since when the answering node knows no leader"),
     "snapshotIndex": define("int", description="the last log entry in the answering node's latest snapshot"),
     "snapshotted": define("date", "N", description="when that snapshot was made, if since the start of the node"),

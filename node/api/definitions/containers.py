@@ -28,6 +28,7 @@ from node.api.definitions.lookups import LOOKUP
 from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
+from node.api.derived.conditions import CONDITION, container_condition
 from node.api.derived.container_states import container_message, container_state
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
@@ -45,7 +46,11 @@ from node.state.tables.health import container_health
 def _values(call: Call, row: Container) -> Values:
     host = None if row.host_id is None else call.state.hosts.get(row.host_id)
     state = container_state(row if host is None else as_its_host_runs_it(host, row))
+    condition = container_condition(call, row)
     of_host = _engine_message(call, row)
+    if host is not None and condition == "unknown":
+        silent = f"Docker on {host.name}" if host.up and not answers(host) else host.name
+        of_host = f"{silent} does not answer; the last known state is {state}"
     values = common_values(
         row,
         kind="container",
@@ -57,6 +62,8 @@ def _values(call: Call, row: Container) -> Values:
     return {
         **launch_values(row.launch),
         **values,
+        "completions": row.completions,
+        "condition": condition,
         "createIndex": row.create_index or None,
         "environmentId": format_id("environment", row.stack_id),
         "deploymentUnitUuid": row.deployment_unit or None,
@@ -223,6 +230,8 @@ CONTAINER = Definition(
     fields={
         **_COMMON,
         **CONFIG_FIELDS,
+        "completions": define("int", is_filter=False, description="how often it has ended with 0 within ten minutes"),
+        "condition": CONDITION,
         "createIndex": define("int", "N", max_length=255),
         "deploymentUnitUuid": define("string", "N", max_length=128),
         "exitCause": define("enum", "N", options=EXIT_CAUSES, description="null if it runs or was stopped"),

@@ -33,6 +33,7 @@ from node.api.definitions.placements import PLACEMENT_LINK
 from node.api.definitions.streams import SERVICE_LINKS
 from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, upgrade_values
 from node.api.derived.builds import describe_mixed_builds, digest_values
+from node.api.derived.conditions import CONDITION, TROUBLES, Condition, describe_failure, service_condition
 from node.api.derived.container_states import container_state
 from node.api.derived.reach import runs
 from node.api.http_server.errors import ApiError
@@ -54,10 +55,12 @@ _EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
 """The values that null stands for; for other fields, null changes nothing."""
 
 
-def health_of(row: Service) -> str | None:
+def health_of(row: Service, condition: Condition) -> str | None:
     """Return the health of a service: what its containers tell, else it is healthy when all of them run."""
     if not STAGES[row.state].runs:
         return None
+    if condition in ("down", "degraded"):
+        return "unhealthy" if condition == "down" else "degraded"
     if row.health:
         return row.health
     if row.state == "active" and row.message is not None:
@@ -79,17 +82,20 @@ def _count_running(call: Call, row: Service) -> int:
 
 def _values(call: Call, row: Service) -> Values:
     mixed = describe_mixed_builds(call.state, row, containers_of(call, row))
-    message = "; ".join(filter(None, (row.upgrade_failure, row.message, mixed)))
+    condition = service_condition(call, row)
+    own = row.message or (describe_failure(call, row) if condition in TROUBLES else None)
+    message = "; ".join(filter(None, (row.upgrade_failure, own, mixed)))
     values = common_values(row, kind=row.kind, owner=row.environment_id, state=row.state, message=message)
     return {
         **{name: getattr(row, field) for field, name in _API_NAMES.items()},
         **values,
         "anonymousVolumes": anonymous_paths(containers_of(call, row)) or None,
+        "condition": condition,
         "createIndex": row.create_index or None,
         "currentScale": _count_running(call, row) if KINDS[row.kind].has_containers else None,
         "environmentId": format_id("environment", row.stack_id),
-        "healthState": health_of(row),
         "imageDigests": digest_values(row.builds),
+        "healthState": health_of(row, condition),
         "launchConfig": launch_config_values(row.launch) if KINDS[row.kind].has_containers else None,
         "launchVersion": row.launch_number,
         "metadata": row.metadata or None,
@@ -151,6 +157,7 @@ SERVICE = Definition(
         **common_fields(SERVICE_STATES),
         "anonymousVolumes": define("array[string]", "N", description="paths of anonymous volumes with data"),
         "assignServiceIpAddress": define("boolean", "c", default=False, later=_VIPS, is_filter=False),
+        "condition": CONDITION,
         "createIndex": define("int", "N", max_length=255),
         "currentScale": define("int", "N", description="containers that run, without sidekicks"),
         "dependsOn": define(

@@ -1,6 +1,6 @@
 """Stacks, which the API calls environments."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from node.api.calls.call import Call
 from node.api.definitions.common import (
@@ -20,6 +20,7 @@ from node.api.definitions.definition import Action, Creation, Deferred, Definiti
 from node.api.definitions.logs import LOG_FILE, STACK_LOG_ACTION
 from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
+from node.api.derived.conditions import CONDITION, Condition, describe_troubles, service_condition, stack_condition
 from node.api.derived.processes import NO_WAY_BACK, start_states
 from node.commands import (
     ActivateService,
@@ -50,13 +51,18 @@ def _values(call: Call, row: Stack) -> Values:
     services = _services(call, row)
     unfinished: tuple[ServiceState, ...] = () if row.previous is None else ("upgraded",)
     state = upgrade_state([*unfinished, *(each.state for each in services)]) if row.state == "active" else None
-    values = common_values(row, kind="environment", owner=row.environment_id, state=state or row.state)
+    conditions = {each.name: service_condition(call, each) for each in services if each.removed is None}
+    troubles = describe_troubles(conditions)
+    values = common_values(
+        row, kind="environment", owner=row.environment_id, state=state or row.state, message=troubles
+    )
     return {
         **values,
+        "condition": stack_condition(row, conditions),
         "dockerCompose": row.docker_compose,
         "environment": row.variables or None,
         "externalId": row.external_id,
-        "healthState": _health_of(services),
+        "healthState": _health_of(services, conditions),
         "previousEnvironment": row.previous and (row.previous.variables or None),
         "previousExternalId": row.previous and row.previous.external_id,
         "rancherCompose": row.rancher_compose,
@@ -64,9 +70,9 @@ def _values(call: Call, row: Stack) -> Values:
     }
 
 
-def _health_of(services: Iterable[Service]) -> str:
+def _health_of(services: Iterable[Service], conditions: Mapping[str, Condition]) -> str:
     """Return the health of a stack, from that of the services that are to run."""
-    found = {health_of(service) for service in services if service.removed is None} - {None}
+    found = {health_of(each, conditions[each.name]) for each in services if each.removed is None} - {None}
     if len(found) == 1:
         return str(*found)
     if found & {"unhealthy", "degraded"}:
@@ -114,6 +120,7 @@ def _deactivate_services(call: Call, row: Stack, data: Input) -> Batch:
 
 _FIELDS = {
     **common_fields(STACK_STATES),
+    "condition": CONDITION,
     "dockerCompose": define("string", "c", is_filter=False, is_private=True),
     "environment": define("map[string]", "c"),
     "externalId": define("string", "cN", max_length=128),

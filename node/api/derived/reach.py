@@ -23,6 +23,11 @@ def isolated_since(call: Call) -> int | None:
     return view.stale_since if 0 < len(view.voters) <= 2 * len(_silent_voters(call)) else None
 
 
+def spare_voters(call: Call) -> int:
+    """Return how many more voters may fail while the cluster takes changes; negative if too many have."""
+    return (len(call.consensus.voters) - 1) // 2 - len(_silent_voters(call))
+
+
 def describe_isolation(call: Call) -> str | None:
     """Return what being isolated means for this host, None if it is not."""
     since = isolated_since(call)

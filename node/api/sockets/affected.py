@@ -15,11 +15,12 @@ from node.api.calls.call import Call
 from node.api.definitions import BY_PATH, DEFINITIONS, definition_of_row, listed_types
 from node.api.definitions.common import RowsOf
 from node.api.definitions.definition import Definition
-from node.api.definitions.services import health_of
+from node.api.derived.conditions import as_reported
 from node.api.derived.index import Index
 from node.api.resources.output import id_of, is_visible
-from node.model import TABLES, Change, Container, Service, State, Table
-from node.state.service_states import upgrade_state
+from node.model import TABLES, Change, Container, Host, Service, State, Table
+from node.plan.engine_health import answers
+from node.state.tables.drains import runs_nothing
 
 log = logging.getLogger(__name__)
 
@@ -106,36 +107,50 @@ def event_types(name: str) -> frozenset[str]:
 
 
 def _with_derived(call: Call, changes: Iterable[Change], before: State | None) -> Iterable[Change]:
-    """Add the rows that show something of the changed ones: services show the addresses of their containers, stacks
-    the health and the upgrades of their services, and drained hosts what is still there."""
+    """Add the rows that show something of the changed ones: containers show whether their host answers, services the
+    addresses and conditions of their containers, stacks those of their services, and drained hosts what is there."""
     for change in changes:
         yield change
-        if change.table == "containers":
-            row = call.state.containers.get(change.id)
-            if row is not None and row.service_id is not None:
-                yield Change("services", row.service_id)
-            yield from _drained_hosts(call.state, row)
-        if change.table == "services":
-            service = call.state.services.get(change.id)
-            known = None if before is None else before.services.get(change.id)
-            if service is not None and _weight(service) != _weight(known):
-                yield Change("stacks", service.stack_id)
+        new = getattr(call.state, change.table).get(change.id)
+        old = None if before is None else getattr(before, change.table).get(change.id)
+        if isinstance(new, Container):
+            yield from _owners(new, is_news=old is None or as_reported(old) != as_reported(new))
+            yield from _drained_hosts(call.state, new)
+        elif isinstance(new, Service) and _weight(new) != _weight(old):
+            yield Change("stacks", new.stack_id)
+        elif isinstance(new, Host) and old is not None and _standing(old) != _standing(new):
+            for row in call.index.containers_of_host.get(new.id, ()):
+                yield Change("containers", row.id)
+                yield from _owners(row, is_news=True)
 
 
-def _drained_hosts(state: State, row: Container | None) -> Iterator[Change]:
+def _standing(host: Host) -> object:
+    """Return what a host adds to the conditions of its containers."""
+    return host.up, answers(host), runs_nothing(host)
+
+
+def _owners(row: Container, *, is_news: bool) -> Iterator[Change]:
+    """Return the service of a container, and its stack if the container has another condition."""
+    if row.service_id is not None:
+        yield Change("services", row.service_id)
+    if row.stack_id is not None and is_news:
+        yield Change("stacks", row.stack_id)
+
+
+def _drained_hosts(state: State, row: Container) -> Iterator[Change]:
     """Return the host of a container, and that of the one that it replaces, if they are being drained."""
-    old = None if row is None or row.replaces is None else state.containers.get(row.replaces)
+    old = None if row.replaces is None else state.containers.get(row.replaces)
     for each in (row, old):
         host = None if each is None or each.host_id is None else state.hosts.get(each.host_id)
         if host is not None and host.drain is not None:
             yield Change("hosts", host.id)
 
 
-def _weight(service: Service | None) -> tuple[str | None, str | None]:
-    """Return what a service adds to the health and to the state of its stack."""
+def _weight(service: Service | None) -> object:
+    """Return what a service's own row adds to the condition, the health and the state of its stack."""
     if service is None or service.removed is not None:
-        return None, None
-    return health_of(service), upgrade_state((service.state,))
+        return None
+    return service.name, service.state, service.health, service.is_stuck, service.message is None
 
 
 def _showing() -> dict[Table, tuple[Definition, ...]]:

@@ -11,9 +11,9 @@ from node.cli.confirming import confirm, yes_option
 from node.cli.errors import CliError, typed
 from node.cli.inputs import check_name, launch_config, launch_options, read_restart
 from node.cli.lazy import CliGroup
-from node.cli.names import AWAY, LEAVING, Ambiguous, NamedRow, pick_serving, service_candidates
+from node.cli.names import LEAVING, Ambiguous, NamedRow, pick_serving, service_candidates
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import Column, age_column, message_of
+from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
 
@@ -71,25 +71,16 @@ def print_containers(session: ApiSession, rows: Sequence[Json]) -> None:
         Column("NAME", lambda row: row["name"]),
         Column("SERVICE", lambda row: _label(row, SERVICE_LABEL), is_extra=True),
         Column("STACK", lambda row: _label(row, STACK_LABEL), is_extra=True),
-        Column("STATE", lambda row: row["state"], is_state=True),
+        Column("STATE", state_of, is_state=True),
         *health_column(rows),
         Column("IMAGE", image_of),
         Column("HOST", lambda row: hosts.get(row.get("hostId"), {}).get("name") or row.get("hostId")),
         Column("ADDRESS", lambda row: row.get("primaryIpAddress")),
         Column("PORTS", lambda row: ", ".join(row.get("ports") or ())),
-        Column(
-            "MESSAGE", lambda row: message_of(row) or _describe_absence(hosts.get(row.get("hostId"))), is_whole=True
-        ),
+        Column("MESSAGE", message_of, is_whole=True),
         age_column(),
     ]
     session.printer.rows(columns, rows)
-
-
-def _describe_absence(host: Json | None) -> str | None:
-    """Say that a container's state is the last that its host told."""
-    if host is None or host.get("agentState") not in AWAY:
-        return None
-    return f"{host.get('name')} is {host['agentState']}: that was the state before"
 
 
 @command.command(

@@ -14,7 +14,7 @@ from node.cli.inputs import check_name, launch_config, launch_options
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, NoSuch, candidates_of, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import Column, age_column, message_of
+from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome, wait_for
 
@@ -91,7 +91,7 @@ def ls(session: ApiSession, stack: str | None) -> None:
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: f"{names.get(row['environmentId'], '?')}/{row['name']}"),
         Column("STACK", lambda row: names.get(row["environmentId"]), is_extra=True),
-        Column("STATE", lambda row: row["state"], is_state=True),
+        Column("STATE", state_of, is_state=True),
         Column("SCALE", _scale_of),
         *health_column(rows),
         Column("IMAGE", image_of),

@@ -13,7 +13,7 @@ from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
 from node.cli.names import GONE, MAX_LISTED, NamedRow
 from node.cli.options import list_options, one_options, reach_options, wait_options
-from node.cli.output import Column, age_column, clean
+from node.cli.output import Column, age_column, clean, message_of, state_of
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
 from node.store.files import write_private
@@ -42,8 +42,9 @@ def ls(session: ApiSession) -> None:
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row["name"]),
-        Column("STATE", lambda row: row["state"], is_state=True),
-        Column("SERVICES", lambda row: len(row.get("services") or ())),
+        Column("STATE", state_of, is_state=True),
+        Column("SERVICES", lambda row: sum(each["state"] not in GONE for each in row.get("services") or ())),
+        Column("MESSAGE", message_of, is_whole=True),
         age_column(),
     ]
     session.printer.rows(columns, session.list("stack", include="services"))

@@ -10,12 +10,15 @@ from node.cli.commands.pulls import check_pulled, has_other_build, watch
 from node.cli.compose.jobs import Job, about, run_jobs
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack, launch_bodies, service_body, way_out
+from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.names import GONE, is_sidekick
 from node.cli.output import clean, message_of
 from node.cli.waiting import is_global
 from node.compose.document import suggest
 from node.compose.plan import STOPPED, PlanError, Planned, PlanOptions, needed_by, plan_project
 from node.compose.project import ComposeService, Project
+from node.state.jobs import runs_once
 from node.state.rules.affinity import HOST_LABEL
 from node.state.units import launches_of
 
@@ -84,6 +87,8 @@ class Deployment:
             while self._suspended:
                 name, depends_on = self._suspended.popitem()
                 self.stack.update(name, {"dependsOn": depends_on})
+        for each in services:
+            self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
     def _suspend_dependencies(self, planned: Planned, chosen: Collection[str] | None) -> None:
@@ -96,6 +101,18 @@ class Deployment:
         if kept != depends_on and (planned.steps.keys() & {"start", "upgrade"} or row["transitioning"] == "yes"):
             self._suspended[planned.name] = depends_on
             self.stack.update(planned.name, {"dependsOn": kept})
+
+    def _warn_of_reruns(self, planned: Planned) -> None:
+        """Docker Compose leaves a service without `restart` ended, so its author may have meant a job."""
+        wanted = planned.wanted
+        if wanted is None or wanted.says_restart or runs_once(wanted.config.launch):
+            return
+        rows = (row for row in (self.stack.find(planned.name) or {}).get("instances") or () if not is_sidekick(row))
+        if any(row["state"] not in GONE and (row.get("completions") or is_completed(row)) for row in rows):
+            self.report.warn(
+                f'{planned.name} has ended with 0 and is started again: say `restart: "no"` if it is a job, '
+                "or `restart: always` if that is meant"
+            )
 
     def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
         """Make the secrets and services that are missing, and then all links: those may form a cycle."""

@@ -40,6 +40,7 @@ DIFFERENCES = (
         "each version of a service is one build of its images",
     ),
     (r"service field extra anonymousVolumes", "where its containers have data that no launch config shows"),
+    (r"\w+ field extra condition", "how it really is: the states cannot say that it is unknown, down or stuck"),
     (r"service field extra currentScale", "how many containers run, as later releases of Rancher 1 tell"),
     (r"\w+ field extra (memory|milliCpu)(Reservation|Reserved)?", "what hosts have, and keep for containers"),
     (
@@ -95,7 +96,7 @@ DIFFERENCES = (
     (r"containerLogs field extra (instanceIds|serviceIds)", "whose logs a project's stream has"),
     (r"(environment|project|service) actions extra logs", "the logs of all containers in one stream"),
     (
-        r"container field extra (exitCause|exitCode|exitReason|finishedAt|startedAt)",
+        r"container field extra (completions|exitCause|exitCode|exitReason|finishedAt|startedAt)",
         "how a container has ended, and when",
     ),
     (r"containerLogs field lines\.max", "a bound to what one question costs"),

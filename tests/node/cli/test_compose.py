@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from node.cli.compose.jobs import Job, run_jobs
 from node.cli.compose.report import Report
@@ -17,7 +18,7 @@ from node.cli.compose.stack import RemoteStack
 from node.cli.errors import Interrupted, NotConverged
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
-from node.commands import HealthVerdict, ReportHealth
+from node.commands import HealthVerdict, Observation, ReportContainers, ReportHealth
 from node.model import Service
 from node.plan.leader.rounds import ClusterView
 from tests.clients.rancher_compose import RancherCompose, Wanted
@@ -469,3 +470,18 @@ def test_rancher_compose_and_this_one_take_turns(
     assert [(each["steps"], each["differences"]) for each in compose("up -u --plan --json").json] == [
         (["start"], [])
     ] * 2
+
+
+@pytest.mark.parametrize(("restart", "is_warned"), [("", True), (", restart: always", False)])
+def test_up_warns_of_a_service_without_restart_that_has_ended_with_0_and_runs_again(
+    compose: Compose, served: Served, restart: str, is_warned: bool
+) -> None:
+    write(f"services: {{seed: {{image: 'seed:1'{restart}}}}}\n")
+    assert "started again" not in compose("up -d").err
+    (row,) = served.replica.state.containers.values()
+    ended = Observation(container_id=row.id, seen=replace(row.seen, status="exited", exit_code=0))
+    served.replica.apply(
+        ReportContainers(node=served.replica.state.hosts[row.host_id or 0].node, observations=(ended,))
+    )
+    served.replica.settle()
+    assert ("seed has ended with 0 and is started again" in compose("up -d").err) == is_warned

@@ -88,7 +88,7 @@ def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, serve
     assert any(text.startswith("Docker's firewall rules are gone: restart Docker") for text in second)
     served.replica.apply(ReportHost(node=node_id(2), engine_trouble="down"))
     assert "reconnecting" in typed("host", "ls").out
-    assert "h2 is reconnecting: that was the state before" in typed("container", "ls").out
+    assert "Docker on h2 does not answer; the last known state is running" in typed("container", "ls").out
     assert "h2: Docker does not run: start it there" in typed("status").out
     ended = ContainerStatus(status="exited", message="failed to update store")
     served.replica.apply(ReportContainers(node=node_id(2), observations=(Observation(container_id=1, seen=ended),)))

@@ -50,7 +50,7 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
         return False
     wait = max(waits, key=lambda each: (each.is_in_vain, bool(each.lack)))
     message = ": ".join(filter(None, (f"waits for {wait.name} to {_GOALS[service.depends_on[wait.name]]}", wait.lack)))
-    settle(plan, service, service.state, message)
+    settle(plan, service, service.state, message, is_stuck=wait.is_in_vain)
     # With `interim` a rollback would replace containers that serve.
     if runs and upgrade is not None and not upgrade.interim:
         _give_up(plan, service, rows, wait)

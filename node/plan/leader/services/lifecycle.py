@@ -147,7 +147,7 @@ def _run(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Re
         settle(plan, service, "active", None if kept.has_settled else find_problem(plan, kept.staying))
     else:
         state = "updating-active" if service.state == "active" and kept.is_lacking else service.state
-        settle(plan, service, state, kept.problem or find_problem(plan, kept.staying))
+        settle(plan, service, state, kept.problem or find_problem(plan, kept.staying), is_stuck=bool(kept.problem))
     may_grow = is_global(service.launch.labels) and depends_on_neighbours(plan, service)
     return "change" if kept.problem is None and not may_grow else "room"
 

@@ -131,10 +131,16 @@ def removal(row: Container, why: str) -> SetContainerDesired:
 
 
 def settle(
-    plan: PlanBuilder, service: Service, state: ServiceState, message: str | None, way_out: str | None = None
+    plan: PlanBuilder,
+    service: Service,
+    state: ServiceState,
+    message: str | None,
+    way_out: str | None = None,
+    *,
+    is_stuck: bool = False,
 ) -> None:
     """Set a service's state, message and health; `way_out` says what people can do about a rollback that is stuck."""
-    is_stuck = message is not None and way_out is not None
+    is_stuck |= message is not None and way_out is not None
     if message is not None and way_out is not None:
         message = f"{message[: MAX_MESSAGE - len(way_out) - 2]}; {way_out}"
     if message is not None and len(message) > MAX_MESSAGE:

@@ -177,7 +177,7 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     batch = _next_batch(plan, service, upgrade, slots)
     problem = yield from _begin(plan, service, upgrade, batch)
     message = problem or _progress(plan, service, slots)
-    settle(plan, service, service.state, message, problem and find_way_out(plan, service))
+    settle(plan, service, service.state, message, problem and find_way_out(plan, service), is_stuck=bool(problem))
     return "next plan" if not batch else "change" if problem is None else "room"
 
 

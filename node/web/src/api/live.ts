@@ -93,7 +93,8 @@ export class Live {
     if (leader !== known.leader || staleSince !== known.staleSince || known.lostSince !== null) {
       this.standing.value = { lostSince: null, staleSince, leader };
     }
-    if (this.#isFollowing) return;
+    // Without a leader a node says by itself which hosts are silent, and sends no change when that is over.
+    if (this.#isFollowing && (known.staleSince === null || staleSince !== null)) return;
     this.#isFollowing = true;
     this.#wait = FIRST_WAIT;
     this.#onOpen();

@@ -22,8 +22,10 @@ import type {
 /** What rows of containers have: there may be 10,000 of them.  Pages ask for a whole container by its id. */
 const CONTAINER_FIELDS = [
   "accountId",
+  "condition",
   "createIndex",
   "environmentId",
+  "exitCode",
   "exitReason",
   "healthState",
   "hostId",

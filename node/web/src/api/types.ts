@@ -168,6 +168,7 @@ export interface Cluster extends Resource {
   readonly snapshotIndex: number;
   readonly snapshotted: string | null;
   readonly snapshottedTS: number | null;
+  readonly spareVoters: number;
   readonly staleSince: string | null;
   readonly staleSinceTS: number | null;
   readonly state: "active";
@@ -258,6 +259,8 @@ export interface Container extends Resource {
   readonly capDrop: readonly string[] | null;
   readonly cgroupParent: string | null;
   readonly command: readonly string[] | null;
+  readonly completions: number;
+  readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly count: number | null;
   readonly cpuPeriod: number | null;
   readonly cpuQuota: number | null;
@@ -427,6 +430,7 @@ export interface DnsService extends Resource {
   readonly accountId: string | null;
   readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
+  readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
@@ -466,6 +470,7 @@ export interface DoctorReport extends Resource {
 
 export interface Environment extends Resource {
   readonly accountId: string | null;
+  readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
@@ -1448,6 +1453,7 @@ export interface Service extends Resource {
   readonly accountId: string | null;
   readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
+  readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly createIndex: number | null;
   readonly created: string | null;
   readonly createdTS: number | null;

@@ -1,5 +1,6 @@
 /** How a thing is, in a word and a shape: colours are not needed. */
 import type { ListName, Lists } from "../api/store.ts";
+import type { Service } from "../api/types.ts";
 import { localTimes, speak } from "../words/index.ts";
 
 export type Tone = "good" | "busy" | "bad" | "off";
@@ -8,9 +9,36 @@ export interface Stateful {
   readonly state: string;
   readonly transitioning?: string;
   readonly transitioningMessage?: string | null;
-  readonly healthState?: string | null;
+  /** Of containers, services and stacks: the cluster's word for how they really are. */
+  readonly condition?: Condition;
+  readonly exitCode?: number | null;
   readonly exitReason?: string | null;
 }
+
+type Condition = Service["condition"];
+
+const TONES: Record<Condition, Tone> = {
+  down: "bad",
+  failed: "bad",
+  unknown: "bad",
+  stuck: "bad",
+  unhealthy: "bad",
+  degraded: "bad",
+  changing: "busy",
+  ok: "good",
+  completed: "off",
+  stopped: "off",
+};
+/** States that add nothing to a condition. */
+const PLAIN: ReadonlySet<string> = new Set([
+  "active",
+  "activating",
+  "updating-active",
+  "running",
+  "starting",
+  "stopped",
+  "creating",
+]);
 
 const GOOD: ReadonlySet<string> = new Set([
   "active",
@@ -32,10 +60,9 @@ const BAD: ReadonlySet<string> = new Set([
 
 /** Return how good or bad a state is. */
 export function toneOf(row: Stateful): Tone {
+  if (row.condition) return TONES[row.condition];
   if (row.transitioning === "error" || BAD.has(row.state)) return "bad";
-  if (GOOD.has(row.state) && BAD.has(row.healthState ?? "")) return "bad";
-  const isChecked = GOOD.has(row.state) && row.healthState === "initializing";
-  if (row.transitioning === "yes" || isChecked) return "busy";
+  if (row.transitioning === "yes") return "busy";
   if (GOOD.has(row.state)) return "good";
   return OFF.has(row.state) ? "off" : "busy";
 }
@@ -48,14 +75,18 @@ const words = speak(
     "canceled-upgrade": "upgrade canceled",
     "canceling-rollback": "canceling the rollback",
     "canceling-upgrade": "canceling the upgrade",
+    changing: "changing",
+    completed: "completed",
     creating: "being created",
     deactivating: "stopping",
     degraded: "degraded",
     disconnected: "disconnected",
+    down: "down",
     drained: "drained",
     draining: "draining",
     error: "error",
     erroring: "in trouble",
+    failed: "failed",
     "finishing-upgrade": "finishing the upgrade",
     inactive: "inactive",
     initializing: "getting ready",
@@ -76,7 +107,9 @@ const words = speak(
     "starting-again": "starts again",
     stopped: "stopped",
     stopping: "stopping",
+    stuck: "stuck",
     unhealthy: "unhealthy",
+    unknown: "unknown",
     "updating-active": "changing",
     "updating-inactive": "changing",
     "updating-running": "changing",
@@ -91,14 +124,18 @@ const words = speak(
     "canceled-upgrade": "升级已取消",
     "canceling-rollback": "正在取消回滚",
     "canceling-upgrade": "正在取消升级",
+    changing: "更新中",
+    completed: "已完成",
     creating: "创建中",
     deactivating: "停止中",
     degraded: "降级",
     disconnected: "已断开",
+    down: "不可用",
     drained: "已排空",
     draining: "排空中",
     error: "错误",
     erroring: "出错中",
+    failed: "失败",
     "finishing-upgrade": "正在完成升级",
     inactive: "已停用",
     initializing: "准备中",
@@ -119,7 +156,9 @@ const words = speak(
     "starting-again": "再次启动中",
     stopped: "已停止",
     stopping: "停止中",
+    stuck: "受阻",
     unhealthy: "不健康",
+    unknown: "未知",
     "updating-active": "更新中",
     "updating-inactive": "更新中",
     "updating-running": "更新中",
@@ -134,9 +173,14 @@ export const stateWord = (state: string): string => (words as Record<string, str
 
 /** What is worst about a row is the word: `unhealthy` before `running`. */
 function wordOf(row: Stateful): string {
-  if (row.state === "starting" && row.exitReason) return stateWord("starting-again");
-  const isIll = GOOD.has(row.state) && (BAD.has(row.healthState ?? "") || row.healthState === "initializing");
-  return stateWord(isIll ? (row.healthState ?? row.state) : row.state);
+  const { state, condition = "ok" } = row;
+  if (state === "starting" && row.exitReason && condition !== "unknown") return stateWord("starting-again");
+  if (condition === "changing" && state === "running") return stateWord("initializing");
+  if (condition === "changing" && state === "active") return stateWord(condition);
+  if (condition === "ok" || condition === "changing" || state === "error") return stateWord(state);
+  if (condition === "failed" && row.exitCode) return `${stateWord(condition)} (${row.exitCode})`;
+  if (PLAIN.has(state)) return stateWord(condition);
+  return TONES[condition] === "bad" ? `${stateWord(state)}, ${stateWord(condition)}` : stateWord(state);
 }
 
 /** Show a row's state; what the cluster says of it is for those who point at it, or with `says` for all. */

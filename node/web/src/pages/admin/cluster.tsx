@@ -36,6 +36,13 @@ const words = speak(
       may === 0
         ? `${voters} hosts vote: none of them may fail, or the cluster takes no changes.`
         : `${voters} hosts vote: ${may} of them may fail, and the cluster still takes changes.`,
+    silent: (voters: number, silent: number, may: number) =>
+      `${voters} hosts vote, and ${silent} of them ${silent === 1 ? "does" : "do"} not answer: ` +
+      (may < 0
+        ? "the cluster takes no changes."
+        : may === 0
+          ? "if one more fails, the cluster takes no changes."
+          : `${may} more may fail.`),
     one: "One host votes: while it is down, the cluster takes no changes. With three hosts, one may fail.",
     doctor: "Doctor",
     doctorSays: (host: string) => `${host} checks itself and its connections to the other hosts.`,
@@ -67,6 +74,13 @@ const words = speak(
       may === 0
         ? `${voters} 台主机参与投票：任何一台宕机，集群都无法接受更改。`
         : `${voters} 台主机参与投票：其中 ${may} 台宕机时，集群仍可接受更改。`,
+    silent: (voters: number, silent: number, may: number) =>
+      `${voters} 台主机参与投票，其中 ${silent} 台无响应：` +
+      (may < 0
+        ? "集群无法接受更改。"
+        : may === 0
+          ? "再有一台宕机，集群就无法接受更改。"
+          : `还可以容忍 ${may} 台宕机。`),
     one: "只有一台主机参与投票：它宕机时集群无法接受更改。有三台主机时，可以容忍一台宕机。",
     doctor: "诊断",
     doctorSays: (host: string) => `${host} 会检查自身以及与其他主机的连接。`,
@@ -88,11 +102,16 @@ export default function ClusterPage() {
   const nameOf = (node: string | null) => cluster.members.find((member) => member.nodeId === node)?.hostName;
   const leader = cluster.leader === cluster.nodeId ? undefined : nameOf(cluster.leader);
   const voters = cluster.voters.length;
+  const silent = Math.floor((voters - 1) / 2) - cluster.spareVoters;
   return (
     <div class="stack api-page">
       <div>
         <h1>{words.title}</h1>
-        <p class="soft">{voters === 1 ? words.one : words.needs(voters, Math.floor((voters - 1) / 2))}</p>
+        {silent > 0 ? (
+          <p class="is-bad">{words.silent(voters, silent, cluster.spareVoters)}</p>
+        ) : (
+          <p class="soft">{voters === 1 ? words.one : words.needs(voters, cluster.spareVoters)}</p>
+        )}
       </div>
       <Problem error={error} />
       {cluster.alarms.length > 0 && (

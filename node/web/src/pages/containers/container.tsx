@@ -96,8 +96,7 @@ export default function ContainerPage({ params }: PageProps) {
   }
   if (!whole) return <p class="soft">{common.loading}</p>;
   const container = { ...whole, ...row };
-  // What a person has stopped has an exit code too, but it has not failed.
-  const hasFailed = toneOf(container) === "bad" || (!!container.exitCode && !!container.transitioningMessage);
+  const hasFailed = toneOf(container) === "bad" && container.condition !== "unknown";
   return (
     <div class="container-page">
       <Head container={container} />
@@ -139,7 +138,7 @@ function Head({ container }: { container: Container }) {
     <>
       <div class="page-head">
         <h1>{name}</h1>
-        <State row={container} says={!container.exitReason} />
+        <State row={container} says={!container.exitReason || container.condition === "unknown"} />
         <Power container={container} />
         <div class="push">
           {execute && (
@@ -241,7 +240,7 @@ function Overview({ container }: { container: Container }) {
           [words.processors, cpu && cpu / 1000],
         ]}
       />
-      {container.state === "running" && container.links["containerStats"] && (
+      {container.state === "running" && container.condition !== "unknown" && container.links["containerStats"] && (
         <section>
           <h2>{words.usage}</h2>
           <Usage link={container.links["containerStats"]} id={container.id} memory={memory} />

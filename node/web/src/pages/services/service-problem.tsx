@@ -1,5 +1,4 @@
 /** Why a service is in problem: what the cluster says, and the last lines of a container that is ill. */
-import { useEffect, useState } from "preact/hooks";
 import { countUnits, isGlobal } from "../../api/services.ts";
 import type { Lists } from "../../api/store.ts";
 import type { Service } from "../../api/types.ts";
@@ -25,13 +24,10 @@ const words = speak(
 );
 
 const LINES = 10;
-/** Now containers that were stopped start again: they have not crashed. */
-const BY_REQUEST: ReadonlySet<string> = new Set(["rolling-back", "restarting"]);
-const PATIENCE = 2000;
 
 /** Why a service waits for a host, if it does: that may never come. */
 export function Waiting({ service }: { service: Service }) {
-  const isWaiting = toneOf(service) === "busy" && !service.upgrade && service.transitioningMessage;
+  const isWaiting = service.transitioning === "yes" && !service.upgrade && service.transitioningMessage;
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const isPlaced =
     !isGlobal(service) &&
@@ -43,31 +39,13 @@ export function Waiting({ service }: { service: Service }) {
   return <a href="?tab=placement">{words.why}</a>;
 }
 
-/** Whether something has been so for a while: what ends by itself at once is not shown. */
-function useLasting(isSo: boolean): boolean {
-  const [isLong, setLong] = useState(false);
-  useEffect(() => {
-    setLong(false);
-    if (!isSo) return;
-    const timer = setTimeout(() => setLong(true), PATIENCE);
-    return () => clearTimeout(timer);
-  }, [isSo]);
-  return isSo && isLong;
-}
-
 export function ServiceProblem({ service }: { service: Service }) {
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
-  const crashed = BY_REQUEST.has(service.state)
-    ? []
-    : containers.filter((each) => each.state === "starting" && each.exitReason);
-  const isCrashing = useLasting(crashed.length > 0);
-  const isBad = toneOf(service) === "bad";
-  if (!isBad && !isCrashing) return null;
-  const ill = [...crashed, ...containers.filter((each) => toneOf(each) === "bad")];
-  // What a service waits for is beside its state.
-  const own = isBad ? service.transitioningMessage : null;
+  if (toneOf(service) !== "bad") return null;
+  const ill = containers.filter((each) => toneOf(each) === "bad");
+  const own = service.transitioningMessage;
   const messages = own ? [own] : ill.map((each) => each.transitioningMessage);
-  const first = ill.find((each) => each.hostId);
+  const first = ill.find((each) => each.hostId && each.condition !== "unknown");
   return (
     <section class="problem service-problem" aria-label={words.problem}>
       {[...new Set(messages)].slice(0, 4).map((message) => message && <p key={message}>{message}</p>)}
