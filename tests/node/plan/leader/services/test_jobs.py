@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import Container, ContainerStatus, Sidekick, State
 from node.plan.host.agent import VANISHED, HostPlan, plan_host
-from node.plan.host.agent_steps import AgentMemory, Create
+from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.rounds import ClusterView
 from node.state.jobs import START_ONCE, has_ended
 from node.state.resources.volumes import MOVE_LABEL
@@ -129,7 +129,7 @@ def test_ended_job_that_docker_has_pruned_is_made_again_only_if_asked() -> None:
     assert plan.actions == ()
     assert all(each.seen.exit_code == 3 for each in plan.observations)
     state = replanned(state, c.SetContainerDesired(id=1, desired="running", why=""))
-    assert [type(each) for each in without_docker_container(state).actions] == [Create]
+    assert [each.key for each in without_docker_container(state).actions] == [job(state).uuid]
 
 
 def test_job_that_is_deleted_in_docker_while_it_runs_has_ended() -> None:
