@@ -101,7 +101,7 @@ def test_anonymous_volume_with_data_stays_until_its_service_is_removed_and_then_
     db: Typed, served: Served
 ) -> None:
     name = "a" * 64
-    assert db("service", "create", "shop/pg", "pg", "-v", "/pg").code == 0
+    assert db("service", "create", "shop/pg", "pg", "-v", "/pg", "-v", "data:/data").code == 0
     (row,) = (each for each in served.replica.state.containers.values() if each.name == "shop_pg_1")
     served.do(served.replica.restore, written(served.replica.state, row.id, {"/pg": name}))
     served.engine.named_volumes[name] = EngineVolume(name, True, 1)
