@@ -157,20 +157,25 @@ def test_upgrade_never_has_too_few_or_too_many_nor_loses_an_old_container(
 ) -> None:
     cluster = world(kind, 3, seed)
     cluster.forgets, cluster.eager = forgets, eager
-    kept = set[int]()
+    kept, least, most = set[int](), 3, 3
     for event, number, steps in history:
-        before = cluster.state.services[1]
+        before, serving = cluster.state.services[1], cluster.serving(1)
         happen(cluster, kind, event, number)
         if before.upgrade is None:
-            kept = {row.id for row in cluster.live(1) if row.desired == "running"}
+            kept, least, most = {row.id for row in cluster.live(1) if row.desired == "running"}, 3, 3
+        elif event == "upgrade" and (following := cluster.state.services[1].upgrade) is not None:
+            # The next upgrade gives up an old container only for one of its slot that serves.
+            taken = {row.number for row in serving if following.is_interim(row.create_index)}
+            kept -= {row.id for row in cluster.live(1) if row.number in taken}
         for _ in range(steps):
             cluster.step()
             service, rows = cluster.state.services[1], cluster.live(1)
             upgrade = service.upgrade
             if upgrade is None:
                 continue
-            least = 3 if upgrade.start_first else 3 - upgrade.batch_size
-            most = 3 + upgrade.batch_size
+            # A batch of the upgrade whose place this one has taken may still be on its way.
+            least = min(least, 3 if upgrade.start_first else 3 - upgrade.batch_size)
+            most = max(most, 3 + upgrade.batch_size)
             assert len(cluster.serving(1)) >= least, describe(cluster, service)
             assert sum(row.seen.status == "running" for row in rows) <= most, describe(cluster, service)
             if service.state != "finishing-upgrade":
