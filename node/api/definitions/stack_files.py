@@ -17,7 +17,8 @@ from node.api.definitions.definition import Input
 from node.api.http_server.errors import ApiError
 from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described, named_volumes
-from node.model import Service, Stack, StackFiles, State
+from node.model import Container, Service, Stack, StackFiles, State
+from node.state.resources.volumes import anonymous_paths
 from node.state.rules.published import wanted_ports
 from node.state.service_states import STAGES, rolls_back_well
 from node.state.units import launches_of
@@ -71,13 +72,19 @@ def _plan(name: str, files: StackFiles, state: State, rows: Sequence[Service], s
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
     project, running = _read(name, files, rows), {}
+    with_data: dict[int | None, list[Container]] = {}
+    for each in state.containers.values():
+        if each.anonymous_volumes and each.removed is None:
+            with_data.setdefault(each.service_id, []).append(each)
     for row in rows:
         actions = () if rolls_back_well(row) else STAGES[row.state].moves
-        running[row.name.lower()] = RunningService(described(state, row), row.state, actions)
+        paths = anonymous_paths(with_data.get(row.id, ()))
+        running[row.name.lower()] = RunningService(described(state, row), row.state, actions, paths)
     command: Literal["up", "create"] = "up" if start else "create"
     options = PlanOptions(command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True)
     try:
-        return plan_project(project, RunningStack(running), options), project.warnings
+        plan = plan_project(project, RunningStack(running), options)
+        return plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         if error.reason == "no service":
             detail = f"{DOCKER_FILE}: service {error.name[:63]} needs an image"

@@ -214,3 +214,12 @@ async def test_request_without_a_plan_is_refused_and_not_run_instead(path: str) 
     before = replica.state
     assert (await client.post(f"/v1/projects/1a5/{path}", {})).body["code"] == "InvalidOption"
     assert replica.state is before
+
+
+async def test_dry_run_says_that_a_service_with_data_stops_first() -> None:
+    client = Client(FakeReplica(), is_local=True)
+    text = "db: {image: a, volumes: ['db:/db'], upgrade_strategy: {start_first: true}}"
+    stack = (await client.post(STACKS, {"name": "shop", "dockerCompose": text})).body
+    files = {"dockerCompose": text.replace("image: a", "image: b")}
+    plan = (await client.post(f"{STACKS}/{stack['id']}?action=upgrade&dryRun=true", files)).body
+    assert "db: each old container stops first" in plan["warnings"][-1]
