@@ -89,6 +89,8 @@ class Adapters:
     """Returns the address that this host has now, or None if that is unclear."""
     host_answers: Callable[[str, int], Awaitable[bool]] | None = None
     """Whether the kernel at an address and port answers; None if containers end with their daemon anyway."""
+    tunnel_answers: Callable[[str, int], Awaitable[bool]] = answers
+    """The same for an address in the overlay."""
     has_lost_rules: Callable[[], bool] | None = None
     """Whether Docker's firewall rules are gone; blocks."""
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server

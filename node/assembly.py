@@ -44,6 +44,7 @@ from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
+from node.host.tunnel_health import TunnelHealth
 from node.host.usage import Usages
 from node.host.volumes import Volumes
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
@@ -105,6 +106,7 @@ class Node:
             self._admission.part,
             self._leader_loop.part,
             *([self._overlay_loop.part] if self._overlay_loop else []),
+            *([TunnelHealth(me, consensus, adapters.tunnel_answers, rng).part] if adapters.overlay else []),
             self._agent.part,
             EngineHealth(me, consensus, engine, self._agent, self._has_lost_rules).part,
             DiskWatch(me, consensus, engine).part,

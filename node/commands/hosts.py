@@ -30,7 +30,7 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
 
 class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host reports changes of its address, ports, facts or Docker; None leaves a field as it is."""
+    """A host reports changes of its address, ports, facts, Docker or tunnel; None leaves a field as it is."""
 
     BY = "host"
 
@@ -42,6 +42,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     facts: HostFacts | None = None
     engine_trouble: EngineProblem | None = None
     disk_is_full: Annotated[bool | None, Since(4)] = None
+    is_tunnel_down: Annotated[bool | None, Since(4)] = None
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

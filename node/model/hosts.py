@@ -89,6 +89,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When its Docker ceased to answer; None while it does."""
     disk_is_full: Annotated[bool, Since(4)] = False
     """Whether Docker's disk is nearly full: node.plan.host.disk."""
+    is_tunnel_down: Annotated[bool, Since(4)] = False
+    """Whether it reports that its tunnel reaches no other host: node.plan.tunnel_health."""
     start: str = ""
     """The last start of its node that the cluster has granted: see node.plan.host.claims."""
     place: str = ""

@@ -340,3 +340,23 @@ def test_containers_of_a_dead_host_move_and_run_once_after_it_returns(day: Day) 
     assert running("h1") == names
     cluster.node("h1", "stack", "rm", "moving", "--yes")
     settled(cluster)
+
+
+@pytest.mark.tier(4)
+def test_hosts_say_that_their_tunnel_is_blocked_and_two_of_them_still_get_containers(day: Day) -> None:
+    cluster, lab = day.cluster, day.lab
+
+    def named() -> set[str]:
+        return {row["name"] for row in cluster.rows("h1", "hosts") if "tunnel" in (row["transitioningMessage"] or "")}
+
+    assert named() == set()
+    chain = "chain in { type filter hook input priority 0; udp dport 51820 drop; }"
+    lab.exec("h2", ["nft", f"table inet blocked {{ {chain}; }}"])
+    try:
+        eventually(lambda: named() == {"h1", "h2"}, "both hosts of the environment say so")
+        assert "h2: its tunnel reaches no other host" in " ".join(cluster.cluster("h1")["alarms"])
+        cluster.node("h1", "service", "create", "blocked/web", "corral-test/glibc", "--create-stack", "-q")
+        cluster.node("h1", "stack", "rm", "blocked", "--yes")
+    finally:
+        lab.exec("h2", ["nft", "delete table inet blocked"])
+    eventually(lambda: named() == set(), "the tunnel works again")

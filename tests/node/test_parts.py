@@ -79,6 +79,7 @@ from tests.node.host.test_agent import SharedEngine, until
 from tests.node.host.test_audit_writer import entry, rows
 from tests.node.host.test_claims import make_claims
 from tests.node.host.test_names import METADATA, FakeServer
+from tests.node.host.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
@@ -217,6 +218,13 @@ async def cluster_hears_of_a_full_disk(folder: Path) -> None:
             fault.is_armed = True
             engine.space = DiskSpace(total_bytes=100, free_bytes=0)
             await until(lambda: [host.disk_is_full for host in consensus.state.hosts.values()] == [True], seconds=60)
+
+
+async def cluster_hears_of_a_tunnel_that_is_down(folder: Path) -> None:
+    fault, tunnel = Fault(), Tunnel()
+    async with supervised("tunnel health", replace(tunnel.health, answers=fault.before(tunnel.answers)).run):
+        await strike(fault)
+        await until(lambda: tunnel.is_down, seconds=60)
 
 
 async def health_of_containers_is_told(folder: Path) -> None:
@@ -542,6 +550,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "agent": agent_does_again_what_was_cut_off,
     "engine health": cluster_hears_of_an_engine_that_is_down,
     "disk watch": cluster_hears_of_a_full_disk,
+    "tunnel health": cluster_hears_of_a_tunnel_that_is_down,
     "health checks": health_of_containers_is_told,
     "image puller": pull_that_was_cut_off_begins_again,
     "names": names_are_published,

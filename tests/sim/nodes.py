@@ -150,7 +150,7 @@ class PlainMachine(Machine):
 def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer, **adapters: Any) -> Node:
     """Build the node of a data folder.  `adapters` are fields of Adapters: the scene's disk, network, engine and clock.
 
-    Nothing connects to its API, and each container that is checked answers.
+    Nothing connects to its API, and each container that is checked answers, as does each tunnel.
     """
 
     async def find_dns_server(options: ServerOptions) -> ZoneServer:
@@ -159,6 +159,10 @@ def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer,
 
     async def check_health(address: str, check: HealthCheck) -> None:
         await trio.sleep(0.01)
+
+    async def tunnel_answers(address: str, port: int) -> bool:
+        await trio.sleep(0.01)
+        return True
 
     async def open_api_listeners() -> Sequence[trio.abc.Listener[Any]]:
         await trio.lowlevel.checkpoint()
@@ -170,6 +174,7 @@ def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer,
         "open_api_listeners": open_api_listeners,
         "find_dns_server": find_dns_server,
         "check_health": check_health,
+        "tunnel_answers": tunnel_answers,
         "machine": PlainMachine(),
         "resolvers": HostResolvers(folder / "resolv.conf"),
         "offload": run_here,

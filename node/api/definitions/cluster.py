@@ -11,6 +11,7 @@ from node.api.derived.reach import describe_isolation, isolated_since, spare_vot
 from node.model import Cluster, Host
 from node.plan.engine_health import describe_engine, hosts_without_engine
 from node.plan.host.problems import host_problems
+from node.plan.tunnel_health import describe_tunnel
 from protocol.ids import NodeId
 
 CLUSTER_ID = "cluster"
@@ -68,12 +69,14 @@ def _alarms(call: Call) -> list[str]:
     is_admin, view = call.caller.kind == "admin", call.consensus
     hosts = host_problems(call.state, call.members, view.voters, view.node)
     engines = [host for host in hosts_without_engine(call.state) if is_admin or call.owns(host.environment_id)]
+    tunnels = [host for host in call.state.hosts.values() if describe_tunnel(host)]
     quotas = [each for each in call.node.quota_alarms() if is_admin or call.owns(each.share)]
     return [
         *filter(None, (describe_isolation(call),)),
         *call.node.alarms(),
         *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
         *(f"{host.name}: {describe_engine(host)}" for host in engines),
+        *(f"{host.name}: {describe_tunnel(host)}" for host in tunnels if is_admin or call.owns(host.environment_id)),
         *(each.text for each in quotas),
     ]
 

@@ -28,6 +28,7 @@ from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.problems import problem_text
+from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_data, host_removal
 from node.state.resources.reservations import amounts_of, reserved_on
 from node.state.resources.volumes import data_on_host
@@ -66,7 +67,7 @@ def _message(call: Call, row: Host) -> str | None:
     if row.removed is not None:
         return None
     absence = describe_isolation(call) if row.node == call.consensus.node else describe_absence(call, row)
-    told = (absence, describe_engine(row), problem_text(call.members.get(row.node)))
+    told = (absence, describe_engine(row), describe_tunnel(row), problem_text(call.members.get(row.node)))
     return "; ".join(each for each in told if each) or None
 
 

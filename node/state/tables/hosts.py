@@ -148,9 +148,10 @@ def _check_said(command: AdmitHost | ReportHost) -> None:
 def report_host(txn: Txn, command: ReportHost) -> Done:
     row = host_by_node(txn, command.node)
     _check_said(command)
+    conditions = ("engine_trouble", "disk_is_full", "is_tunnel_down")
     said = {
         field: value
-        for field in ("address", "peer_port", "api_port", "overlay_port", "facts", "engine_trouble", "disk_is_full")
+        for field in ("address", "peer_port", "api_port", "overlay_port", "facts", *conditions)
         if (value := getattr(command, field)) is not None
     }
     changed = msgspec.structs.replace(row, **said)

@@ -125,6 +125,16 @@ class FreeDisk(Filter):
 
 
 @dataclass(frozen=True)
+class WorkingTunnel(Filter):
+    """The host's tunnel reaches other hosts."""
+
+    remedy = "repair the tunnel there: see `node host ls`"
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return "without a working tunnel" if host.is_tunnel_down and host.up else None
+
+
+@dataclass(frozen=True)
 class Room(Filter):
     """The host has no more containers than one may have."""
 

@@ -19,12 +19,14 @@ from node.plan.leader.placement.filters import (
     OtherHost,
     RequestedHost,
     Unreserved,
+    WorkingTunnel,
     brief,
     filters_of,
 )
 from node.plan.leader.placement.ranking import Load, Ranking
 from node.plan.leader.placement.rules import Neighbours, OnePerHost, affinity_rules
 from node.plan.leader.placement.volume_homes import VolumeHomes
+from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
 from node.state.resources.ports import HostPorts
@@ -69,6 +71,7 @@ class Scheduler:
         hard, soft = (tuple(dict.fromkeys(chain.from_iterable(each))) for each in zip(*rules, strict=True))
         hard += () if only_host is None else (RequestedHost(only_host),)
         filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id)))
+        filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         soft += self.volumes(environment_id).preferences(launches)
         return Search(self, self._allocations, environment_id, filters, service_id, soft, launches)
 
