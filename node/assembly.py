@@ -437,7 +437,7 @@ def meta_of(identity: Identity) -> Meta:
 
 
 def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
-    """Tell a voter that was removed while it was down: there is no leader for it, and all other voters refuse it."""
+    """Tell a host that was removed while it was down: there is no leader for it, and all other voters refuse it."""
     others = {*view.voters} - {view.node}
     if view.stale_since is None or not others or not others <= {*refused_by}:
         return ()

@@ -221,6 +221,9 @@ class Link:
             await channel.send_all(encode_frame(Frame(kind, 1, payload)))
             while data := await channel.receive():
                 for frame in reader.feed(data):
+                    if frame.kind == Kind.FAILED and frame.number == 0 and self._nursery is not None:
+                        # A removed learner has no other reason to connect, and would never hear that it is refused.
+                        self._peer(node)
                     if frame.number == 1:
                         return frame.payload if frame.kind == Kind.REPLY else None
         except (ProtocolError, *NETWORK_ERRORS) as error:

@@ -76,6 +76,17 @@ def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted:
 
 
 @pytest.mark.tier(4)
+def test_host_whose_daemon_is_stopped_leaves_by_force_without_a_trace(spare: Cluster) -> None:
+    before = traces(spare.lab, SPARE)
+    spare.join(SPARE, "h1", spare.node("h1", "token", "create", "--env", "dev", "-q").strip())
+    spare.node("h1", "container", "create", "left", "corral-test/glibc", "--host", SPARE, "-q")
+    spare.kill(SPARE)
+    assert f"{SPARE} has left" in spare.node(SPARE, "leave", "--force", "--yes")
+    assert traces(spare.lab, SPARE) == before
+    spare.node("h1", "host", "rm", SPARE, "--force", "--yes", "-q")
+
+
+@pytest.mark.tier(4)
 def test_last_host_leaves_only_by_force_and_without_a_trace(spare: Cluster) -> None:
     before = traces(spare.lab, SPARE)
     spare.start(SPARE)

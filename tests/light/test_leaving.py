@@ -5,6 +5,7 @@ import time
 import pytest
 
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
+from tests.light.conftest import says
 from tests.tiers import variants
 
 
@@ -39,15 +40,17 @@ def test_host_that_leaves_takes_its_folders_along(light: LightCluster) -> None:
     assert len(members) == 1
 
 
-def test_voter_that_was_removed_while_it_was_down_is_told_what_to_do(light: LightCluster) -> None:
-    first, _, third = light.make(3)
-    light.stop(third)
-    ran = run_node("host", "rm", third.name, "--force", "--yes", "--socket", str(first.run / "api.sock"))
+@pytest.mark.parametrize("hosts", [3, 4], ids=["voter", "learner"])
+def test_host_that_was_removed_while_it_was_down_is_told_what_to_do(light: LightCluster, hosts: int) -> None:
+    first, *_, last = light.make(hosts)
+    light.stop(last)
+    ran = run_node("host", "rm", last.name, "--force", "--yes", "--socket", str(first.run / "api.sock"))
     assert ran.code == 0, ran.err
-    light.start(third, wait=False)
+    eventually(lambda: len(first.cluster()["voters"] + first.cluster()["learners"]) < hosts, "it is out of the group")
+    light.start(last, wait=False)
 
     def is_told() -> bool:
-        return any("`node leave --force`" in alarm for alarm in (third.cluster() or {}).get("alarms", ()))
+        return any("`node leave --force`" in alarm for alarm in (last.cluster() or {}).get("alarms", ()))
 
     eventually(is_told, "it says that it was removed")
 
@@ -60,3 +63,19 @@ def test_last_host_that_leaves_by_force_takes_its_folders_along(light: LightClus
     assert node.process.wait(60) == 0
     assert not node.data.exists()
     assert not node.run.exists(), list(node.run.iterdir())
+
+
+def test_host_whose_daemon_is_stopped_leaves_only_by_force(light: LightCluster) -> None:
+    (node,) = light.make(1)
+    light.kill(node)
+    leave = ("leave", "--socket", str(node.run / "api.sock"), "--engine", "memory")
+    says(run_node(*leave, "--yes"), 1, "does not run", "node leave --force`")
+    says(run_node(*leave, "--yes", "--force"), 1, "--data-dir")
+    leave_by_force = (*leave, "--force", "--data-dir", str(node.data))
+    says(run_node(*leave_by_force), 1, "use --yes")
+    assert (node.data / "identity").exists()
+    ran = run_node(*leave_by_force, "--yes")
+    assert (ran.code, "`node host rm h1`" in ran.out) == (0, True), ran.err
+    assert not node.data.exists()
+    assert not node.run.exists(), list(node.run.iterdir())
+    says(run_node(*leave_by_force, "--yes"), 1, "belongs to no cluster")

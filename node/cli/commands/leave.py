@@ -4,6 +4,7 @@ import os
 import select
 import socket
 import struct
+from pathlib import Path
 
 import click
 
@@ -12,27 +13,60 @@ from node.cli.errors import CliError, Interrupted, NotConverged, program
 from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
+from node.config import DATA_DIR, Folders
 
 LEAVE_TIMEOUT = 180.0
 END_TIMEOUT = 30.0
 
 
 @click.command("leave", cls=CliCommand, examples=("node leave", "node leave --force --yes"))
-@click.option("--force", is_flag=True, help="Leave without the others' confirmation, or as the last host.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Leave unconfirmed by the others, as the last host, or while stopped.",
+)
 @lose_data_option()
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--data-dir", type=click.Path(path_type=Path), help=f"Of a stopped daemon; default: {DATA_DIR}.")
+@click.option("--engine", type=click.Choice(["docker", "memory"]), default="docker", help="Of a stopped daemon.")
 @reach_options()
 @pass_session
-def command(session: ApiSession, force: bool, lose_data: bool, yes: bool) -> None:
+def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_dir: Path | None, engine: str) -> None:
     """Remove this host from its cluster, with its containers, its overlay network and its data."""
-    from node.cli.client import ApiFailure
-
     if session.target.socket is None:
         raise CliError(
             "`node leave` works only on the host itself",
             f"{session.target.base} is not this host's socket",
             "run it there, as root",
         )
+    if not _is_stopped(session.target.socket):
+        _leave_running(session, session.target.socket, force=force, lose_data=lose_data, yes=yes)
+        return
+    if not force:
+        try_ = "`node start` first; or `node leave --force`, which cannot tell the other hosts"
+        raise CliError("this host's daemon does not run", f"nothing listens on {session.target.socket}", try_)
+    api_socket = Path(session.target.socket).absolute()
+    if data_dir is None and api_socket != Folders().api_socket:
+        raise CliError("which data folder is to be deleted?", f"{api_socket} is not the usual socket", "add --data-dir")
+    from node.cli.leaving import leave_stopped
+
+    leave_stopped(session, Folders((data_dir or DATA_DIR).absolute(), api_socket.parent), engine, yes=yes)
+
+
+def _is_stopped(path: str) -> bool:
+    """Whether no daemon listens on a socket; other errors are left to the request, which explains them."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(2.0)
+        try:
+            connection.connect(path)
+        except OSError as error:
+            return isinstance(error, FileNotFoundError | ConnectionRefusedError)
+    return False
+
+
+def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bool, yes: bool) -> None:
+    from node.cli.client import ApiFailure
+
     session.client.tells_stale = False  # Others elect a leader while this host leaves.
     cluster = session.client.get(CLUSTER)
     own = own_member(cluster)
@@ -45,7 +79,7 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool) -> Non
         name_lost_data(session, f"/v1/hosts/{own['hostId']}", name, lose_data=lose_data)
     session.confirm(f"Remove {name} from cluster {cluster['uuid'][:12]}, with all its containers?", yes=yes)
     session.note(f"{name} leaves: its containers are removed, then its overlay and its names")
-    daemon = _daemon_behind(session.target.socket)
+    daemon = _daemon_behind(path)
     try:
         session.client.post(
             f"{CLUSTER}/?action=leave", {"force": force, "loseData": lose_data}, timeout=LEAVE_TIMEOUT, is_patient=False

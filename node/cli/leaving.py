@@ -1,0 +1,46 @@
+"""Leaving while the daemon is stopped: removes from this host what the daemon would remove.  Tells no other host."""
+
+import click
+import trio
+
+from dns.control import ControlError, end_server, remove_lock
+from node.cli.errors import CliError
+from node.cli.hosting import DaemonSettings, held_folder, load_identity, look_for_leftovers, version_asker
+from node.cli.session import ApiSession
+from node.config import Folders
+from node.engine.secret_folder import SecretFolder
+from node.joining.leftovers import LeftoversError
+from node.ports import EngineError
+
+
+def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
+    """Ask, then remove containers, overlay, DNS server and data; volumes stay.  CliError says what is in the way."""
+    place = DaemonSettings(folders, engine, bind=None, dns_listen=(), log_format="text", log_level="info")
+    identity = load_identity(place)
+    if identity is None:
+        raise CliError("there is nothing to leave", f"{folders.data} belongs to no cluster", "check --data-dir")
+    with held_folder(place) as folder:
+        what = f"its containers and its copy of the state of cluster {identity.cluster_id[:12]}"
+        session.confirm(f"Remove from {identity.name} {what}? If it is the last host, the cluster ends.", yes=yes)
+        try:
+            trio.run(_remove_traces, place)
+        except (EngineError, LeftoversError, ControlError) as error:
+            raise CliError("this host is not clean yet", str(error), "see to that, and run this again") from None
+        # The data goes last: until then the command can be repeated.
+        folder.wipe()
+        folder.discard_if_fresh()
+    click.echo(f"{identity.name} has left; if other hosts still list it, run `node host rm {identity.name}` on one")
+
+
+async def _remove_traces(place: DaemonSettings) -> None:
+    folders = place.folders
+    await version_asker(place)()  # Without Docker it would seem that there are no containers.
+    if (leftovers := await look_for_leftovers(place)) is not None:
+        found = leftovers.check(folders.data, is_joining=True)
+        if found is not None and found.level == "fail":
+            raise CliError("nothing was removed", found.detail, found.try_)
+        await leftovers.remove()
+    await end_server(folders.dns_socket)
+    SecretFolder(folders.secrets).drop(besides=())
+    folders.api_socket.unlink(missing_ok=True)
+    remove_lock(folders.dns_socket)
