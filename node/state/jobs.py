@@ -77,7 +77,9 @@ def outlives_host(unit: Collection[Container]) -> bool:
 
 def without_host(row: Container) -> Container:
     """Return what is left of a container that outlives its host: how it has ended."""
-    left = msgspec.structs.replace(row, host_id=None, address=None, ports=(), moves_to=None, message=None)
+    left = msgspec.structs.replace(
+        row, host_id=None, address=None, ports=(), anonymous_volumes={}, moves_to=None, message=None
+    )
     if has_ended(row):
         return msgspec.structs.replace(left, seen=msgspec.structs.replace(row.seen, external_id=None))
     seen = ContainerStatus(starts=row.seen.starts)

@@ -67,6 +67,10 @@ def test_ended_job_shows_how_it_went_also_without_its_host(typed: Typed, served:
     served.replica.apply(c.MarkHostDown(id=container(served, "shop_job_1").host_id or 0, why="test"))
     assert [*shown(typed, "container").values(), *shown(typed, "service").values()] == [word, word]
     assert ("shop_job_1: exited with code 3" in typed("service", "ls").out) == bool(code)
+    served.replica.apply(c.RemoveHost(id=container(served, "shop_job_1").host_id or 0))
+    assert [*shown(typed, "container").values(), *shown(typed, "service").values()] == [word, word]
+    assert typed("container", "inspect", "shop_job_1").json["exitCode"] == code
+    assert typed("service", "explain", "shop/job").code == 0
 
 
 @pytest.mark.parametrize(("is_planned", "condition"), [(True, "changing"), (False, "failed")])
