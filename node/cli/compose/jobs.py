@@ -45,6 +45,8 @@ class Job:
     watch: CrashWatch = field(default_factory=CrashWatch)
     errors_since: dict[str, float] = field(default_factory=dict)
     """By the ids of containers."""
+    health_reason: str = ""
+    """What the service last said while it lacked only health: it says nothing while a container is replaced."""
 
 
 @contextmanager
@@ -104,6 +106,8 @@ def _look(stack: RemoteStack, job: Job, now: float) -> None:
     goal = Goal("service", job.name, "", job.is_removal, may_end=job.may_end, may_be_unhealthy=job.may_be_unhealthy)
     job.seen = progress_of(goal, stack.find(job.name))
     job.watch.note(job.seen.containers, now)
+    if job.seen.lacks_only_health and job.seen.reason:
+        job.health_reason = job.seen.reason
     broken = (str(row["id"]) for row in job.seen.containers if row["state"] == "error")
     job.errors_since = {each: job.errors_since.get(each, now) for each in broken}
 
@@ -188,7 +192,7 @@ def _stuck(stack: RemoteStack, jobs: Sequence[Job], waiting: Sequence[Job]) -> N
     culprit = next((job.watch.crashed for job in late if job.watch.crashed is not None), next(ill, None))
     return NotConverged(
         f"accepted, but nothing has moved for {stack.session.settings.wait_timeout:g} s",
-        "; ".join(f"service {job.name} is {_status(job)}" for job in late),
+        "; ".join(f"service {job.name} is {job.seen.text}{job.seen.reason or job.health_reason}" for job in late),
         f"it continues: {_advice(stack, late[0], jobs)}",
         log=() if culprit is None else last_lines(stack.session, culprit),
     )

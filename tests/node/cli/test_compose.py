@@ -410,9 +410,10 @@ def test_wait_ends_although_unhealthy_containers_are_replaced_again_and_again(co
     with closing(ApiSession(Settings(socket=str(served.socket), wait_timeout=10), {})) as session:
         report = Report(session, verbose=False)
         stack, jobs = RemoteStack(session, report, "shop"), [Job("web", iter([None]))]
-        with pytest.raises(NotConverged, match="nothing has moved"):
+        with pytest.raises(NotConverged, match="nothing has moved") as raised:
             run_jobs(stack, report, jobs, clock=lambda: len(looks), sleep=sleep)
     assert len(served.replica.state.containers) > 3
+    assert "port 80" in str(raised.value.why)
 
 
 def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compose, served: Served) -> None:
