@@ -47,20 +47,21 @@ def anonymous_mounts(container: Mapping[str, Any]) -> list[AnonymousMount]:
 class VolumeContents:
     """Compares volumes with what they had when they were new; all methods block."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, root: Path = Path("/")) -> None:
         """`folder` gets a file for each volume that its image has filled, until the volume is written to, and one for
-        each that has outlived a container."""
+        each that has outlived a container.  `root` is where this process sees the file system of Docker."""
         self._folder = folder
+        self._root = root
 
     def note_new(self, mount: AnonymousMount) -> None:
         """Note the files of a volume that no container has run with."""
-        if digest := _digest_of(mount):
+        if digest := _digest_of(self._root, mount):
             self._folder.mkdir(mode=0o755, parents=True, exist_ok=True)
             self._note_of(mount).write_text(digest)
 
     def has_data(self, mount: AnonymousMount) -> bool:
         """Whether a volume has other files than at first, or may have."""
-        digest = _digest_of(mount)
+        digest = _digest_of(self._root, mount)
         with suppress(OSError):
             if digest == self._note_of(mount).read_text():
                 return False
@@ -92,14 +93,14 @@ class VolumeContents:
         return self._folder / f"{mount.name}.files"
 
 
-def _digest_of(mount: AnonymousMount) -> str | None:
+def _digest_of(root: Path, mount: AnonymousMount) -> str | None:
     """Return what changes with each write to a file: "" if there is no file, None if it cannot be told.
 
     It has the time of the last change of each inode, which no program can set.  Links are not followed.
     """
     if mount.folder is None:
         return None
-    folders, files = [mount.folder], list[tuple[str, int, int]]()
+    folders, files = [str(root / mount.folder.lstrip("/"))], list[tuple[str, int, int]]()
     try:
         for folder in folders:
             with os.scandir(folder) as entries:

@@ -81,12 +81,19 @@ class DockerEngine:
     """The StreamingEngine port for a Docker daemon."""
 
     def __init__(
-        self, cluster_id: str, *, resolv_dir: Path, secrets_dir: Path | None = None, url: str = DEFAULT_URL
+        self,
+        cluster_id: str,
+        *,
+        resolv_dir: Path,
+        secrets_dir: Path | None = None,
+        url: str = DEFAULT_URL,
+        host_root: Path = Path("/"),
     ) -> None:
+        """`host_root` is where this process sees the file system of Docker, if not in the same place."""
         self._cluster_id = cluster_id
         self._resolv_dir = resolv_dir
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
-        self._contents = VolumeContents(resolv_dir)
+        self._contents = VolumeContents(resolv_dir, host_root)
         self._unwritten: dict[str, list[AnonymousMount]] = {}
         """Running container → its anonymous volumes without data."""
         self._url = url

@@ -29,7 +29,8 @@ async def client_of(lab: Lab) -> AsyncIterator[DockerEngine]:
     """Talk to the host's engine."""
     # A folder that the engine sees, too, so that it can mount what is written there.
     url = f"unix://{lab.docker_socket(HOST)}"
-    made = DockerEngine(EngineContract.cluster, resolv_dir=lab.layout.folder / "resolv", url=url)
+    root = lab.space(HOST).path("/")
+    made = DockerEngine(EngineContract.cluster, resolv_dir=lab.layout.folder / "resolv", url=url, host_root=root)
     # Two first calls at once would each make a client, and only one of them could be closed.
     await made.version()
     yield made
