@@ -792,7 +792,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "container leaves a dead host without its data",
         "node.plan.leader.services.moving",
-        " or why_unit_stays(plan, row) is not None:",
+        " or why_unit_waits(plan, row) is not None:",
         ":",
         STATE_AND_SERVICES,
     ),
@@ -1110,8 +1110,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "server that starts again on failure stays on a drained host",
         "node.plan.leader.placement.staying",
-        "    if has_ended(row) or not (",
-        "    if True or not (",
+        "    if has_ended(row) or not may_repeat(",
+        "    if True or not may_repeat(",
         SERVICES,
     ),
     Bug(
