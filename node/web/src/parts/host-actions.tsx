@@ -179,7 +179,11 @@ function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
         <>
           <p>{words.deleteData}</p>
           <ul>
-            {lost.map((each) => (<li key={each}><code>{each}</code></li>))}
+            {lost.map((each) => (
+              <li key={each}>
+                <code>{each}</code>
+              </li>
+            ))}
             {(data.value?.count ?? 0) > lost.length && <li>…</li>}
           </ul>
           <p>{words.deleteSafe}</p>
