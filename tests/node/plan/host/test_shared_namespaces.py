@@ -11,8 +11,8 @@ from node.model import Container, Sidekick, State
 from node.plan.host.agent_steps import Create, Remove, Restart, Start, Stop
 from node.ports import USES_LABEL, EngineContainer
 from tests.fakes.states import carried_out, done, launch
-from tests.node.plan.host.test_agent import NOW, kinds, make, only, planned_steps
-from tests.node.plan.leader.services.test_lifecycle import planned, shop
+from tests.node.plan.host.test_agent import NOW, kinds, make, only, planned, planned_steps
+from tests.node.plan.leader.services.test_lifecycle import shop
 
 DATA = Sidekick(name="data", launch=launch(data_volumes=("/data",)))
 
