@@ -15,7 +15,7 @@ def spare(day: Day) -> Iterator[Cluster]:
     """The cluster, with nobody on the spare host before and afterwards."""
     yield day.cluster
     if day.lab.daemons(SPARE):
-        day.cluster.node(SPARE, "leave", "--force", "--yes", check=False)
+        day.cluster.node(SPARE, "leave", "--force", "--lose-data", "--yes", check=False)
 
 
 def alive(cluster: Cluster) -> set[str]:
@@ -42,6 +42,24 @@ def test_leaving_removes_all_trace_and_nothing_else(spare: Cluster) -> None:
     eventually(lambda: SPARE not in {row["name"] for row in spare.rows("h1", "hosts")}, "the others have forgotten it")
     eventually(lambda: SPARE not in alive(spare), "gossip no longer counts on it")
     eventually(lambda: len(spare.cluster("h1")["voters"]) == 3, "three voters remain")
+
+
+def test_host_with_data_leaves_only_after_its_volume_is_pruned(spare: Cluster) -> None:
+    lab = spare.lab
+    spare.join(SPARE, "h1", spare.node("h1", "token", "create", "--env", "dev", "-q").strip())
+    lab.exec(SPARE, ["docker", "volume", "create", "foreign"])
+    spare.node("h1", "container", "create", "writer", "corral-test/glibc", "--host", SPARE, "-v", "written:/data", "-q")
+    spare.inside(SPARE, "writer", "sh", "-c", "echo 1234 >/data/file")
+    listing = ("volume", "ls", "--filter", f"host={SPARE}", "--format", "{{.name}} {{.sizeBytes}}")
+    eventually(lambda: spare.node("h1", *listing).strip() == "written 5", "another host shows its size")
+    refused = lab.exec(SPARE, ["node", "leave", "--force", "--yes"], check=False)
+    assert "written (writer)" in refused.stderr
+    spare.node("h1", "container", "rm", "writer", "--yes", "-q")
+    assert "written" in spare.node("h1", "volume", "prune", "--host", SPARE, "--yes")
+    left = lab.exec(SPARE, ["docker", "volume", "ls", "-q"]).stdout.split()
+    assert ("foreign" in left, "written" in left) == (True, False)
+    lab.exec(SPARE, ["docker", "volume", "rm", "foreign"])
+    spare.node(SPARE, "leave", "--yes")
 
 
 @pytest.mark.parametrize("is_rebooted", variants([False], [True]), ids=["killed", "after a power loss"])
