@@ -54,6 +54,6 @@ def test_change_of_a_container_draws_only_the_box_of_its_host(page: Page, node: 
                 .observe(document.querySelector(".map"), { subtree: true, childList: true, attributes: true });
         }"""
     )
-    rows.change(0, state="error", transitioning="error")
+    rows.change(0, state="error", transitioning="error", condition="failed")
     expect(first.get_by_role("img", name="1 in trouble")).to_have_count(1)
     assert page.evaluate("[...changed]") == ["host-1"]
