@@ -640,7 +640,7 @@ BUGS: tuple[Bug, ...] = (
         CLUSTER,
     ),
     Bug(
-        "removed host keeps its vote while another loses its own",
+        "removed host keeps its vote for a moment",
         "node.plan.leader.members",
         "if node in gone]\n",
         "if node in gone and node not in lately_removed]\n",
