@@ -74,7 +74,7 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
         ("update", "active", "updating-active", "active"),
         ("remove", "active", "removing", "removed"),
     ),
-    "volume": _FOLLOWS,
+    "volume": tuple(replace(process, later=None) if process.name == "remove" else process for process in _FOLLOWS),
     "container": _each(
         ("create", "requested", "creating", "starting stopped"),
         ("start", "stopped error", "starting", "running"),
