@@ -29,6 +29,8 @@ SIMPLE: Mapping[Any, Sequence[Any]] = {
 def has_extremes(hint: Any) -> bool:
     """Whether `draw_extreme` knows something for a type."""
     args = get_args(hint)
+    if get_origin(hint) is dict:
+        return all(map(has_extremes, args))
     return _plain(hint) in SIMPLE or any(has_extremes(each) for each in args if each is not ...)
 
 

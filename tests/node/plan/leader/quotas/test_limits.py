@@ -88,7 +88,10 @@ def test_commands_that_may_hold_much_have_an_estimate() -> None:
     hints = {(kind.__name__, name): hint for kind in silent for name, hint in get_type_hints(kind).items()}
     assert len(silent) > 10
     large = {name for name, hint in hints.items() if not name[1].isupper() and not is_small(hint)}
-    assert {name for name in large if name[1] not in ("why", "who")} == {("RemoveServiceLink", "link")}
+    assert {name for name in large if name[1] not in ("why", "who")} == {
+        ("RemoveServiceLink", "link"),
+        ("ForgetVolume", "name"),
+    }
 
 
 def is_small(hint: Any) -> bool:

@@ -11,7 +11,7 @@ from node.plan.leader.quotas.log_limit import FIRST_RETRY, GOES_ON, LAST_RETRY, 
 
 KINDS: tuple[type[c.Command], ...] = get_args(c.SingleCommand)
 NODE = Path(__file__).resolve().parents[5] / "node"
-MADE_BY_HOSTS = ("plan/**/*.py", "host/*.py", "joining/admission.py", "operations.py")
+MADE_BY_HOSTS = ("plan/**/*.py", "host/*.py", "joining/admission.py", "operations.py", "state/host_removal.py")
 """Where hosts and planners make commands; node/api makes those of people."""
 
 
