@@ -139,8 +139,11 @@ def inspect(session: ApiSession, container: str) -> None:
     """Print all fields of a container, as JSON."""
     try:
         found = session.find("container", container)
-    except Ambiguous:
-        found = pick_serving(session.candidates("container"), container, session.where)
+    except Ambiguous as explained:
+        try:
+            found = pick_serving(session.candidates("container"), container, session.where)
+        except Ambiguous:
+            raise explained from None  # It names the command for a stack or service of that name.
     session.printer.one(found.row)
 
 
