@@ -214,8 +214,8 @@ async def cluster_hears_of_a_full_disk(folder: Path) -> None:
     fault, engine = Fault(), MemoryEngine(now_ms)
     async with leading_alone() as consensus:
         watch = DiskWatch(ME, consensus, fault.within(engine, "disk_space"))
+        fault.is_armed = True
         async with supervised("disk watch", watch.run):
-            fault.is_armed = True
             engine.space = DiskSpace(total_bytes=100, free_bytes=0)
             await until(lambda: [host.disk_is_full for host in consensus.state.hosts.values()] == [True], seconds=60)
 
