@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from trio._core import _run as trio_run
 from trio._core._run import SystemClock
 
 TESTS = Path(__file__).parent
@@ -42,7 +43,7 @@ def variants(usual: Iterable[object], further: Iterable[object]) -> list[object]
 
 @contextmanager
 def repeatable(seed: str) -> Iterator[None]:
-    """Seed `random`; fail at the end if a test has read a stopwatch, or used real time, a socket or a process."""
+    """Seed `random` and the order of tasks; fail if a test has used a stopwatch, real time, a socket or a process."""
     found = set[str]()
     folder = f"{TESTS}/"
 
@@ -61,7 +62,9 @@ def repeatable(seed: str) -> Iterator[None]:
         return sys._getframe(2).f_code.co_filename.startswith(folder)
 
     random.seed(seed)
+    trio_run._r.seed(seed)
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
         for name in CLOCKS:
             watch(time, name, f"calls time.{name}", is_called_by_a_test)
         watch(socket.socket, "bind", "binds a socket")
