@@ -134,12 +134,22 @@ def sources_of(launch: LaunchConfig) -> dict[str, bool]:
 
     Paths that every host has are left out.
     """
+    return _sources_in(launch.data_volumes)
+
+
+def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:
     found: dict[str, bool] = {}
-    for source, _, *options in (each.split(":") for each in launch.data_volumes if ":" in each):
+    for name, writes in read_mounts(mounts):
+        found[name] = found.get(name, False) or writes
+    return found
+
+
+def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
+    """As `sources_of`, but one mount after the other: a container may have hundreds."""
+    for source, _, *options in (each.split(":") for each in mounts if ":" in each):
         name = _normal(source) if is_folder(source) else source
         if not is_folder(name) or not _is_of_system(name):
-            found[name] = found.get(name, False) or "ro" not in "".join(options).split(",")
-    return found
+            yield name, "ro" not in "".join(options).split(",")
 
 
 def _is_of_system(path: str) -> bool:
@@ -162,8 +172,8 @@ def local_folders(launch: LaunchConfig) -> dict[str, bool]:
     """Return the folders that the scheduler follows, and whether the container may write to each."""
     if not launch.data_volumes or may_lose_data(launch):
         return {}
-    folders = [each for each in sources_of(launch).items() if is_folder(each[0]) and len(each[0]) <= MAX_NAME]
-    return dict(folders[:MAX_OF_CONTAINER])
+    sources = _sources_in(each for each in launch.data_volumes if each.startswith("/"))
+    return dict([each for each in sources.items() if len(each[0]) <= MAX_NAME][:MAX_OF_CONTAINER])
 
 
 def local_data(launch: LaunchConfig) -> list[str]:

@@ -61,7 +61,7 @@ def allocations_of(state: State, environment_id: int) -> Steps[Allocations]:
         since_pause += 1
         if row.environment_id == environment_id:
             allocations.add(row)
-            since_pause += len(row.ports)  # There may be hundreds.
+            since_pause += len(row.ports) + len(row.launch.data_volumes)  # There may be hundreds.
         if since_pause >= ROWS_AT_ONCE:
             since_pause = 0
             yield

@@ -5,7 +5,7 @@ from functools import cached_property
 
 from node.model import Container, Service, State
 from node.state.jobs import has_ended, is_job, is_over, may_repeat, runs_once
-from node.state.resources.volumes import MOVE_LABEL, is_folder, is_on_network, is_within, shared_folders, sources_of
+from node.state.resources.volumes import MOVE_LABEL, is_folder, is_on_network, is_within, read_mounts, shared_folders
 from node.state.rules.affinity import is_global
 
 
@@ -83,7 +83,7 @@ def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str |
 
 def _own_data(row: Container, shared: Collection[str]) -> str | None:
     """Return a named volume, a folder or the path of an anonymous volume with data of this host only."""
-    for name, writes in sources_of(row.launch).items():
+    for name, writes in read_mounts(row.launch.data_volumes):
         if (writes and not is_within(name, shared)) if is_folder(name) else not is_on_network(row.launch, name):
             return name
     return next(iter(row.anonymous_volumes), None)
