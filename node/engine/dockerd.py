@@ -10,9 +10,8 @@ import math
 import shutil
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, closing, suppress
-from datetime import datetime
 from pathlib import Path
-from typing import Any, TypeVar, get_args
+from typing import Any, TypeVar
 
 import docker
 import docker.errors
@@ -23,7 +22,9 @@ from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonym
 from node.engine.creating import UUID_LABEL, create_container
 from node.engine.errors import engine_error
 from node.engine.images import ask_digest, find_build, pull_image
+from node.engine.inspecting import inspect_container, is_in_state, network_of, never_started
 from node.engine.log_limits import LogLimits
+from node.engine.networks import ensure_network, find_address_holder, remove_network
 from node.engine.processes import find_containers
 from node.engine.pulled import PulledImages
 from node.engine.raw import ask_raw, connect_raw, reach_port
@@ -31,9 +32,9 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
-from node.model import EngineHealth, ImageBuild
+from node.model import ImageBuild
+from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import (
-    USES_LABEL,
     Connection,
     ContainerNetwork,
     ContainerSpec,
@@ -49,13 +50,9 @@ from node.ports import (
     NetworkSpec,
     PulledImage,
     SecretFiles,
-    describe_holder,
 )
 from node.store.files import write_private
 
-CLUSTER_LABEL = "io.corral.cluster"
-NAME_LABEL = "io.rancher.container.name"
-MTU_OPTION = "com.docker.network.driver.mtu"
 DEFAULT_URL = "unix:///var/run/docker.sock"
 CALL_TIMEOUT = 120
 CALLS_AT_ONCE = 8
@@ -67,10 +64,6 @@ WRITES_EVERY = 1.0
 """Seconds between two looks at the anonymous volumes without data; more if looking takes over 5 % of the time."""
 OPEN_TIMEOUT = 5.0
 """For an answer on a new connection; systemd accepts these while it restarts Docker."""
-MAX_RESOLV_CONF = 16_384
-"""Characters; a container can write its own."""
-MAX_COMPLAINT = 200
-"""Characters of what a HEALTHCHECK has written."""
 
 T = TypeVar("T")
 
@@ -147,13 +140,13 @@ class DockerEngine:
             external_id
             for external_id, state in listed.items()
             if external_id not in found
-            and ((known := self._known.get(external_id)) is None or not _is_in(known, state))
+            and ((known := self._known.get(external_id)) is None or not is_in_state(known, state))
         ]
         found = self._known | found
         if stale:
             self._touched.clear()
             inspected = await self._call(
-                lambda client: [_inspect(client, each, self._secrets, self._contents) for each in stale]
+                lambda client: [inspect_container(client, each, self._secrets, self._contents) for each in stale]
             )
             for container, unwritten in filter(None, inspected):
                 self._unwritten[container.external_id] = unwritten if container.status == "running" else []
@@ -244,7 +237,7 @@ class DockerEngine:
         except EngineError as error:
             if error.code != "address-taken":
                 raise
-            said = await self._call(lambda client: _find_address_holder(client, external_id))
+            said = await self._call(lambda client: find_address_holder(client, external_id))
             raise EngineError(error.code, said or str(error)) from error
         self._forget(external_id)
 
@@ -288,11 +281,11 @@ class DockerEngine:
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         """Return a running container's process and its resolv.conf."""
-        return await self._call(lambda client: _network_of(client, external_id))
+        return await self._call(lambda client: network_of(client, external_id))
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         """Create or replace the overlay's bridge network; a network in use keeps its MTU."""
-        mtu = await self._call(lambda client: _ensure_network(client, spec, self._cluster_id))
+        mtu = await self._call(lambda client: ensure_network(client, spec, self._cluster_id))
         if mtu != str(spec.mtu) and self._kept_mtu != (mtu, spec.mtu):
             why = "it is replaced once no container is left on it"
             log.warning("the Docker network %s has MTU %s and should have %d: %s", spec.name, mtu, spec.mtu, why)
@@ -300,13 +293,7 @@ class DockerEngine:
 
     async def remove_network(self, name: str) -> None:
         """Remove our network, but not another one with the same name."""
-
-        def remove(client: docker.APIClient) -> None:
-            for network in client.networks(names=[name]):
-                if network["Name"] == name and CLUSTER_LABEL in (network.get("Labels") or {}):
-                    client.remove_network(network["Id"])
-
-        await self._call(remove)
+        await self._call(lambda client: remove_network(client, name))
 
     async def watch(self, wake: Callable[[], None]) -> None:
         """Call `wake` at each event of images and of our containers, and when the engine starts or stops."""
@@ -530,163 +517,3 @@ def _delete(path: Path) -> None:
         path.rmdir()
     else:
         path.unlink(missing_ok=True)
-
-
-def never_started(row: Mapping[str, Any]) -> EngineContainer:
-    """Return a container that was never started; its row in the list has all details."""
-    labels = row.get("Labels") or {}
-    return EngineContainer(
-        external_id=str(row["Id"]),
-        uuid=labels.get(UUID_LABEL, ""),
-        given_name=labels.get(NAME_LABEL, ""),
-        uses=labels.get(USES_LABEL, ""),
-        # Names such as `/other/alias` come from links of other containers.
-        name=next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), ""),
-        image_id=str(row.get("ImageID", "")),
-        status="created",
-        exit_code=None,
-        started=None,
-        finished=None,
-    )
-
-
-def _find_address_holder(client: docker.APIClient, external_id: str) -> str | None:
-    """Return which container has an address that another one should have."""
-    wanted = client.inspect_container(external_id)["NetworkSettings"]["Networks"]
-    for name, endpoint in wanted.items():
-        address = (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
-        for holder in (client.inspect_network(name).get("Containers") or {}).values() if address else ():
-            if str(holder["IPv4Address"]).partition("/")[0] == address:
-                return describe_holder(address, str(holder["Name"]))
-    return None
-
-
-_STATUS = {"created": "created", "running": "running", "paused": "running", "restarting": "running"}
-
-
-def _is_in(known: EngineContainer, state: str) -> bool:
-    """Return whether what we know of a container is still true, now that Docker lists it with `state`."""
-    return (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
-
-
-def _inspect(
-    client: docker.APIClient, external_id: str, secrets: SecretFolder, contents: VolumeContents
-) -> tuple[EngineContainer, list[AnonymousMount]] | None:
-    """Return a container and its anonymous volumes without data; None if it is gone."""
-    try:
-        found: dict[str, Any] = client.inspect_container(external_id)
-    except docker.errors.NotFound:
-        return None
-    state = found["State"]
-    status = _STATUS.get(state["Status"], "exited")
-    labels = found["Config"].get("Labels") or {}
-    health = str((state.get("Health") or {}).get("Status", ""))
-    health = health if health in get_args(EngineHealth) else ""
-    mounts = anonymous_mounts(found)
-    unwritten = [each for each in mounts if not contents.has_data(each)]
-    container = EngineContainer(
-        external_id=found["Id"],
-        uuid=labels.get(UUID_LABEL, ""),
-        given_name=labels.get(NAME_LABEL, ""),
-        uses=labels.get(USES_LABEL, ""),
-        name=found["Name"].lstrip("/"),
-        image_id=str(found.get("Image", "")),
-        status=status,  # type: ignore[arg-type]
-        address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
-        is_paused=state["Status"] == "paused",
-        health=health if status == "running" else "",  # type: ignore[arg-type]
-        health_output=_complaint_in(state) if health == "unhealthy" else "",
-        exit_code=int(state["ExitCode"]) if status == "exited" else None,
-        started=_milliseconds(state.get("StartedAt")),
-        finished=_milliseconds(state.get("FinishedAt")),
-        out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
-        secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
-        stop_timeout=found["Config"].get("StopTimeout"),
-        anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
-    )
-    return container, unwritten
-
-
-def _complaint_in(state: Mapping[str, Any]) -> str:
-    """Return what the last HEALTHCHECK wrote, as one short line."""
-    log = state["Health"].get("Log") or [{}]
-    return " ".join(str(log[-1].get("Output", "")).split())[:MAX_COMPLAINT]
-
-
-def _bridge_address(found: Mapping[str, Any]) -> str | None:
-    """Return the address on Docker's own bridge where Docker 29 and later have it."""
-    bridge = (found["NetworkSettings"].get("Networks") or {}).get("bridge") or {}
-    return bridge.get("IPAddress") or None
-
-
-def _milliseconds(text: str | None) -> int | None:
-    """Convert Docker's RFC 3339 time (nanoseconds, `0001-01-01` for never) to milliseconds since the epoch."""
-    if not text or text.startswith("0001-"):
-        return None
-    seconds, _, fraction = text.rstrip("Z").partition(".")
-    whole = datetime.fromisoformat(f"{seconds}+00:00").timestamp()
-    return int(whole * 1000) + int((fraction + "000")[:3] if fraction else 0)
-
-
-def _network_of(client: docker.APIClient, external_id: str) -> ContainerNetwork:
-    found = client.inspect_container(external_id)
-    if not found["State"]["Running"]:
-        raise EngineError("failed", "the container does not run")
-    # Read outside of the container: inside, the file may be a link to anything.
-    mounts = (mount["Source"] for mount in found["Mounts"] if mount["Destination"] == "/etc/resolv.conf")
-    path = Path(next(mounts, found["ResolvConfPath"]))
-    return ContainerNetwork(pid=found["State"]["Pid"], resolv_conf=path.read_text(errors="replace")[:MAX_RESOLV_CONF])
-
-
-def _ensure_network(client: docker.APIClient, spec: NetworkSpec, cluster_id: str) -> str:
-    """Create or replace the network; return its MTU."""
-    for network in client.networks(names=[spec.name]):
-        if network["Name"] != spec.name:
-            continue
-        if (network.get("Labels") or {}).get(CLUSTER_LABEL) != cluster_id:
-            raise EngineError("invalid", f"another Docker network is called {spec.name}: remove or rename it")
-        mtu = _mtu_of(network)
-        # Stopped containers count as well: they could not start on a new network with the same name.
-        if _fits(network, spec) and (mtu == str(spec.mtu) or _is_used(client, network["Id"])):
-            return mtu
-        client.remove_network(network["Id"])
-    options = {
-        "com.docker.network.bridge.name": spec.bridge,
-        # Docker would hide the sender behind the host's address; our rules masquerade only traffic that leaves the
-        # overlay.
-        "com.docker.network.bridge.enable_ip_masquerade": "false",
-        MTU_OPTION: str(spec.mtu),
-    }
-    if _engine_major(client) >= 28:
-        # Since Docker 28, packets from other hosts to a container's address are dropped without this option.
-        options["com.docker.network.bridge.gateway_mode_ipv4"] = "nat-unprotected"
-    pool = docker.types.IPAMPool(subnet=spec.subnet, gateway=spec.gateway)
-    client.create_network(
-        spec.name,
-        driver="bridge",
-        options=options,
-        ipam=docker.types.IPAMConfig(pool_configs=[pool]),
-        labels={CLUSTER_LABEL: cluster_id},
-        check_duplicate=True,
-    )
-    return str(spec.mtu)
-
-
-def _mtu_of(network: Mapping[str, Any]) -> str:
-    return str((network.get("Options") or {}).get(MTU_OPTION, "unknown"))
-
-
-def _is_used(client: docker.APIClient, network_id: str) -> bool:
-    return bool(client.containers(all=True, filters={"network": [network_id]}))
-
-
-def _fits(network: dict[str, Any], spec: NetworkSpec) -> bool:
-    """Whether the network has the wanted settings, apart from its MTU."""
-    bridge = (network.get("Options") or {}).get("com.docker.network.bridge.name")
-    pools = (network.get("IPAM") or {}).get("Config") or [{}]
-    return bool(pools[0].get("Subnet") == spec.subnet and bridge == spec.bridge)
-
-
-def _engine_major(client: docker.APIClient) -> int:
-    major = str(client.version()["Version"]).split(".", 1)[0]
-    return int(major) if major.isdigit() else 0

@@ -13,9 +13,10 @@ import docker
 import docker.errors
 import msgspec
 
-from node.engine.dockerd import CALL_TIMEOUT, CLUSTER_LABEL, DEFAULT_URL, never_started
+from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.errors import engine_error
-from node.plan.host.spec import DOCKER_NAME_PREFIX
+from node.engine.inspecting import never_started
+from node.plan.host.spec import CLUSTER_LABEL, DOCKER_NAME_PREFIX
 from node.ports import EngineError
 
 LOOK_TIMEOUT = 10

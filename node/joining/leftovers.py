@@ -10,10 +10,10 @@ import msgspec
 import trio
 
 from dns.control import ControlError, end_server, lock_of, remove_lock
-from node.engine.dockerd import CLUSTER_LABEL
 from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
 from node.overlay.overlay import FAILURES, Overlay
 from node.plan.host.overlay import Traces
+from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError
 from protocol.join import Finding
 

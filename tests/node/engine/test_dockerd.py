@@ -16,7 +16,9 @@ import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION as NEWEST
 from msgspec.structs import FieldInfo
 
-from node.engine.dockerd import MTU_OPTION, DockerEngine, choose_api, never_started
+from node.engine.dockerd import DockerEngine, choose_api
+from node.engine.inspecting import never_started
+from node.engine.networks import MTU_OPTION
 from node.model import LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
 from tests.fakes.states import launch

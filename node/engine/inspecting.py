@@ -1,0 +1,120 @@
+"""Reads what Docker says about a container into the port's records.  Calls block, and raise the client's errors."""
+
+from collections.abc import Mapping
+from datetime import datetime
+from pathlib import Path
+from typing import Any, get_args
+
+import docker
+import docker.errors
+
+from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
+from node.engine.creating import UUID_LABEL
+from node.engine.secret_folder import SecretFolder
+from node.model import EngineHealth
+from node.ports import (
+    USES_LABEL,
+    ContainerNetwork,
+    EngineContainer,
+    EngineError,
+)
+
+NAME_LABEL = "io.rancher.container.name"
+MAX_RESOLV_CONF = 16_384
+"""Characters; a container can write its own."""
+MAX_COMPLAINT = 200
+"""Characters of what a HEALTHCHECK has written."""
+_STATUS = {"created": "created", "running": "running", "paused": "running", "restarting": "running"}
+
+
+def never_started(row: Mapping[str, Any]) -> EngineContainer:
+    """Return a container that was never started; its row in the list has all details."""
+    labels = row.get("Labels") or {}
+    return EngineContainer(
+        external_id=str(row["Id"]),
+        uuid=labels.get(UUID_LABEL, ""),
+        given_name=labels.get(NAME_LABEL, ""),
+        uses=labels.get(USES_LABEL, ""),
+        # Names such as `/other/alias` come from links of other containers.
+        name=next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), ""),
+        image_id=str(row.get("ImageID", "")),
+        status="created",
+        exit_code=None,
+        started=None,
+        finished=None,
+    )
+
+
+def is_in_state(known: EngineContainer, state: str) -> bool:
+    """Return whether what we know of a container is still true, now that Docker lists it with `state`."""
+    return (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
+
+
+def inspect_container(
+    client: docker.APIClient, external_id: str, secrets: SecretFolder, contents: VolumeContents
+) -> tuple[EngineContainer, list[AnonymousMount]] | None:
+    """Return a container and its anonymous volumes without data; None if it is gone."""
+    try:
+        found: dict[str, Any] = client.inspect_container(external_id)
+    except docker.errors.NotFound:
+        return None
+    state = found["State"]
+    status = _STATUS.get(state["Status"], "exited")
+    labels = found["Config"].get("Labels") or {}
+    health = str((state.get("Health") or {}).get("Status", ""))
+    health = health if health in get_args(EngineHealth) else ""
+    mounts = anonymous_mounts(found)
+    unwritten = [each for each in mounts if not contents.has_data(each)]
+    container = EngineContainer(
+        external_id=found["Id"],
+        uuid=labels.get(UUID_LABEL, ""),
+        given_name=labels.get(NAME_LABEL, ""),
+        uses=labels.get(USES_LABEL, ""),
+        name=found["Name"].lstrip("/"),
+        image_id=str(found.get("Image", "")),
+        status=status,  # type: ignore[arg-type]
+        address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
+        is_paused=state["Status"] == "paused",
+        health=health if status == "running" else "",  # type: ignore[arg-type]
+        health_output=_complaint_in(state) if health == "unhealthy" else "",
+        exit_code=int(state["ExitCode"]) if status == "exited" else None,
+        started=_milliseconds(state.get("StartedAt")),
+        finished=_milliseconds(state.get("FinishedAt")),
+        out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
+        secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
+        stop_timeout=found["Config"].get("StopTimeout"),
+        anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
+    )
+    return container, unwritten
+
+
+def network_of(client: docker.APIClient, external_id: str) -> ContainerNetwork:
+    """Return a container's process and its resolv.conf; raise EngineError if it does not run."""
+    found = client.inspect_container(external_id)
+    if not found["State"]["Running"]:
+        raise EngineError("failed", "the container does not run")
+    # Read outside of the container: inside, the file may be a link to anything.
+    mounts = (mount["Source"] for mount in found["Mounts"] if mount["Destination"] == "/etc/resolv.conf")
+    path = Path(next(mounts, found["ResolvConfPath"]))
+    return ContainerNetwork(pid=found["State"]["Pid"], resolv_conf=path.read_text(errors="replace")[:MAX_RESOLV_CONF])
+
+
+def _complaint_in(state: Mapping[str, Any]) -> str:
+    """Return what the last HEALTHCHECK wrote, as one short line."""
+    log = state["Health"].get("Log") or [{}]
+    return " ".join(str(log[-1].get("Output", "")).split())[:MAX_COMPLAINT]
+
+
+def _bridge_address(found: Mapping[str, Any]) -> str | None:
+    """Return the address on Docker's own bridge where Docker 29 and later have it."""
+    bridge = (found["NetworkSettings"].get("Networks") or {}).get("bridge") or {}
+    return bridge.get("IPAddress") or None
+
+
+def _milliseconds(text: str | None) -> int | None:
+    """Convert Docker's RFC 3339 time (nanoseconds, `0001-01-01` for never) to milliseconds since the epoch."""
+    if not text or text.startswith("0001-"):
+        return None
+    seconds, _, fraction = text.rstrip("Z").partition(".")
+    whole = datetime.fromisoformat(f"{seconds}+00:00").timestamp()
+    return int(whole * 1000) + int((fraction + "000")[:3] if fraction else 0)
