@@ -8,6 +8,7 @@ import hashlib
 import logging
 import math
 import shutil
+import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, closing, suppress
 from pathlib import Path
@@ -17,6 +18,7 @@ import docker
 import docker.errors
 import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERSION
+from docker.transport.unixconn import UnixHTTPConnection
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.creating import UUID_LABEL, create_container
@@ -68,6 +70,16 @@ OPEN_TIMEOUT = 5.0
 T = TypeVar("T")
 
 log = logging.getLogger("corral.engine")
+
+
+def _connect(connection: UnixHTTPConnection) -> None:
+    """Replaces the client's own method, whose socket stays open until the next garbage collection if Docker is away."""
+    connection.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)  # From here on, the pool closes it.
+    connection.sock.settimeout(connection.timeout)
+    connection.sock.connect(connection.unix_socket)
+
+
+UnixHTTPConnection.connect = _connect  # type: ignore[assignment]
 
 
 class DockerEngine:

@@ -1,6 +1,7 @@
 """The Docker engine, with answers and errors of a fake client library; needs no Docker."""
 
 import json
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
@@ -374,6 +375,18 @@ async def test_call_to_an_engine_that_hangs_is_left_behind_when_cancelled(engine
         client.hangs.set()
 
 
+@pytest.mark.tier(2)
+async def test_calls_to_an_engine_that_is_away_leave_no_socket_open(tmp_path: Path) -> None:
+    engine = DockerEngine(CLUSTER, resolv_dir=tmp_path, url=f"unix://{tmp_path}/closed.sock")
+    before, errors = len(os.listdir("/proc/self/fd")), []
+    for _ in range(20):
+        with pytest.raises(EngineError) as caught:
+            await engine.version()
+        errors.append(caught.value)  # As if the garbage collector had not come by yet.
+    assert {error.code for error in errors} == {"unavailable"}
+    assert len(os.listdir("/proc/self/fd")) <= before
+
+
 async def test_nothing_is_started_on_an_engine_that_takes_no_new_connections(tmp_path: Path) -> None:
     engine = DockerEngine(CLUSTER, resolv_dir=tmp_path / "resolv", url=f"unix://{tmp_path}/closed.sock")
     client = use(engine, FakeClient())
@@ -420,8 +433,10 @@ async def test_network_of_another_owner_is_not_changed(engine: DockerEngine) -> 
 
 @pytest.mark.tier(2)
 async def test_watch_goes_on_after_whatever_the_events_end_with(
-    engine: DockerEngine, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # An abandoned call may outlive the fake client, and must not find this host's Docker then.
+    engine = DockerEngine(CLUSTER, resolv_dir=tmp_path, url=f"unix://{tmp_path}/closed.sock")
     monkeypatch.setattr("node.engine.dockerd.RECONNECT_AFTER", 0.0)
     client = FakeClient(event_streams=[KeyError("status"), RuntimeError("odd")] * 2)
     monkeypatch.setattr("node.engine.dockerd.docker.APIClient", lambda **given: client)
