@@ -140,7 +140,6 @@ class Agent:
             self._memory = AgentMemory()
 
     async def _follow(self, nursery: trio.Nursery) -> None:
-        await self._consensus.wait_state()
         self._started_at = trio.current_time()
         while True:
             wait = AT_LEAST_EVERY

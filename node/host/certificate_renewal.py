@@ -72,7 +72,6 @@ class CertificateRenewal:
         return await self.transport.request(leader, Kind.RENEW, encode_renewal(renewal), timeout=10)
 
     async def _renew(self) -> None:
-        await self.consensus.wait_state()
         identity = self.identity.current
         key = key_from_pem(identity.key_pem.encode())
         certificate = await self.ask_certificate(Renewal(new_csr(identity.node, key)))

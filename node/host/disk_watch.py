@@ -41,7 +41,6 @@ class DiskWatch:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look until cancelled."""
         task_status.started()
-        await self.consensus.wait_state()
         while True:
             for look in (self._report_space, self._remove_images):
                 try:

@@ -65,7 +65,6 @@ class EngineHealth:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Ask until cancelled."""
         task_status.started()
-        await self.consensus.wait_state()
         while True:
             found = await self._examine()
             if found != self.problem:

@@ -106,7 +106,6 @@ class HealthChecks:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check until cancelled."""
         task_status.started()
-        await self.consensus.wait_state()
         schedule, self._running = Schedule(self.me, self.spread), 0
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._report, schedule)

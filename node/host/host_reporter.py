@@ -61,7 +61,7 @@ class HostReporter:
             await self.wakeup.wait(at_most=wait, settle=0.05)
 
     async def _report(self) -> None:
-        state, identity = await self.consensus.wait_state(), self.identity.current
+        state, identity = self.consensus.state, self.identity.current
         host = host_of_node(state, identity.node)
         if host is None:
             self._note_removed()

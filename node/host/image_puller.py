@@ -37,8 +37,6 @@ class PullerReplica(Protocol):
     @property
     def state(self) -> State: ...
 
-    async def wait_state(self) -> State: ...
-
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done: ...
 
 
@@ -64,7 +62,6 @@ class ImagePuller:
         self._busy.clear()  # Pulls of an earlier run have ended.
         async with trio.open_nursery() as nursery:
             task_status.started()
-            await self._replica.wait_state()
             while True:
                 host = host_of_node(self._replica.state, self._me)
                 for task in () if host is None else pulls_of_host(self._replica.state, host.id):

@@ -74,7 +74,6 @@ class KeyDistributor:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Distribute keys until cancelled."""
         task_status.started()
-        await self._consensus.wait_state()
         while True:
             wait = await self._look() if self._consensus.is_current else RETRY
             await self.wakeup.wait(at_most=wait, settle=0.02)

@@ -46,7 +46,6 @@ class TunnelHealth:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Probe until cancelled."""
         task_status.started()
-        await self.consensus.wait_state()
         failures = 0
         while True:
             await trio.sleep(PROBE_AGAIN if failures else PROBE_EVERY)

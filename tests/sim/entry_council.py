@@ -155,10 +155,6 @@ class Seat:
     def is_host(self, node: NodeId) -> bool:
         return host_of_node(self.state, node) is not None
 
-    async def wait_state(self) -> State:
-        await trio.lowlevel.checkpoint()
-        return self.state
-
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
         """Hand a change to the leader, who takes from another what that one may ask for."""
         await trio.sleep(self.council.rng.uniform(0.001, 0.05))

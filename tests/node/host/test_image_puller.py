@@ -12,7 +12,7 @@ from trio.testing import MockClock
 
 from node.engine.memory import MemoryEngine
 from node.host.image_puller import AT_ONCE, ImagePuller
-from node.model import HostPull, State
+from node.model import HostPull
 from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG
 from node.ports import Login
 from tests.fakes.replica import FakeReplica
@@ -43,9 +43,6 @@ class SlowEngine(MemoryEngine):
 
 class Replica(FakeReplica):
     """The replica of one host; without consensus, an hour passes in a moment."""
-
-    async def wait_state(self) -> State:
-        return self.state
 
     def ended(self) -> list[HostPull]:
         """Return the host's result for each task."""

@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from node.commands import ReportHost
 from node.consensus.driver import Consensus
 from node.host.tunnel_health import DOWN_AFTER, PROBE_AGAIN, PROBE_EVERY, TunnelHealth
-from node.model import HostFacts, State
+from node.model import HostFacts
 from node.plan.host.overlay_model import gateway_of
 from node.ports import MemberView
 from protocol.ids import NodeId
@@ -35,9 +35,6 @@ class ThreeHosts(FakeReplica):
     @property
     def members(self) -> dict[NodeId, MemberView]:
         return {node_id(2): self.others, node_id(3): self.others}
-
-    async def wait_state(self) -> State:
-        return self.state
 
 
 @dataclass(eq=False)
