@@ -4,13 +4,13 @@ While a container has them they are in its row; between two containers, in the r
 """
 
 import posixpath
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
 
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, SlotVolume
-from node.state.resources.volumes import MAX_NAME, MAX_REMEMBERED, anonymous_data, may_lose_data
+from node.state.resources.volumes import MAX_NAME, anonymous_data, may_lose_data, remembered
 from node.state.rules.affinity import is_global
 
 MAX_ANONYMOUS = 16
@@ -48,7 +48,9 @@ def handed_on(host: Host, row: Container, number: int, predecessors: Iterable[Co
     return replace(host, anonymous_volumes=others), replace(row, anonymous_volumes=taken)
 
 
-def left_by(host: Host, row: Container, number: int, others: Iterable[Container]) -> Host:
+def left_by(
+    host: Host, row: Container, number: int, others: Iterable[Container], exists: Callable[[int], bool]
+) -> Host:
     """Return a host that remembers the volumes of a container that is gone, except those that `others` have."""
     held = {name for other in others for name in other.anonymous_volumes.values()}
     left = tuple(
@@ -63,7 +65,8 @@ def left_by(host: Host, row: Container, number: int, others: Iterable[Container]
         for path, name in anonymous_data(row).items()
         if name not in held
     )
-    return replace(host, anonymous_volumes=(*host.anonymous_volumes, *left)[-MAX_REMEMBERED:])
+    volumes = (*host.anonymous_volumes, *left)
+    return replace(host, anonymous_volumes=remembered(volumes, [each.service_id for each in volumes], exists))
 
 
 def _slot_of(left: SlotVolume) -> tuple[int, int, str]:

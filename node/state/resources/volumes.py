@@ -5,9 +5,10 @@ none of it by itself, and the leader's placement brings containers back to it.
 """
 
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Literal
+from typing import Literal, TypeVar
 
 import msgspec
 
@@ -42,6 +43,7 @@ _SYSTEM_TREES = (
 )  # fmt: skip
 """Every host has these, and all that is below them."""
 
+T = TypeVar("T")
 DataKind = Literal["volume", "folder", "anonymous"]
 
 
@@ -201,10 +203,25 @@ def _parents(path: str) -> list[str]:
     return ["/".join(parts[:end]) for end in range(2, min(len(parts), MAX_DEPTH + 2))]
 
 
-def with_volumes_of(host: Host, row: Container, names: Collection[str]) -> Host:
-    """Return a host that remembers these volumes and folders of a container."""
+def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: Callable[[int], bool]) -> Host:
+    """Return a host that remembers these volumes and folders of a container; `exists` is as in `remembered`."""
     volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
-    return msgspec.structs.replace(host, volumes=volumes[-MAX_REMEMBERED:])
+    return msgspec.structs.replace(host, volumes=remembered(volumes, [each for _, each in volumes], exists))
+
+
+def remembered(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
+    """Return as many volumes as a host's row holds, in their order.
+
+    It forgets the oldest of those whose service no longer `exists`, then of the service that has the most: no service
+    loses its home because another one leaves many volumes.
+    """
+    if len(volumes) <= MAX_REMEMBERED:
+        return tuple(volumes)
+    later, rank = Counter[int](), {}
+    for at, service_id in reversed(list(enumerate(service_ids))):
+        rank[at] = (0, later[service_id], -at) if exists(service_id) else (1, 0, -at)
+        later[service_id] += 1
+    return tuple(volumes[at] for at in sorted(sorted(rank, key=rank.__getitem__)[:MAX_REMEMBERED]))
 
 
 def without_volumes(host: Host, names: Collection[str]) -> Host:

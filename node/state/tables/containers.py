@@ -434,12 +434,17 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     """Note the data of a container that may have run, once it is gone."""
     if row.removed is None or row.host_id is None:
         return
+
+    def exists(service_id: int) -> bool:
+        found = txn.table(Service).get(service_id)
+        return txn.feature_level >= 4 and found is not None and found.removed is None
+
     if names := _followed(txn, row.launch):
-        txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names))
+        txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names, exists))
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
-        txn.put(left_by(txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others))
+        txn.put(left_by(txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists))
 
 
 def _followed(txn: Txn, launch: LaunchConfig) -> list[str]:
