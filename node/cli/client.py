@@ -251,10 +251,14 @@ def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFail
     if status == 503:
         try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"
         return ApiFailure(status, code, detail, "the cluster accepts no changes now; nothing was changed", try_)
-    return ApiFailure(status, code, detail, f"refused: {code}{field}", _advice(status, code, str(detail)))
+    return ApiFailure(
+        status, code, detail, f"refused: {code}{field}", _advice(status, code, str(detail), found.get("fieldName"))
+    )
 
 
-def _advice(status: int, code: str, detail: str) -> str | None:
+def _advice(status: int, code: str, detail: str, field: str | None) -> str | None:
+    if field == "abandonData":
+        return "with --abandon-data the upgrade goes on; that data stays on its host until you remove it"
     if status == 405 and detail.endswith("for you"):
         return "your role or key does not allow this: ask an owner of the environment, or an administrator"
     return "choose another name, or change what has this one" if code == "NotUnique" else None

@@ -17,6 +17,10 @@ from node.cli.session import ApiSession
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+abandon_option = click.option(
+    "--abandon-data", is_flag=True, help="Upgrade even if the new containers lack data that the old ones write to."
+)
+
 
 def yes_option(*more: str) -> Callable[[F], F]:
     """The option that answers the question in advance; `more` are other spellings of it."""

@@ -30,6 +30,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """By the name of the image; all other images are resolved again."""
     monitor_ms: Annotated[int, Since(4)] = 0
     """As in `Upgrade`."""
+    abandon_data: Annotated[bool, Since(4)] = False
+    """A person accepts that the new containers lack volumes or folders that the old ones write to."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple
 from node.compose.diff import Difference, compare, upgraded
 from node.compose.project import HASH, ComposeService, Project
 from node.state.resources.volumes import why_old_stops_first
+from node.state.rules.kept_data import abandoned_data
 from node.state.units import launches_of
 
 Step = Literal["create", "update", "upgrade", "scale", "link", "confirm", "rollback", "start", "remove"]
@@ -51,6 +52,7 @@ class PlanOptions:
     force_upgrade: bool = False
     new_builds: Collection[str] = ()
     """Services with an image that has another digest by now."""
+    abandon_data: bool = False
     confirm_upgrade: bool = False
     rollback: bool = False
     prune: bool = False
@@ -60,7 +62,7 @@ class PlanOptions:
     upgrade_unhashed: bool = True
     """As in rancher-compose, a service that was not made from files counts as changed."""
     is_atomic: bool = False
-    """One command has all steps: they need no order, and the state refuses missing targets and busy services itself."""
+    """One command has all steps: they need no order, and the state does the refusing, but for `immutable`."""
 
 
 @dataclass(slots=True)
@@ -73,7 +75,8 @@ class Planned:
     differences: Sequence[Difference] = ()
     warning: str = ""
     note: str = ""
-    """Why a step is not carried out the way that the files say."""
+    """What a step does that the files do not say."""
+    abandons_data: bool = False
     wanted: ComposeService | None = None
     """The values for the steps; None unless the files describe the service.  `create` includes its links."""
     after: Collection[str] = ()
@@ -84,7 +87,7 @@ class Planned:
 class PlanError(Exception):
     """A plan that cannot work because of the service, secret or link target `name`."""
 
-    reason: Literal["no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable"]
+    reason: Literal["no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data"]
     name: str = ""
     why: str = ""
 
@@ -202,9 +205,18 @@ def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeServ
         planned.steps["update"] = why
     if upgrade:
         planned.steps["upgrade"] = upgrade
-        if wanted.strategy.start_first:
-            before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
-            planned.note = why_old_stops_first(before, after, running.anonymous_volumes) or ""
+        planned.abandons_data = options.abandon_data
+        planned.note = _note_on_data(planned.name, running, wanted, options)
+
+
+def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:
+    old, new = running.service.config, wanted.config
+    lost = abandoned_data(old, new.launch, new.sidekicks, running.anonymous_volumes)
+    if lost and not options.abandon_data and not options.is_atomic:
+        raise PlanError("data", name, lost)
+    before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
+    order = wanted.strategy.start_first and why_old_stops_first(before, after, running.anonymous_volumes)
+    return "; ".join(each for each in (lost and f"its data in {lost} is left behind", order) if each)
 
 
 def _changed(differences: Sequence[Difference], effect: str) -> str:

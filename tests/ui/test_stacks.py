@@ -97,6 +97,23 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     expect(page.get_by_text("There is no such stack")).to_be_visible()
 
 
+def test_upgrade_that_leaves_data_behind_names_it_and_asks(page: Page, cluster: LightCluster) -> None:
+    node, text = cluster.nodes[0], "db: {image: nginx, volumes: ['${DATA}:/pg']}"
+    wish = {"name": "vault", "dockerCompose": text, "environment": {"DATA": "pg"}}
+    stack = node.ask("POST", "/v1/projects/1a5/environments", wish).body["id"]
+    page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
+    page.get_by_role("button", name="More: vault").click()
+    page.get_by_role("menuitem", name="Upgrade from files").click()
+    page.get_by_label("Value 1").fill("gp")
+    expect(page.get_by_text("db would start without its data in pg")).to_be_visible()
+    page.get_by_label("Start the new containers without this data").check()
+    expect(page.get_by_role("region", name="Plan")).to_contain_text("gp:/pg")
+    page.get_by_role("button", name="Upgrade", exact=True).click()
+    expect(page.get_by_role("region", name="Services", exact=True)).to_be_visible()
+    [db] = node.ask("GET", f"/v1/projects/1a5/environments/{stack}/services").body["data"]
+    assert db["launchConfig"]["dataVolumes"] == ["gp:/pg"]
+
+
 def test_upgrade_that_has_changed_no_service_can_be_finished(page: Page, cluster: LightCluster) -> None:
     node, stacks = cluster.nodes[0], "/v1/projects/1a5/environments"
     files = {"dockerCompose": COMPOSE, "environment": {"TAG": "1.8"}}

@@ -26,6 +26,7 @@ def _batches() -> dict[str, Field]:
     }
 
 
+_ABANDON_DATA = define("boolean", "cN", description="needed if new containers lack data that the old ones write to")
 _MONITOR = "how long each batch, also the last one, must keep running; with rollbackAfterMillis a crash rolls back"
 _ROLLBACK_AFTER = (
     "new containers that do not run, or are not healthy, for so long take the upgrade back; null: people do"
@@ -64,6 +65,7 @@ _SERVICES = (
     _taken(
         "inServiceUpgradeStrategy",
         **_batches(),
+        abandonData=_ABANDON_DATA,
         digestsOfVersion=define("int", "cN", description="a launchVersion whose digests to use, not the newest"),
         launchConfig=define("launchConfig", "cN"),
         monitorMillis=define("int", "cN", min=0, description=_MONITOR),
@@ -109,6 +111,7 @@ _STACKS = (
     _given("addOutputsInput", outputs=define("map[string]", "cR")),
     _taken(
         "environmentUpgrade",
+        abandonData=_ABANDON_DATA,
         dockerCompose=define("string", "c", is_private=True),
         environment=define("map[string]", "c", description="variables to add or change; the others stay"),
         externalId=define("string", "c"),

@@ -14,6 +14,7 @@ import trio
 from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
+from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
 from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described, named_volumes
@@ -133,7 +134,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
         services=tuple(_created(call, plan)),
-        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows})),
+        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, abandons_data(call, data))),
         links=_links(plan),
     )
 
@@ -145,10 +146,11 @@ def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:
             yield StackService(uuid=call.draw_uuid(), **said)
 
 
-def _changes(plan: Sequence["Planned"], ids: dict[str, int]) -> Iterator[UpdateService | UpgradeService]:
+def _changes(plan: Sequence["Planned"], ids: dict[str, int], abandon: bool) -> Iterator[UpdateService | UpgradeService]:
     for each in plan:
         if each.wanted and "create" not in each.steps:
             id_, config, pace = ids[each.name.lower()], each.wanted.config, asdict(each.wanted.strategy)
+            pace["abandon_data"] = abandon
             if "upgrade" in each.steps:
                 yield UpgradeService(id=id_, launch=config.launch, sidekicks=config.sidekicks, **pace)
             said = {name: getattr(config, name) for step in each.steps for name in _UPDATED.get(step, ())}

@@ -21,6 +21,7 @@ from node.commands import (
 )
 from node.model import ImageBuild, LaunchVersion, Service
 from node.state.launch_history import versions_of
+from node.state.rules.kept_data import ABANDON_SINCE
 from node.state.service_kinds import KINDS
 from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
 
@@ -87,7 +88,13 @@ def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeT
         start_first=bool(strategy.get("startFirst")),
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
         monitor_ms=strategy.get("monitorMillis") or 0,
+        abandon_data=abandons_data(call, strategy),
     )
+
+
+def abandons_data(call: Call, data: Input) -> bool:
+    """Whether the request says so, and the cluster asks for that: hosts of earlier releases do not."""
+    return bool(data.get("abandonData")) and call.state.feature_level >= ABANDON_SINCE
 
 
 def _kept_builds(row: Service, number: int | None, sent: Collection[str]) -> dict[str, ImageBuild]:

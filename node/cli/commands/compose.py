@@ -16,6 +16,7 @@ from node.cli.compose.files import FileOptions, load_project
 from node.cli.compose.jobs import STEADY
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
+from node.cli.confirming import abandon_option
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
 from node.cli.inputs import check_name
@@ -199,6 +200,7 @@ def _shown(value: Any) -> str:
 @click.option("--pull", "-p", is_flag=True, help="Pull the images first; with --upgrade a new digest is a change.")
 @click.option("--upgrade", "-u", "--recreate", is_flag=True, help="Upgrade services that differ from the files.")
 @click.option("--force-upgrade", "--force-recreate", is_flag=True, help="Upgrade services even if they do not differ.")
+@abandon_option
 @click.option("--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades: no way back.")
 @click.option("--rollback", "-r", is_flag=True, help="Go back to the old containers, and do nothing else.")
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")

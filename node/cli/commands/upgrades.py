@@ -10,7 +10,7 @@ import click
 from node.cli.commands.launch_history import history, pick_version, versions_of
 from node.cli.commands.pulls import DONE, has_other_build, watch
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, yes_option
+from node.cli.confirming import abandon_option, confirm, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import launch_config, launch_options
 from node.cli.lazy import CliCommand
@@ -122,6 +122,7 @@ class _UpgradeCommand(CliCommand):
     callback=lambda ctx, param, value: None if value is None else parse_span(value),
     help="Each batch, also the last one, must keep running for so long.  With --auto-rollback a crash rolls back.",
 )
+@abandon_option
 @launch_options(starts=False)
 @wait_options()
 @reach_options(env=False)
@@ -137,6 +138,7 @@ def upgrade(
     finish: bool,
     rollback_after: float | None,
     monitor: float | None,
+    abandon_data: bool,
     **launch: Any,
 ) -> None:
     """Replace a service's containers by new ones, batch by batch.
@@ -156,6 +158,7 @@ def upgrade(
         "batchSize": batch_size,
         "intervalMillis": round(interval * 1000),
         "startFirst": start_first,
+        "abandonData": abandon_data,
     }
     # Sidekicks keep theirs in any case.
     strategy |= {} if image else {"digestsOfVersion": found.row.get("launchVersion")}
@@ -366,6 +369,7 @@ def _step(noun: str, name: str) -> click.Command:
 @click.option("--to", "number", type=int, metavar="N", help="To this version of `node service history`.")
 @click.option("--batch-size", type=click.IntRange(min=1), help="With --to: containers at a time; default: 1.")
 @click.option("--interval", type=click.FloatRange(min=0.1), help="With --to: seconds between batches; default: 2.")
+@abandon_option
 @yes_option()
 @wait_options()
 @reach_options()
@@ -376,6 +380,7 @@ def rollback(
     number: int | None,
     batch_size: int | None,
     interval: float | None,
+    abandon_data: bool,
     yes: bool,
 ) -> None:
     """Roll upgrades back: the old containers run again.
@@ -404,6 +409,7 @@ def rollback(
         "launchConfig": launch,
         "secondaryLaunchConfigs": version["secondaryLaunchConfigs"],
         "digestsOfVersion": number,
+        "abandonData": abandon_data,
         "batchSize": batch_size or 1,
         "intervalMillis": round((interval or 2.0) * 1000),
     }

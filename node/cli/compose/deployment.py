@@ -152,7 +152,9 @@ class Deployment:
         self._suspend_dependencies(planned, chosen)
         if wanted and "upgrade" in steps:
             self.report.info(f"Upgrading {name}")
-            stack.act(name, "upgrade", {"inServiceStrategy": _strategy(wanted)})
+            stack.act(
+                name, "upgrade", {"inServiceStrategy": _strategy(wanted) | {"abandonData": planned.abandons_data}}
+            )
         if "rollback" in steps:
             stack.act(name, "rollback")
         if wanted and "scale" in steps:

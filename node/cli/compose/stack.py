@@ -95,6 +95,10 @@ class RemoteStack:
                 row = self.require(name)
                 what = f"Service {name} must be state=active or inactive to upgrade, currently: state={row['state']}"
                 return CliError(what, try_=way_out(row))
+            case "data":
+                why = f"the files no longer give it {error.why}"
+                try_ = "see `diff`, and check the folder, variables and -f of this command; --abandon-data goes on"
+                return CliError(f"service {name} would start without its data", why, try_)
             case "immutable":
                 try_ = f"give it a new name in the file and run `upgrade {name} NEW`; or `rm {name}`, then `up`"
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)

@@ -47,6 +47,7 @@ from node.state.resources.volumes import anonymous_paths, why_old_stops_first
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
+from node.state.rules.kept_data import ABANDON_SINCE, abandoned_data
 from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
 from node.state.tables.health import container_health
@@ -100,6 +101,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     sidekicks = _changed(row, command.sidekicks)
     check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
     check_unit(row.name, command.launch, sidekicks)
+    _check_keeps_data(txn, row, command)
     if rolls_back_well(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if txn.feature_level >= 4 and may_upgrade(row) else None
@@ -139,6 +141,17 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     )
     txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, builds, txn.at), upgrade=upgrade))
     return done
+
+
+def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> None:
+    if txn.feature_level < ABANDON_SINCE or command.abandon_data:
+        return
+    hosts = (host for host in txn.table(Host).values() if host.removed is None)
+    paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == service.id}
+    paths.update(anonymous_paths(txn.allocations.by_service.get(service.id, {}).values()))
+    if lost := abandoned_data(service, command.launch, command.sidekicks, sorted(paths)):
+        message = f"{service.name} would start without its data in {lost}: keep that mount, or confirm this"
+        raise RefusedError("InvalidOption", message, "abandonData")
 
 
 def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spares: bool = False) -> tuple[int, ...]:

@@ -34,6 +34,7 @@ DIFFERENCES = (
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
+    (r"\w+Upgrade\w* field extra abandonData", "an upgrade leaves data behind only with a person's word"),
     (r"type stackPlan", "what compose files would change"),
     (
         r"\w+ field extra (imageDigests?|imageIds|previousImageDigests|digestsOfVersion|launchVersion)",

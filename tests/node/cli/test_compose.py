@@ -175,6 +175,23 @@ def test_changed_file_is_shown_and_applied_only_by_an_upgrade_that_can_be_taken_
     assert (states(served)["web"], services(served)["web"].launch.image) == ("active", "web:2")
 
 
+def test_upgrade_that_leaves_data_behind_changes_nothing_until_a_person_agrees(
+    compose: Compose, typed: Typed, served: Served
+) -> None:
+    text = "services: {web: {image: web:1}, db: {image: db, volumes: ['/srv/pg:/pg']}}"
+    write(text)
+    compose("up -d")
+    write(text.replace("web:1", "web:2").replace("/srv/pg", "/srv/gp"))
+    refused = compose("up -d --upgrade")
+    assert (refused.code, "/srv/pg" in refused.err, "--abandon-data" in refused.err) == (1, True, True)
+    assert states(served) == {"web": "active", "db": "active"}
+    assert "WARN db: its data in /srv/pg is left behind" in lines(compose("up -d --upgrade -c --abandon-data"))
+    for words in (("upgrade", "db", "--volume", "db:/pg"), ("rollback", "db", "--to", "1", "--yes")):
+        refused = typed("service", *words, "--no-wait")
+        assert (refused.code, "/srv/gp" in refused.err, "--abandon-data" in refused.err) == (1, True, True)
+    assert typed("service", *words, "--no-wait", "--abandon-data").code == 0
+
+
 def test_mended_file_goes_forward_after_a_failed_upgrade_and_back_to_the_last_good_version(
     compose: Compose, served: Served
 ) -> None:

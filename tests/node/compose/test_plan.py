@@ -225,3 +225,13 @@ def test_plan_says_when_old_containers_stop_first_after_all(keys: str, anonymous
     stack = RunningStack({"db": running(text).services["db"]._replace(anonymous_volumes=anonymous)})
     (planned,) = plan(text.replace("image: a", "image: b"), stack, UPGRADE)
     assert (told in planned.note, bool(planned.note)) == (True, bool(told))
+
+
+def test_files_that_take_data_away_from_a_service_are_refused_unless_a_person_agrees() -> None:
+    text = "db: {image: a, volumes: ['/home/ann/shop/pg:/pg']}"
+    stack, elsewhere = running(text), text.replace("ann", "bob")
+    with pytest.raises(PlanError) as refused:
+        plan(elsewhere, stack, UPGRADE)
+    assert (refused.value.reason, refused.value.why) == ("data", "/home/ann/shop/pg")
+    (planned,) = plan(elsewhere, stack, replace(UPGRADE, abandon_data=True))
+    assert (planned.abandons_data, planned.note) == (True, "its data in /home/ann/shop/pg is left behind")

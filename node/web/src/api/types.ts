@@ -496,6 +496,7 @@ export interface Environment extends Resource {
 }
 
 export interface EnvironmentUpgrade extends Resource {
+  readonly abandonData: boolean | null;
   readonly dockerCompose: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly externalId: string;
@@ -682,6 +683,7 @@ export interface Image extends Resource {
 }
 
 export interface InServiceUpgradeStrategy extends Resource {
+  readonly abandonData: boolean | null;
   readonly batchSize: number | null;
   readonly digestsOfVersion: number | null;
   readonly intervalMillis: number | null;

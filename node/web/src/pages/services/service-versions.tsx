@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { digestOf, imageOf } from "../../api/services.ts";
 import type { LaunchVersion, Service } from "../../api/types.ts";
+import { AbandonData } from "../../parts/abandon-data.tsx";
 import { Problem } from "../../parts/action.tsx";
 import { Ask, Dialog } from "../../parts/dialog.tsx";
 import { Diff } from "../../parts/diff.tsx";
@@ -74,24 +75,34 @@ export function Versions({ service }: { service: Service }) {
           />
         </Dialog>
       )}
-      {window?.kind === "back" && now && (
-        <Ask
-          title={words.goBackTitle(window.version.number)}
-          verb={words.upgrade}
-          onClose={close}
-          act={() => goBack(service, window.version)}
-        >
-          <Diff before={settings(now)} after={settings(window.version)} />
-          <p class="soft">{words.goBackSays}</p>
-        </Ask>
-      )}
+      {window?.kind === "back" && now && <GoBack service={service} now={now} to={window.version} onClose={close} />}
     </>
   );
 }
 
-function goBack(service: Service, { launchConfig, secondaryLaunchConfigs, number }: LaunchVersion): Promise<unknown> {
-  const inServiceStrategy = { launchConfig, secondaryLaunchConfigs, digestsOfVersion: number };
-  return post(service.actions["upgrade"] ?? "", { inServiceStrategy });
+interface GoBackProps {
+  readonly service: Service;
+  readonly now: LaunchVersion;
+  readonly to: LaunchVersion;
+  readonly onClose: () => void;
+}
+
+function GoBack({ service, now, to, onClose }: GoBackProps) {
+  const [abandonData, setAbandonData] = useState(false);
+  const { launchConfig, secondaryLaunchConfigs, number } = to;
+  const inServiceStrategy = { launchConfig, secondaryLaunchConfigs, digestsOfVersion: number, abandonData };
+  const act = () => post(service.actions["upgrade"] ?? "", { inServiceStrategy });
+  return (
+    <Ask title={words.goBackTitle(number)} verb={words.upgrade} onClose={onClose} act={act}>
+      {(error) => (
+        <>
+          <Diff before={settings(now)} after={settings(to)} />
+          <p class="soft">{words.goBackSays}</p>
+          <AbandonData error={error} value={abandonData} onChange={setAbandonData} />
+        </>
+      )}
+    </Ask>
+  );
 }
 
 const columnsOf = (service: Service, open: (window: Window) => void): readonly Column<LaunchVersion>[] => [

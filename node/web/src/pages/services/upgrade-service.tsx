@@ -1,4 +1,5 @@
 /** Gives a service another image or other settings.  Says what changes, and what becomes of the old containers. */
+import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { amountOf } from "../../api/numbers.ts";
 import { imageOf } from "../../api/services.ts";
@@ -8,6 +9,7 @@ import { type Changes, type Config, configOf, isSame } from "../../launch/form.t
 import { whatIsMissing } from "../../launch/missing.ts";
 import { splitImage } from "../../launch/names.ts";
 import { Unit } from "../../launch/unit.tsx";
+import { AbandonData } from "../../parts/abandon-data.tsx";
 import { useAction } from "../../parts/action.tsx";
 import { Diff } from "../../parts/diff.tsx";
 import { useDraft } from "../../parts/draft.ts";
@@ -124,6 +126,7 @@ function Form({ service }: { service: Service }) {
   const configs = configsOf(service);
   const wanted = configs.map((config, at) => configOf(config, value.changes[at] ?? {}));
   const [launchConfig, ...secondaryLaunchConfigs] = wanted;
+  const [abandonData, setAbandonData] = useState(false);
   const action = useAction(async () => {
     const inServiceStrategy = {
       launchConfig,
@@ -131,6 +134,7 @@ function Form({ service }: { service: Service }) {
       batchSize: amountOf(value.batchSize),
       intervalMillis: millis(value.interval),
       startFirst: value.startFirst,
+      abandonData,
       ...(value.rollBackAfter.trim() && { rollbackAfterMillis: millis(value.rollBackAfter) }),
       ...(value.monitor.trim() && { monitorMillis: millis(value.monitor) }),
     };
@@ -163,6 +167,7 @@ function Form({ service }: { service: Service }) {
           <p class="soft">{service.state === "inactive" ? words.stopped : words.kept}</p>
           {previous && <p class="soft">{words.again(imageOf(previous))}</p>}
           {service.state !== "inactive" && <How service={service} value={value} change={change} error={error} />}
+          <AbandonData error={error} value={abandonData} onChange={setAbandonData} />
         </>
       }
     >

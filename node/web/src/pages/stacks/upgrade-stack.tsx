@@ -1,6 +1,8 @@
 /** Upgrades a stack from compose files; the form begins with those that the stack was last given. */
+import { useState } from "preact/hooks";
 import type { Environment } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
+import { AbandonData } from "../../parts/abandon-data.tsx";
 import { useDraft } from "../../parts/draft.ts";
 import { Known, LongForm } from "../../parts/long-form.tsx";
 import { go, type PageProps } from "../../router.ts";
@@ -50,7 +52,8 @@ function Form({ stack }: { stack: Environment }) {
   const version = JSON.stringify(services.map((each) => [each.name, each.scale, each.launchConfig]));
   // The cluster keeps the variables that a request lacks, so those that were taken out of the form are sent empty.
   const emptied = Object.keys(stack.environment ?? {}).map((name) => [name, ""] as const);
-  const body = bodyOf({ ...draft.value, variables: [...emptied, ...draft.value.variables] });
+  const [abandonData, setAbandonData] = useState(false);
+  const body = { ...bodyOf({ ...draft.value, variables: [...emptied, ...draft.value.variables] }), abandonData };
   const planned = usePlan(hasFile ? upgrade : undefined, body, version);
   const action = useSending(body, async () => {
     if (!(await planned.apply())) return;
@@ -69,6 +72,7 @@ function Form({ stack }: { stack: Environment }) {
         <>
           {!planned.plan && <p>{words.says}</p>}
           <Plan planned={planned} said={action[1]} />
+          <AbandonData error={planned.error} value={abandonData} onChange={setAbandonData} />
           <p class="soft">{words.kept}</p>
         </>
       }

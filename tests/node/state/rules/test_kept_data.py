@@ -1,0 +1,80 @@
+"""A service keeps sight of its data, unless a person gives it up."""
+
+from typing import Any
+
+import pytest
+
+from node import commands as c
+from node.model import Refused, Sidekick, State
+from node.state import apply
+from node.state.resources.volumes import MAX_REMEMBERED, remembered
+from tests.fakes.states import done, grown, launch, with_service, with_stack
+from tests.node.plan.leader.placement.test_volume_homes import after, written
+from tests.node.plan.leader.services.test_lifecycle import shop
+
+
+def refusal(state: State, command: c.SingleCommand) -> str:
+    result = apply(state, command, at=2000).result
+    return result.message if isinstance(result, Refused) else ""
+
+
+def upgrade(*mounts: str, abandon_data: bool = False, **fields: Any) -> c.UpgradeService:
+    return c.UpgradeService(id=1, launch=launch(data_volumes=mounts, **fields), abandon_data=abandon_data)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "lost"),
+    [
+        (["shop_db:/db"], ["store_db:/db"], "shop_db"),
+        (["/home/ann/pg:/db"], ["/home/bob/pg:/db"], "/home/ann/pg"),
+        (["aa:/a", "bb:/b", "cc:/c"], ["bb:/b"], "aa, cc"),
+        (["db:/db"], ["/db"], "db"),
+        (["db:/db"], ["db:/db:ro", "more:/more"], ""),
+        (["/srv//pg/:/db"], ["/srv/pg:/var/db"], ""),
+        (["/srv/v1:/app:ro", "/etc/localtime:/etc/localtime", "/run/a.sock:/a"], [], ""),
+    ],
+)
+def test_upgrade_that_takes_data_away_needs_a_persons_word(old: list[str], new: list[str], lost: str) -> None:
+    state = after(shop(scale=1, launch=launch(data_volumes=tuple(old))))
+    said = lost and f"web would start without its data in {lost}: keep that mount, or confirm this"
+    assert refusal(state, upgrade(*new)) == said
+    assert not refusal(state, upgrade(*new, abandon_data=True))
+    assert not refusal(state, upgrade(*new, labels={"corral.move": "always"}))
+
+
+@pytest.mark.parametrize("scale", [1, 0])
+def test_new_mount_does_not_hide_an_anonymous_volume_with_data(scale: int) -> None:
+    state = after(shop(scale=1))
+    assert not refusal(state, upgrade("pg:/var/lib/pg"))
+    state = after(written(state), c.UpdateService(id=1, scale=scale))
+    assert "VOLUME /var/lib/pg" in refusal(state, upgrade("pg:/var/lib/pg/"))
+    assert "VOLUME /var/lib/pg" in refusal(state, upgrade(tmpfs={"/var/lib/pg": ""}))
+    assert not refusal(state, upgrade("pg:/backup"))
+
+
+def test_data_of_sidekicks_counts_and_may_go_to_another_container_of_the_unit() -> None:
+    state = shop(scale=1, sidekicks=(Sidekick(name="data", launch=launch(data_volumes=("db:/db",))),))
+    bare = (Sidekick(name="DATA", launch=launch()),)
+    assert not refusal(state, upgrade())
+    assert " db:" in refusal(state, c.UpgradeService(id=1, launch=launch(), sidekicks=bare))
+    assert not refusal(state, c.UpgradeService(id=1, launch=launch(data_volumes=("db:/db",)), sidekicks=bare))
+
+
+def test_stack_keeps_its_name_while_volumes_are_named_after_it() -> None:
+    state = shop(scale=1, launch=launch(data_volumes=("shop_db:/db",)))
+    assert "`name: shop_db`" in refusal(state, c.UpdateStack(id=1, name="store"))
+    assert not refusal(state, c.UpdateStack(id=1, name="Shop", description="same volumes"))
+    assert not refusal(done(state, upgrade("db:/db", abandon_data=True)), c.UpdateStack(id=1, name="store"))
+
+
+def test_cluster_with_hosts_of_the_earlier_release_has_neither_rule() -> None:
+    state = with_service(with_stack(grown(1, feature_level=3)), launch=launch(data_volumes=("shop_db:/db",)))
+    assert not refusal(state, upgrade())
+    assert not refusal(state, c.UpdateStack(id=1, name="store"))
+
+
+@pytest.mark.parametrize("busy", [0, 2])
+def test_service_keeps_its_home_however_many_volumes_others_leave(busy: int) -> None:
+    service_ids = [1, *[busy] * (MAX_REMEMBERED + 1)]
+    kept = remembered(range(len(service_ids)), service_ids, exists=lambda service_id: service_id > 0)
+    assert kept == (0, *range(3, MAX_REMEMBERED + 2))
