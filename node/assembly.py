@@ -139,7 +139,7 @@ class Node:
         ]
 
     def _list_connections(self) -> list[Part]:
-        consensus, link, adapters = self.consensus, self.link, self._adapters
+        link, adapters = self.link, self._adapters
         return [
             Part("probes", self._probes.run, is_base=True),
             Part(
@@ -154,11 +154,14 @@ class Node:
                 partial(link.run, adapters.peer_listeners),
                 wakes_on=("hosts", "group"),
                 wake=link.drop_removed,
-                alarms=lambda: removal_alarms(link.refused_by, consensus.consensus),
+                alarms=self._removal_alarms,
                 is_base=True,
                 is_supervised=False,
             ),
         ]
+
+    def _removal_alarms(self) -> tuple[str, ...]:
+        return removal_alarms(self.link.refused_by, self.consensus.consensus)
 
     def _make_base(self, identity: Identity, folder: DataFolder) -> None:
         """Create what talks to other nodes."""
@@ -243,6 +246,7 @@ class Node:
             now_ms=adapters.now_ms,
             seal_private=identity.seal_private,
             host_search=lambda: adapters.resolvers.current().search,
+            is_refused=lambda: bool(link.refused_by),
         )
         self._names = self._make_names(folder)
         self._leader_loop = LeaderLoop(
@@ -328,7 +332,7 @@ class Node:
             now=self._now,
             names_alarms=lambda: self._names.alarms,
             ask_names=partial(ask_names, self._options.dns_listen),
-            part_alarms=lambda: adapters.supervisor.alarms,
+            part_alarms=lambda: (*self._removal_alarms(), *adapters.supervisor.alarms),
         )
         remove_overlay = [self._overlay_loop.remove] if self._overlay_loop else []
         self.operations = NodeOperations(
@@ -437,9 +441,12 @@ def meta_of(identity: Identity) -> Meta:
 
 
 def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
-    """Tell a host that was removed while it was down: there is no leader for it, and all other voters refuse it."""
+    """Tell a host that was removed while it was down: there is no leader for it, and most other voters refuse it.
+
+    Not all: those that it remembers may have been removed too.
+    """
     others = {*view.voters} - {view.node}
-    if view.stale_since is None or not others or not others <= {*refused_by}:
+    if view.stale_since is None or 2 * len(others & {*refused_by}) <= len(others):
         return ()
     advice = "`node leave --force` removes what is left of it here; then join again"
     return (f"THE OTHER HOSTS REFUSE THIS ONE: it was removed from the cluster; {advice}",)

@@ -89,9 +89,10 @@ class Agent:
         now_ms: Callable[[], int],
         seal_private: bytes = b"",
         host_search: Callable[[], tuple[str, ...]] = tuple,
+        is_refused: Callable[[], bool] = lambda: False,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
-        domains."""
+        domains; `is_refused` tells whether another host says that this one is no member."""
         self._me = me
         self._consensus = consensus
         self._engine = engine
@@ -99,6 +100,7 @@ class Agent:
         self._now_ms = now_ms
         self._seal_private = seal_private
         self._host_search = host_search
+        self._is_refused = is_refused
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
         self._reporting = trio.Lock()
@@ -264,12 +266,16 @@ class Agent:
         return AT_LEAST_EVERY if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
 
     def _knows_enough(self, state: State) -> bool:
-        """Whether containers may start.  Until the leader has marked this host up, it may still move them."""
+        """Whether containers may start.  Until the leader has marked this host up, it may still move them.
+
+        A host that was removed while it was down never finds a leader, and its containers run elsewhere.
+        """
         if not self._has_returned:
             host = host_of_node(state, self._me)
             timeout = CATCH_UP_WITH_LEADER if self._consensus.stale_since is None else CATCH_UP_TIMEOUT
             is_back = self._consensus.is_current and host is not None and host.up
-            self._has_returned = is_back or trio.current_time() >= self._started_at + timeout
+            has_waited = trio.current_time() >= self._started_at + timeout
+            self._has_returned = is_back or (has_waited and not self._is_refused())
         return self._has_returned
 
     async def _list(self) -> tuple[EngineContainer, ...]:

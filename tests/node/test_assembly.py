@@ -126,11 +126,18 @@ def test_no_attribute_of_a_part_is_set_after_its_construction(file: str) -> None
 
 
 @pytest.mark.parametrize(
-    ("refused_by", "stale_since", "is_told"),
-    [({B, C}, 1, True), ({B}, 1, False), ({B, C}, None, False), (set(), 1, False)],
+    ("third", "refused_by", "stale_since", "is_told"),
+    [
+        (ME, {B, C}, 1, True),
+        (ME, {B}, 1, False),
+        (ME, {B, C}, None, False),
+        (ME, set(), 1, False),
+        (NodeId("removed too"), {B, C}, 1, True),
+        (NodeId("removed too"), {B}, 1, False),
+    ],
 )
-def test_voter_takes_itself_for_removed_only_if_all_others_refuse_it_and_none_leads(
-    refused_by: set[NodeId], stale_since: int | None, is_told: bool
+def test_host_takes_itself_for_removed_only_if_most_other_voters_refuse_it_and_none_leads(
+    third: NodeId, refused_by: set[NodeId], stale_since: int | None, is_told: bool
 ) -> None:
     """Otherwise the advice to leave would come when the others are merely down."""
     view = ConsensusView(
@@ -138,7 +145,7 @@ def test_voter_takes_itself_for_removed_only_if_all_others_refuse_it_and_none_le
         role="pre-candidate",
         term=Term(2),
         leader=None,
-        voters=(ME, B, C),
+        voters=(third, B, C),
         learners=(),
         commit_index=Index(1),
         applied_index=Index(1),

@@ -43,3 +43,20 @@ async def test_first_container_starts_when_the_host_is_up_in_the_latest_state_or
             await trio.sleep(1)
         nursery.cancel_scope.cancel()
     assert waits <= trio.current_time() - began <= waits + 2
+
+
+async def test_host_that_others_refuse_starts_nothing_until_they_stop(autojump_clock: MockClock) -> None:
+    """It was removed while it was down, so its database runs elsewhere."""
+    replica = Returning(resolved(planned(with_service(with_stack(grown(1)), scale=1))))
+    replica.leaderless_since = 1
+    engine, refused_by = MemoryEngine(replica.now_ms), {node_id(2)}
+    consensus = cast(Consensus, replica)
+    agent = Agent(node_id(1), consensus, engine, now_ms=replica.now_ms, is_refused=lambda: bool(refused_by))
+    async with trio.open_nursery() as nursery:
+        await nursery.start(agent.run)
+        await trio.sleep(2 * CATCH_UP_WITH_LEADER)
+        assert not await engine.list_containers()
+        refused_by.clear()
+        await trio.sleep(2)
+        assert await engine.list_containers()
+        nursery.cancel_scope.cancel()
