@@ -74,7 +74,8 @@ def test_failed_job_and_service_on_a_silent_host_are_red_without_a_reload(page: 
     stack = first.ask("POST", f"{PROJECT}/environments", {"name": "shop"}).body["id"]
     hosts = {row["name"]: row["id"] for row in first.ask("GET", f"{PROJECT}/hosts").body["data"]}
     job = {"command": ["sh", "-c", "exit 3"], "labels": {"io.rancher.container.start_once": "true"}}
-    for name, host, launch in (("db", "h2", {}), ("web", "h1", {}), ("migrate", "h1", job)):
+    data = {"dataVolumes": ["unheard:/data"]}
+    for name, host, launch in (("db", "h2", data), ("web", "h1", {}), ("migrate", "h1", job)):
         config = {"imageUuid": "docker:busybox", "requestedHostId": hosts[host], **launch}
         body = {"name": name, "environmentId": stack, "startOnCreate": True, "launchConfig": config}
         first.ask("POST", f"{PROJECT}/services", body)
@@ -87,5 +88,13 @@ def test_failed_job_and_service_on_a_silent_host_are_red_without_a_reload(page: 
     cluster.kill(second)
     expect(page.locator(".state.is-bad")).to_have_text(["unknown", "failed (3)"])
     expect(stacks.get_by_text("db: down, migrate: failed")).to_be_visible()
+    other = page.context.new_page()
+    other.goto(address_of(first, "/env/1a5/infra/containers"))
+    other.get_by_placeholder("Filter").fill("running")
+    expect(other.locator("tbody .state")).to_have_text(["running"])
+    other.goto(address_of(first, f"/env/1a5/infra/hosts/{hosts['h2']}"))
+    expect(other.locator("tbody .state")).to_have_text(["unknown"])
+    other.goto(address_of(first, "/env/1a5/infra/volumes"))
+    expect(other.get_by_role("row").filter(has_text="unheard").locator(".state.is-bad")).to_have_text("unknown")
     cluster.start(second)
     expect(page.locator(".state.is-good")).to_have_text(["running", "running"])

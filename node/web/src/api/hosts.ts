@@ -61,12 +61,6 @@ export function standingOf(host: Host): { readonly state: string; readonly trans
 export const labelsOf = (host: Host): readonly (readonly [string, string])[] =>
   Object.entries(host.labels).filter(([name]) => !FACTS.test(name));
 
-/** Return containers of a host as far as one knows: what it has said before it fell silent is no longer true. */
-export function asKnown<T extends { readonly state: string }>(host: Host, containers: readonly T[]): readonly T[] {
-  if (!isSilent(host)) return containers;
-  return containers.map((each) => ({ ...each, state: "disconnected" }));
-}
-
 export interface Use {
   readonly used: number | null;
   readonly total: number | null;

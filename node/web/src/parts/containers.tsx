@@ -10,7 +10,7 @@ import { language, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { Menu, type MenuItem } from "./menu.tsx";
-import { State } from "./state.tsx";
+import { State, wordOf } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
 
 export type ListedContainer = Lists["containers"];
@@ -109,7 +109,7 @@ function columnsOf(without: readonly ColumnName[], mark: Props["mark"]): readonl
     {
       id: "state",
       head: common.state,
-      by: (row) => row.state,
+      by: wordOf,
       cell: (row) => <State row={row} />,
     },
     {
@@ -188,7 +188,7 @@ export function ContainerTable({ rows, without = [], name = "", empty, tools, ma
         columns={columns}
         keyOf={(row) => row.id}
         textOf={(row) =>
-          [nameOf(row), row.state, row.primaryIpAddress, hostName(row.hostId), imageOf(row), ownerOf(row)].join("\n")
+          [nameOf(row), wordOf(row), row.primaryIpAddress, hostName(row.hostId), imageOf(row), ownerOf(row)].join("\n")
         }
         isLoaded={store.value?.isLoaded("containers") ?? false}
         name={name}

@@ -37,7 +37,7 @@ const words = speak(
     loseData: "Delete and lose the data",
     deleteEmpty: "It has no containers.",
     deleteServices: (n: number) =>
-      `${count(n, "container")} of services will start on other hosts, without data that is here.`,
+      `${count(n, "container")} of services will be gone. Services that need new ones start them on other hosts.`,
     deleteAlone: (n: number) => `${count(n, "stand-alone container")} will be gone, with all data.`,
     deleteAway: "It does not answer: if it comes back, it has to join again.",
   },
@@ -59,7 +59,7 @@ const words = speak(
     deleteSafe: "要保留数据，请保留此主机；如果它已宕机，请先将其恢复。",
     loseData: "删除并丢弃数据",
     deleteEmpty: "它没有容器。",
-    deleteServices: (n: number) => `${n} 个服务容器将在其他主机上启动，但不包含此主机上的数据。`,
+    deleteServices: (n: number) => `${n} 个服务容器将被删除。需要新容器的服务会在其他主机上启动它们。`,
     deleteAlone: (n: number) => `${n} 个独立容器及其全部数据将会丢失。`,
     deleteAway: "它没有响应：如果它恢复，需要重新加入。",
   },
@@ -158,7 +158,7 @@ function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
   const containers = store.value?.where("containers", "hostId", host.id) ?? [];
   const alone = containers.filter((each) => each.serviceId === null).length;
   const others = containers.length - alone;
-  const data = useLoaded<HostData>(host.links["localData"]);
+  const data = useLoaded<HostData>(host.links["localData"], [store.value?.rows("containers")]);
   const lost = data.value?.volumes ?? [];
   const act = async () => {
     const { deactivate } = host.actions;

@@ -171,8 +171,8 @@ const words = speak(
 /** Return a state in the user's language. */
 export const stateWord = (state: string): string => (words as Record<string, string>)[state] ?? state;
 
-/** What is worst about a row is the word: `unhealthy` before `running`. */
-function wordOf(row: Stateful): string {
+/** What is worst about a row is the word: `unhealthy` before `running`.  Lists are sorted and filtered by it. */
+export function wordOf(row: Stateful): string {
   const { state, condition = "ok" } = row;
   if (state === "starting" && row.exitReason && condition !== "unknown") return stateWord("starting-again");
   if (condition === "changing" && state === "running") return stateWord("initializing");

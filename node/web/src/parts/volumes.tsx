@@ -1,7 +1,7 @@
 /** A list of volumes, of an environment or of a host, with their sizes and users; those without users can be deleted. */
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
-import { nameOf as hostNameOf } from "../api/hosts.ts";
+import { nameOf as hostNameOf, isAway } from "../api/hosts.ts";
 import type { Mount, Volume } from "../api/types.ts";
 import { clock, inEnvironment, listUrl, store } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -10,7 +10,7 @@ import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { useLoaded } from "./loaded.ts";
 import { RowMenu } from "./row-menu.tsx";
-import { State } from "./state.tsx";
+import { State, type Stateful, wordOf } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
 
 const words = speak(
@@ -68,6 +68,10 @@ const hostOf = ({ volume }: Used): string => {
   const host = store.value?.row("hosts", volume.hostId);
   return host ? hostNameOf(host) : "";
 };
+function stateOf({ volume }: Used): Stateful {
+  const host = store.value?.row("hosts", volume.hostId);
+  return host && isAway(host) ? { state: "active", condition: "unknown" } : volume;
+}
 const kindOf = ({ volume }: Used): string =>
   volume.isHostPath ? words.folder : volume.driver === "local" ? words.volume : volume.driver;
 const usersOf = ({ volume }: Used): readonly User[] => volume.usedBy as unknown as readonly User[];
@@ -82,7 +86,7 @@ function columnsOf(isOfHost: boolean, askDelete: (row: Used) => void): readonly 
       by: nameOf,
       cell: (row) => row.volume.name ?? <span class="soft">{words.anonymous}</span>,
     },
-    { id: "state", head: common.state, by: (row) => row.volume.state, cell: (row) => <State row={row.volume} /> },
+    { id: "state", head: common.state, by: (row) => wordOf(stateOf(row)), cell: (row) => <State row={stateOf(row)} /> },
     { id: "kind", head: words.kind, by: kindOf, cell: kindOf },
     ...(isOfHost
       ? []
@@ -126,7 +130,7 @@ function Users({ row }: { row: Used }) {
           <li key={user.id}>
             <a href={inEnvironment(pathOf(user))}>{user.name}</a> {path && <code class="soft">{path}</code>}
             {mount?.permissions === "ro" && <span class="soft"> {words.readOnly}</span>}
-            {user.forRollback && <span class="soft">{words.forRollback}</span>}
+            {user.forRollback && <span class="soft"> {words.forRollback}</span>}
           </li>
         );
       })}

@@ -1,7 +1,6 @@
 /** One host: what it uses now, what runs there, and what has happened to it. */
 import type { ComponentChildren } from "preact";
 import {
-  asKnown,
   type DrainedContainer,
   dockerOf,
   drainOf,
@@ -193,7 +192,7 @@ const DrainedLine = ({ container }: { container: DrainedContainer }) => (
 );
 
 function Parts({ host }: { host: Host }) {
-  const containers = asKnown(host, store.value?.where("containers", "hostId", host.id) ?? []);
+  const containers = store.value?.where("containers", "hostId", host.id) ?? [];
   const tabs = [
     {
       id: "containers",

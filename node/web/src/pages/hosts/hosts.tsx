@@ -1,7 +1,6 @@
 /** All hosts of the environment: how they are, what they have, and which containers are where. */
 import { useMemo, useState } from "preact/hooks";
 import {
-  asKnown,
   disksOf,
   dockerOf,
   drainOf,
@@ -204,10 +203,7 @@ function Standing({ host }: { host: Host }) {
 
 /** The containers of a host, each stack with a fence of its own. */
 function Containers({ host }: { host: Host }) {
-  const groups = Map.groupBy(
-    asKnown(host, store.value?.where("containers", "hostId", host.id) ?? []),
-    (each) => each.environmentId,
-  );
+  const groups = Map.groupBy(store.value?.where("containers", "hostId", host.id) ?? [], (each) => each.environmentId);
   if (groups.size === 0) return <Fence rows={[]} />;
   return (
     <ul class="by-stack">

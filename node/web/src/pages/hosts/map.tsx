@@ -1,5 +1,5 @@
 /** What runs where, at one glance: each host is a box with its containers; a second view has the links of services. */
-import { asKnown, nameOf, standingOf } from "../../api/hosts.ts";
+import { nameOf, standingOf } from "../../api/hosts.ts";
 import { endpointUrl } from "../../api/services.ts";
 import type { Lists } from "../../api/store.ts";
 import type { Host } from "../../api/types.ts";
@@ -90,9 +90,8 @@ function groupsOf(containers: readonly Container[]): readonly Group[] {
 }
 
 /** Return what is on a host, or what waits for one. */
-function groupsOn(hostId: string | null, host?: Host): readonly Group[] {
-  const containers = store.value?.where("containers", "hostId", hostId) ?? [];
-  return groupsOf(host ? asKnown(host, containers) : containers);
+function groupsOn(hostId: string | null): readonly Group[] {
+  return groupsOf(store.value?.where("containers", "hostId", hostId) ?? []);
 }
 
 function Hosts() {
@@ -122,7 +121,7 @@ function Hosts() {
 }
 
 function Box({ host }: { host: Host }) {
-  const groups = groupsOn(host.id, host);
+  const groups = groupsOn(host.id);
   const standing = standingOf(host);
   return (
     <section class="map-host card" aria-label={nameOf(host)}>

@@ -24,10 +24,11 @@ const words = speak(
     stopSays: (containers: number) => `${common.countContainers(containers)} will stop. You can start them again.`,
     deleteTitle: (name: string) => `Delete the service ${name}?`,
     deleteSays: "This goes with it:",
-    itsContainers: (containers: number) => `${common.countContainers(containers)}, with all files written there`,
+    itsContainers: (containers: number) =>
+      `${common.countContainers(containers)}, with all files written outside of volumes`,
     itsPorts: (ports: string) => `the addresses ${ports}`,
     itsHistory: "its earlier versions",
-    stays: "Named volumes stay on the hosts.",
+    stays: "Volumes with data stay on the hosts. A new service finds those that have a name, and no others.",
   },
   {
     editTitle: (name: string) => `编辑 ${name}`,
@@ -36,10 +37,10 @@ const words = speak(
     stopSays: (containers: number) => `${common.countContainers(containers)}将停止，之后可以重新启动。`,
     deleteTitle: (name: string) => `删除服务 ${name}？`,
     deleteSays: "将一并删除：",
-    itsContainers: (containers: number) => `${common.countContainers(containers)}及其写入的数据`,
+    itsContainers: (containers: number) => `${common.countContainers(containers)}及其在卷以外写入的数据`,
     itsPorts: (ports: string) => `地址 ${ports}`,
     itsHistory: "它的历史版本",
-    stays: "命名卷会保留在主机上。",
+    stays: "有数据的卷会保留在主机上。新服务只能找到其中的命名卷。",
   },
 );
 
@@ -80,8 +81,9 @@ export function StopService({ service, onClose }: Props) {
   );
 }
 
-/** Whether its containers have volumes without a name, which go with them. */
+/** Whether its containers have volumes without a name, also from their images: no other service gets those. */
 const losesData = (service: Service): boolean =>
+  Boolean(service.anonymousVolumes?.length) ||
   [service.launchConfig, ...(service.secondaryLaunchConfigs ?? [])].some((config) =>
     (config?.dataVolumes ?? []).some((volume) => !volume.includes(":")),
   );

@@ -20,7 +20,7 @@ export const stackWords = speak(
       `${common.countServices(services)} with ${common.countContainers(containers)} will stop. You can start them again.`,
     deleteTitle: (what: string) => `Delete ${what}?`,
     deleteSays: (services: number, containers: number) =>
-      `${common.countServices(services)} and ${common.countContainers(containers)} go with it, and what the containers have written. Named volumes stay on the hosts.`,
+      `${common.countServices(services)} and ${common.countContainers(containers)} go with it, and what the containers have written outside of volumes. Volumes with data stay on the hosts; a new stack finds those that have a name, and no others.`,
     deleteEmpty: "There are no services in it.",
   },
   {
@@ -30,7 +30,7 @@ export const stackWords = speak(
       `${common.countServices(services)}（${common.countContainers(containers)}）将停止，之后可以重新启动。`,
     deleteTitle: (what: string) => `删除 ${what}？`,
     deleteSays: (services: number, containers: number) =>
-      `${common.countServices(services)}和 ${common.countContainers(containers)}将一并删除，包括容器写入的数据。命名卷会保留在主机上。`,
+      `${common.countServices(services)}和 ${common.countContainers(containers)}将一并删除，包括容器在卷以外写入的数据。有数据的卷会保留在主机上；新应用栈只能找到其中的命名卷。`,
     deleteEmpty: "其中没有服务。",
   },
 );

@@ -10,7 +10,7 @@ import { ServiceGraph } from "../../parts/graph.tsx";
 import { Logs } from "../../parts/logs.tsx";
 import { Menu } from "../../parts/menu.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
-import { State } from "../../parts/state.tsx";
+import { State, wordOf } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
@@ -203,7 +203,7 @@ function Services({ services }: { services: readonly Service[] }) {
       columns={columns()}
       keyOf={(row) => row.id}
       {...(services.length > 10 && {
-        textOf: (row: Service) => `${row.name} ${row.state} ${imageOf(row.launchConfig)}`,
+        textOf: (row: Service) => `${row.name} ${wordOf(row)} ${imageOf(row.launchConfig)}`,
       })}
       empty={<p class="empty">{words.none}</p>}
     />
@@ -237,7 +237,7 @@ const columns = (): readonly Column<Service>[] => [
     by: (row) => row.name ?? "",
     cell: (row) => <a href={servicePath(row)}>{row.name}</a>,
   },
-  { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} says /> },
+  { id: "state", head: common.state, by: wordOf, cell: (row) => <State row={row} says /> },
   {
     id: "containers",
     head: common.containers,
