@@ -232,14 +232,17 @@ def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
             host = plan.state.hosts[row.host_id]
             if said := describe_engine(host):
                 return f"{row.title} is on {host.name}: {said}; {_describe_grace(plan, row, host)}"
-            why = why_unit_waits(plan, row) or _describe_move(plan, row)
+            why = why_unit_waits(plan, row) or _why_it_cannot_move(plan, row)
+            if why is None:
+                later = f"it starts elsewhere if the host stays away for {move_delay(plan.state)} s"
+                return f"{row.title} is on {host.name}, which is down: {later}"
             remedy = f"bring it back; only if it is lost for good, `node host rm {host.name}` says what goes with it"
             return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
     return None
 
 
-def _describe_move(plan: PlanBuilder, row: Container) -> str:
-    """Say why a container that nothing ties to its host, which is down, has not moved."""
+def _why_it_cannot_move(plan: PlanBuilder, row: Container) -> str | None:
+    """Say why a container that nothing ties to its host, which is down, stays; None if it moves by itself."""
     service = plan.state.services.get(row.service_id or 0)
     if service is None or row.desired != "running":
         return "only containers that are to run move"
@@ -247,7 +250,7 @@ def _describe_move(plan: PlanBuilder, row: Container) -> str:
         return "only the daemon there is silent, and containers move when the whole host is"
     if isinstance(plan.scheduler.search_for(service).place(), NoPlace):
         return "no other host has a place for it"
-    return f"it starts elsewhere if the host stays away for {move_delay(plan.state)} s"
+    return None
 
 
 def _describe_grace(plan: PlanBuilder, row: Container, host: Host) -> str:

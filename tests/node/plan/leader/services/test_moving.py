@@ -108,7 +108,9 @@ def test_containers_move_at_once_only_if_their_service_has_lost_half(hosts: int,
     state = silent(modern(hosts=hosts, scale=scale), planner, 3)
     assert is_on_h1(state) == waits
     state = silent(state, planner, 29)
-    assert ("it starts elsewhere if the host stays away for 30 s" in (state.services[1].message or "")) == waits
+    assert (
+        "which is down: it starts elsewhere if the host stays away for 30 s" in (state.services[1].message or "")
+    ) == waits
     assert is_on_h1(state) == waits
     assert not is_on_h1(silent(state, planner, 30))
 
