@@ -28,7 +28,7 @@ from node.api.definitions.lookups import LOOKUP
 from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
-from node.api.derived.conditions import CONDITION, container_condition
+from node.api.derived.conditions import CONDITION, container_condition, describe_silence
 from node.api.derived.container_states import container_message, container_state
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
@@ -47,10 +47,7 @@ def _values(call: Call, row: Container) -> Values:
     host = None if row.host_id is None else call.state.hosts.get(row.host_id)
     state = container_state(row if host is None else as_its_host_runs_it(host, row))
     condition = container_condition(call, row)
-    of_host = _engine_message(call, row)
-    if host is not None and condition == "unknown":
-        silent = f"Docker on {host.name}" if host.up and not answers(host) else host.name
-        of_host = f"{silent} does not answer; the last known state is {state}"
+    of_host = describe_silence(call, row) if condition == "unknown" else _engine_message(call, row)
     values = common_values(
         row,
         kind="container",
@@ -73,7 +70,7 @@ def _values(call: Call, row: Container) -> Values:
         "externalId": row.seen.external_id,
         "finishedAt": row.seen.finished,
         "firstRunning": None,
-        "healthState": container_health(row),
+        "healthState": None if condition == "unknown" else container_health(row),
         "hostId": format_id("host", row.host_id),
         "hostPrivileges": [f"{field} {text}" for field, text in shell_privileges(row.launch)],
         "imageDigest": build.text if (build := build_in_use(row)) else None,

@@ -104,9 +104,23 @@ def _without_service(call: Call, rows: Sequence[Container], worst: Condition) ->
 
 
 def describe_failure(call: Call, service: Service) -> str | None:
-    """Return how the first container of a service that has failed did so."""
-    row = next((row for row in _containers_of(call, service) if as_reported(row) == "failed"), None)
-    return None if row is None else f"{row.title}: {row.seen.message or f'exited with code {row.seen.exit_code}'}"
+    """Return what is wrong with the first container of a service that has failed, or of which nothing is known."""
+    for row in _containers_of(call, service):
+        match container_condition(call, row):
+            case "failed":
+                return f"{row.title}: {row.seen.message or f'exited with code {row.seen.exit_code}'}"
+            case "unknown":
+                return f"{row.title}: {describe_silence(call, row)}"
+            case _:
+                pass
+    return None
+
+
+def describe_silence(call: Call, row: Container) -> str:
+    """Return who does not answer, of a container whose condition is `unknown`."""
+    host = call.state.hosts[row.host_id or 0]
+    silent = f"Docker on {host.name}" if host.up and not answers(host) else host.name
+    return f"{silent} does not answer" + ("; the last known state is running" if row.seen.status == "running" else "")
 
 
 def stack_condition(stack: Stack, services: Mapping[str, Condition]) -> Condition:

@@ -91,6 +91,14 @@ def _heard_of(row: Json) -> str | None:
     return None if row.get("heardAgo") is None else f"{row['heardAgo'] / 1000:.1f} s"
 
 
+def _describe_spare(cluster: Json) -> str:
+    """Return how many more voters may fail; a node of an earlier release does not tell."""
+    spare = cluster.get("spareVoters")
+    if spare is None:
+        return "-"
+    return "too many voters have failed" if spare < 0 else f"{spare or 'no'} more of the voters"
+
+
 def render_group(cluster: Json, *, colour: bool, width: int | None = None) -> str:
     """Return the group as lines for a person."""
     made = f", made {cluster['snapshotted']}" if cluster.get("snapshotted") else ""
@@ -98,6 +106,7 @@ def render_group(cluster: Json, *, colour: bool, width: int | None = None) -> st
         "Leader": _name_of(cluster, cluster.get("leader")) if cluster.get("leader") else "none known",
         "Term": str(cluster.get("term")),
         "Voters": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("voters") or ())),
+        "May fail": _describe_spare(cluster),
         "Learners": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("learners") or ())) or "-",
         "This node": f"{_name_of(cluster, cluster.get('nodeId'))}, {cluster.get('role')}",
         "Applied": f"{cluster.get('appliedIndex')} of {cluster.get('commitIndex')} committed",

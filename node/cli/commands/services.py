@@ -19,7 +19,8 @@ from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome, wait_for
 
 Json = dict[str, Any]
-
+AT_STOP = frozenset({"inactive", "deactivating", "updating-inactive", "removing"})
+"""The states of a service whose containers are not to run."""
 
 HINTS = {
     "exec": "exec STACK/NAME COMMAND",
@@ -258,6 +259,11 @@ def _size_of(service: NamedRow) -> str:
 
 
 def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, done: str) -> None:
+    for each in found:
+        name, state = each.names[0], each.row["state"]
+        if action not in (each.row.get("actions") or {}) and (state in AT_STOP) == (action == "activate"):
+            try_ = f"wait until that is over, or end it; see `node service inspect {name}`"
+            raise CliError(f"{name} cannot be {done} while it is {state}", message_of(each.row) or None, try_)
     for each in found:
         if action in (each.row.get("actions") or {}):
             session.act("service", each.id, action)

@@ -53,6 +53,32 @@ def test_database_on_a_dead_host_is_down_and_its_stack_says_so(typed: Typed, ser
     assert (database["state"], database["healthState"]) == ("active", "unhealthy")
 
 
+def test_nothing_is_claimed_of_a_container_on_a_dead_host(typed: Typed, served: Served) -> None:
+    create(typed, "agent", "--global", "--health-port", "80")
+    row, served.replica.settles = container(served, "shop_agent_1"), False
+    name = served.replica.state.hosts[row.host_id or 0].name
+    served.replica.apply(c.MarkHostDown(id=row.host_id or 0, why="test"))
+    served.replica.apply(c.RestartContainer(id=row.id))
+    found = typed("container", "inspect", "shop_agent_1").json
+    assert found["healthState"] is None
+    assert found["transitioningMessage"] == f"{name} does not answer; the last known state is running"
+
+
+def test_global_service_names_the_host_that_it_misses(typed: Typed, served: Served) -> None:
+    create(typed, "agent", "--global")
+    host_id, served.replica.settles = container(served, "shop_agent_1").host_id or 0, False
+    served.replica.apply(c.MarkHostDown(id=host_id, why="test"))
+    assert f"shop_agent_1: {served.replica.state.hosts[host_id].name} does not answer" in typed("service", "ls").out
+
+
+def test_service_that_is_still_stopping_is_not_called_started(typed: Typed, served: Served) -> None:
+    create(typed, "db")
+    served.replica.settles = False
+    typed("service", "stop", "shop/db", "--no-wait")
+    ran = typed("service", "start", "shop/db", "--no-wait")
+    assert (ran.code, "cannot be started while it is deactivating" in ran.err) == (1, True)
+
+
 def test_without_a_leader_containers_of_a_silent_host_are_unknown(typed: Typed, served: Served) -> None:
     create(typed, "web", "--scale", "3")
     served.replica.leaderless_since = START
@@ -120,3 +146,4 @@ def test_voters_that_are_down_are_not_spare(typed: Typed, served: Served) -> Non
     assert typed("cluster", "status", "--json").json["spareVoters"] == 1
     replica.known[node_id(2)] = replace(replica.known[node_id(2)], status="dead")
     assert typed("cluster", "status", "--json").json["spareVoters"] == 0
+    assert "May fail     no more of the voters" in typed("cluster", "status").out
