@@ -74,6 +74,7 @@ def test_container_ended_by_hand_comes_back_under_its_name_and_address(day: Day,
     eventually(back, f"{MEMCACHED} runs again")
 
 
+@pytest.mark.tier(4)
 def test_scaling_down_takes_the_newest_and_up_the_lowest_free_number(cluster: Cluster) -> None:
     identity = deploy(cluster, "numbers/web", "corral-test/glibc", "--scale", "3")
 
@@ -116,6 +117,7 @@ def test_foreign_containers_are_never_touched_whatever_they_are_called(day: Day,
     assert {name: picture(cluster, "h1", name) for name in strangers} == before
 
 
+@pytest.mark.tier(4)
 def test_foreign_containers_do_not_show_in_the_cluster(day: Day, stranger: Run) -> None:
     stranger("h1", "not-ours", "busybox", "pause")
     assert "not-ours" not in {row["name"] for row in day.cluster.rows("h1", "containers")}
@@ -151,6 +153,7 @@ def test_missing_image_keeps_the_service_activating_and_tells_the_reason(cluster
     remove(cluster, "missing")
 
 
+@pytest.mark.tier(4)
 def test_service_that_crashes_is_told_with_its_exit_code_and_its_log(cluster: Cluster) -> None:
     argv = ["node", "service", "create", "crash/loop", "busybox", "--create-stack", "--command"]
     made = cluster.lab.exec("h1", [*argv, "sh -c 'echo boom; exit 3'"], check=False)

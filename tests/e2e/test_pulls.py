@@ -9,6 +9,8 @@ from scripts.lablib.lab import Process
 from tests.e2e.day import SPARE, Day
 from tests.e2e.traces import traces
 
+pytestmark = pytest.mark.tier(4)
+
 STOP_BOUND = 8.0
 SLACK = 12.0
 """For a machine that others use too."""
@@ -75,7 +77,6 @@ def test_daemon_stops_within_its_bound_during_a_pull_and_pulls_again_when_it_is_
     assert states["wanted"] != "running"
 
 
-@pytest.mark.tier(4)
 def test_leaving_does_not_wait_for_a_pull_and_leaves_no_trace(
     spare: Cluster, registry: Process, before: set[str]
 ) -> None:
@@ -87,7 +88,6 @@ def test_leaving_does_not_wait_for_a_pull_and_leaves_no_trace(
     eventually(lambda: traces(spare.lab, SPARE) == before, "nothing is left")
 
 
-@pytest.mark.tier(4)
 def test_leaving_while_containers_are_being_made_leaves_none(spare: Cluster, before: set[str]) -> None:
     host = next(row for row in spare.rows("h1", "hosts") if row["name"] == SPARE)
     for number in range(12):

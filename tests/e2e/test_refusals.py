@@ -108,6 +108,7 @@ def test_joining_twice_is_refused(day: Day, token: str) -> None:
     check_refused(done, "member of a cluster already", "node leave")
 
 
+@pytest.mark.tier(4)
 def test_starting_twice_is_refused(day: Day) -> None:
     check_refused(day.lab.exec("h2", ["node", "start"], check=False), "already", "node status")
 
@@ -147,6 +148,7 @@ def test_port_in_use_is_refused_and_named(day: Day, token: str, port: int, flag:
         holder.log.unlink()
 
 
+@pytest.mark.tier(4)
 def test_host_without_docker_is_refused(day: Day, token: str) -> None:
     hide = in_mounts_of_its_own("mount -t tmpfs tmpfs /run/docker; mount --bind /dev/null /run/docker.sock")
     check_refused(join(day, token, before=hide), "ocker did not answer", "systemctl start docker")
@@ -189,6 +191,7 @@ def test_docker_too_old_is_refused(day: Day, token: str, version: str, api: str)
         day.lab.space(SPARE).path(socket).unlink()
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("seconds", [3600, -3600])
 def test_clock_off_by_an_hour_is_refused(day: Day, token: str, tmp_path: Path, seconds: int) -> None:
     # The machine has one clock; the joining host's Python reads another.
@@ -196,6 +199,7 @@ def test_clock_off_by_an_hour_is_refused(day: Day, token: str, tmp_path: Path, s
     check_refused(join(day, token, before=["env", f"PYTHONPATH={tmp_path}"]), "clock", "time service")
 
 
+@pytest.mark.tier(4)
 def test_somebody_else_than_root_is_refused(day: Day, token: str) -> None:
     before = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
     check_refused(join(day, token, before=before), "root")
@@ -211,6 +215,7 @@ def test_host_without_wireguard_go_is_refused_where_the_kernel_has_no_wireguard(
     check_refused(join(day, token, before=hide), "wireguard-go")
 
 
+@pytest.mark.tier(4)
 def test_full_disk_is_refused(day: Day, token: str) -> None:
     hide = in_mounts_of_its_own("mount -t tmpfs -o size=1m tmpfs /var/lib/corral")
     check_refused(join(day, token, before=hide), "disk", "make room")
@@ -229,6 +234,7 @@ def test_data_folder_of_another_cluster_is_refused(day: Day, token: str) -> None
     eventually(lambda: not day.lab.daemons(SPARE), "its daemon has ended")
 
 
+@pytest.mark.tier(4)
 def test_host_that_was_removed_while_it_was_away_can_only_leave(day: Day, token: str) -> None:
     cluster = day.cluster
     cluster.join(SPARE, "http://h1:8080", token)

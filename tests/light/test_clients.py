@@ -12,6 +12,7 @@ from scripts.lightlib.cluster import PATIENCE, LightCluster, LightNode
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.ui import Ui
 from tests.clients.wire import Wire
+from tests.tiers import variants
 
 SERVICES = {"web": Wanted("nginx:1.8-alpine", links=("cache",)), "cache": Wanted("redis:alpine", scale=2)}
 
@@ -30,7 +31,7 @@ def key(nodes: list[LightNode]) -> tuple[str, str]:
     return made["publicValue"], made["secretValue"]
 
 
-@pytest.mark.parametrize("asked", [0, 1], ids=["leader", "follower"])
+@pytest.mark.parametrize("asked", variants([1], [0]), ids=["follower", "leader"])
 async def test_rancher_compose_brings_a_stack_up_and_down(
     nodes: list[LightNode], key: tuple[str, str], asked: int
 ) -> None:

@@ -149,6 +149,7 @@ def test_cluster_goes_on_when_the_disk_of_one_voter_is_full(light: LightCluster,
 
 
 @needs_root
+@pytest.mark.tier(4)
 def test_host_without_room_for_snapshots_says_so_and_goes_on(light: LightCluster) -> None:
     first = light.found()
     small = light.join(within=lambda node: (*on_a_small_disk(node), "env", f"{SNAPSHOT_VARIABLE}={OFTEN}"))

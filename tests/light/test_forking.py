@@ -9,6 +9,7 @@ import pytest
 
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, eventually, run_node
 from tests.dns.test_server import is_alive
+from tests.tiers import variants
 
 ORPHANING = """
 import os, pathlib, signal, sys
@@ -30,7 +31,7 @@ def test_command_prints_the_same_and_ends_the_same(words: tuple[str, ...]) -> No
     assert (forked.code, forked.out, forked.err) == (cold.returncode, cold.stdout, cold.stderr)
 
 
-@pytest.mark.parametrize("is_cold", [False, True])
+@pytest.mark.parametrize("is_cold", variants([False], [True]))
 def test_daemon_runs_until_a_signal_ends_it(light: LightCluster, is_cold: bool) -> None:
     light.is_cold = is_cold
     node = light.found()

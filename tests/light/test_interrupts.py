@@ -10,6 +10,7 @@ import pytest
 
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ran, eventually, run_node, running
 from tests.light.conftest import picture, says
+from tests.tiers import variants
 
 INTERRUPTED = 130
 LOST_AFTER = 5.0
@@ -56,7 +57,7 @@ def hosts_of(cluster: LightCluster) -> list[dict[str, Any]]:
     return [row for row in rows if row["state"] not in ("removed", "purged")]
 
 
-@pytest.mark.parametrize("after", [0.1, 0.4, 0.5, 0.6, 0.8, 1.2])
+@pytest.mark.parametrize("after", variants([0.1, 0.5, 1.2], [0.4, 0.6, 0.8]))
 def test_interrupted_join_says_whether_this_host_is_a_member(
     cluster: LightCluster, newcomer: LightNode, after: float
 ) -> None:
@@ -81,7 +82,7 @@ def test_interrupted_join_says_whether_this_host_is_a_member(
         assert "interrupted: " in ran.err or ran.code == -signal.SIGINT, ran
 
 
-@pytest.mark.parametrize("after", [0.2, 0.4, 0.6, 0.8, 1.0])
+@pytest.mark.parametrize("after", variants([0.2, 0.6, 1.0], [0.4, 0.8]))
 def test_interrupted_start_leaves_nothing_or_a_whole_cluster(light: LightCluster, after: float) -> None:
     node = light.host()
     with running("start", *node.flags(), "--access-control", "none") as process:

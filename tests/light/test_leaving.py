@@ -9,7 +9,7 @@ from tests.light.conftest import says
 from tests.tiers import variants
 
 
-@pytest.mark.parametrize("hosts", [3, 4])
+@pytest.mark.parametrize("hosts", variants([3], [4]))
 @pytest.mark.parametrize("pause", variants([0.015], [0.0]))
 def test_two_hosts_that_are_removed_and_turned_off_in_a_row_leave_a_majority(
     light: LightCluster, hosts: int, pause: float
@@ -40,7 +40,7 @@ def test_host_that_leaves_takes_its_folders_along(light: LightCluster) -> None:
     assert len(members) == 1
 
 
-@pytest.mark.parametrize("hosts", [3, 4], ids=["voter", "learner"])
+@pytest.mark.parametrize("hosts", variants([3], [4]), ids=["voter", "learner"])
 def test_host_that_was_removed_while_it_was_down_is_told_what_to_do(light: LightCluster, hosts: int) -> None:
     first, *_, last = light.make(hosts)
     light.stop(last)
