@@ -100,7 +100,7 @@ class DockerEngine:
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
         self._contents = VolumeContents(resolv_dir, host_root)
         self._unwritten: dict[str, list[AnonymousMount]] = {}
-        """Running container → its anonymous volumes without data."""
+        """Container → its anonymous volumes without data.  Others may write to those of one that has ended."""
         self._url = url
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
         self._log_limits = LogLimits()
@@ -161,7 +161,7 @@ class DockerEngine:
                 lambda client: [inspect_container(client, each, self._secrets, self._contents) for each in stale]
             )
             for container, unwritten in filter(None, inspected):
-                self._unwritten[container.external_id] = unwritten if container.status == "running" else []
+                self._unwritten[container.external_id] = unwritten
                 found[container.external_id] = container
                 if container.external_id not in self._touched:
                     self._known[container.external_id] = container

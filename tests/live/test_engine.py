@@ -419,6 +419,30 @@ async def test_volumes_without_a_name_go_from_container_to_container_and_end_wit
     assert set(docker(lab, "volume", "ls", "-q").split()) - before == {by_hand, "kept-name"}
 
 
+async def test_container_that_has_ended_reports_what_another_writes_to_its_volume(engine: DockerEngine) -> None:
+    async def run(name: str, said: Mapping[str, object], **fields: Any) -> str:
+        external_id = await engine.create(replace(spec_of("busybox:latest", name, CLUSTER, said=said), **fields))
+        await engine.start(external_id)
+        await engine.stop(external_id, 10)
+        return external_id
+
+    async def reported() -> dict[str, str]:
+        return next(each for each in await engine.list_containers() if each.external_id == lender).anonymous_volumes
+
+    lender = await run("r-lender", {"data_volumes": ("/data",), "command": ("true",)})
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(engine.watch, lambda: None)
+            assert await reported() == {}
+            writer = await run("r-writer", {"command": ("touch", "/data/row")}, volumes_from=(lender,))
+            while not (written := await reported()):
+                await trio.sleep(0.1)
+            nursery.cancel_scope.cancel()
+    for each in (writer, lender):
+        await engine.remove(each)
+    await engine.remove_volume(written["/data"])
+
+
 # This one comes last: it leaves broken connections to the garbage collector, see `one_host`.
 async def test_engine_that_is_stopped_is_unavailable_and_found_again(engine: DockerEngine, lab: Lab) -> None:
     assert await engine.list_containers() == ()
