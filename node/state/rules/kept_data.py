@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
 from node.state.resources.slot_volumes import takes_over
-from node.state.resources.volumes import MAX_NAME, may_lose_data, sources_of
+from node.state.resources.volumes import MAX_NAME, START_FIRST_LABEL, may_lose_data, sources_of
 from node.state.units import launches_of
 
 ABANDON_SINCE = 4
@@ -34,6 +34,21 @@ def abandoned_data(
             )
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
     return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+
+
+def check_successor(old: Service, new: Service) -> None:
+    """Raise RefusedError if a service and the one that replaces it write to the same data: both run for a while."""
+    if new.launch.labels.get(START_FIRST_LABEL) != "always" and (both := _written_by(old) & _written_by(new)):
+        message = (
+            f"{old.name} and {new.name} would both write to {min(both)[:MAX_NAME]}: upgrade {old.name} itself, which"
+            f" stops it first, or give {new.name} the label {START_FIRST_LABEL}=always"
+        )
+        raise RefusedError("InvalidOption", message, "toServiceId")
+
+
+def _written_by(service: Service) -> set[str]:
+    launches = launches_of(service.launch, service.sidekicks)
+    return {name for launch in launches for name, writes in sources_of(launch).items() if writes}
 
 
 def check_rename(stack: Stack, name: str, services: Iterable[Service]) -> None:

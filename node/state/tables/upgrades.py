@@ -47,7 +47,7 @@ from node.state.resources.volumes import anonymous_paths, why_old_stops_first
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
-from node.state.rules.kept_data import ABANDON_SINCE, abandoned_data
+from node.state.rules.kept_data import ABANDON_SINCE, abandoned_data, check_successor
 from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
 from node.state.tables.health import container_health
@@ -243,6 +243,8 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
+    if txn.feature_level >= 4:
+        check_successor(row, successor)
     done = move_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,

@@ -5,7 +5,15 @@ from functools import cached_property
 
 from node.model import Container, Service, State
 from node.state.jobs import has_ended, is_job, is_over, may_repeat, runs_once
-from node.state.resources.volumes import MOVE_LABEL, is_folder, is_on_network, is_within, read_mounts, shared_folders
+from node.state.resources.volumes import (
+    MOVE_LABEL,
+    START_FIRST_LABEL,
+    is_folder,
+    is_on_network,
+    is_within,
+    read_mounts,
+    shared_folders,
+)
 from node.state.rules.affinity import is_global
 
 
@@ -69,7 +77,23 @@ def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[
         upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
     ):
         return f"the upgrade of {service.name} would replace it: finish that or roll it back"
-    return next(filter(None, (why_it_stays(jobs.state, row) for row in unit)), None)
+    why = next(filter(None, (why_it_stays(jobs.state, row) for row in unit)), None)
+    return why or (_why_writer_stays(jobs.state, unit) if service.scale == 1 else None)
+
+
+def _why_writer_stays(state: State, unit: Collection[Container]) -> str | None:
+    """A move starts the new container first, so shared storage would have two writers where it had one."""
+    if any(row.seen.status == "error" or row.launch.labels.get(START_FIRST_LABEL) == "always" for row in unit):
+        return None
+    shared = shared_folders(state.settings)
+    for row in unit:
+        for name, writes in read_mounts(row.launch.data_volumes):
+            if writes and (is_within(name, shared) or is_on_network(row.launch, name)):
+                return (
+                    f"it would write to {name} together with its replacement: `node container rm {row.title}` stops it"
+                    f" first; the label {START_FIRST_LABEL}=always lets them overlap"
+                )
+    return None
 
 
 def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str | None:

@@ -78,3 +78,21 @@ def test_service_keeps_its_home_however_many_volumes_others_leave(busy: int) -> 
     service_ids = [1, *[busy] * (MAX_REMEMBERED + 1)]
     kept = remembered(range(len(service_ids)), service_ids, exists=lambda service_id: service_id > 0)
     assert kept == (0, *range(3, MAX_REMEMBERED + 2))
+
+
+@pytest.mark.parametrize(
+    ("mount", "labels", "is_refused"),
+    [
+        ("db:/other", {}, True),
+        ("db:/db:ro", {}, False),
+        ("db2:/db", {}, False),
+        ("db:/db", {"corral.start_first": "always"}, False),
+    ],
+)
+def test_service_is_not_replaced_by_one_that_writes_to_the_same_data(
+    mount: str, labels: dict[str, str], is_refused: bool
+) -> None:
+    state = shop(scale=1, launch=launch(data_volumes=("db:/db",)))
+    state = after(with_service(state, name="web2", scale=0, launch=launch(data_volumes=(mount,), labels=labels)))
+    said = refusal(state, c.UpgradeToService(id=1, to_id=2, final_scale=1))
+    assert said.startswith("web and web2 would both write to db: ") if is_refused else not said

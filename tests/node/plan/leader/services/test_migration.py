@@ -6,11 +6,21 @@ import msgspec
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from node.commands import AddContainer, Command, DrainHost, Placement, SetContainerDesired, SetHostState, UpgradeService
-from node.model import Container
+from node.commands import (
+    AddContainer,
+    Command,
+    DrainHost,
+    Placement,
+    SetContainerDesired,
+    SetHostState,
+    SetSetting,
+    UpgradeService,
+)
+from node.model import Container, VolumeOptions
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.state import apply
 from node.state.jobs import START_ONCE
+from node.state.resources.volumes import SHARED_SETTING, START_FIRST_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import admit, grown, launch, with_service, with_stack
@@ -100,6 +110,34 @@ def test_container_that_cannot_move_runs_until_the_deadline_and_again_once_the_h
     pass_time(cluster, 12)
     assert {row.id for row in cluster.serving(1)} == before
     assert cluster.state.services[1].state == "active"
+
+
+NFS = {"db": VolumeOptions(options={"type": "nfs", "device": ":/db"})}
+
+
+@pytest.mark.parametrize(
+    ("scale", "options", "moves"),
+    [
+        (1, {"data_volumes": ("/mnt/nfs/db:/db",)}, False),
+        (1, {"data_volumes": ("db:/db",), "volume_options": NFS}, False),
+        (1, {"data_volumes": ("/mnt/nfs/db:/db:ro",)}, True),
+        (1, {"data_volumes": ("/mnt/nfs/db:/db",), "labels": {START_FIRST_LABEL: "always"}}, True),
+        (2, {"data_volumes": ("/mnt/nfs/db:/db",)}, True),
+    ],
+)
+def test_drain_gives_shared_storage_no_second_writer(scale: int, options: dict[str, Any], moves: bool) -> None:
+    cluster = world(scale=scale, **options)
+    cluster.try_(SetSetting(name=SHARED_SETTING, value="/mnt/nfs"))
+    old = cluster.live(1)[0]
+    cluster.try_(DrainHost(id=old.host_id or 0))
+    pass_time(cluster, 30)
+    assert (old.id not in {row.id for row in cluster.serving(1)}) == moves
+    cluster.try_(SetContainerDesired(id=old.id, desired="removed", why=""))
+    for _ in range(20):
+        cluster.step()
+        assert sum(row.seen.status == "running" for row in cluster.live(1)) <= scale
+    assert len(cluster.serving(1)) == scale
+    assert on(cluster, old.host_id or 0) == []
 
 
 def test_container_without_another_place_says_why_and_goes_once_there_is_one() -> None:
