@@ -5,7 +5,7 @@ of a name may mean another resource tomorrow.
 """
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
 
 import click
@@ -57,6 +57,16 @@ def confirm(
         session.note(f"  {noun} {clean(each.names[0])} ({each.id}){f': {more}' if more else ''}")
     if not click.confirm(f"{note} Continue?".strip(), err=True):
         raise CliError("nothing was done")
+
+
+def name_left_data(session: ApiSession, services: Iterable[Mapping[str, Any]]) -> None:
+    """Print the anonymous volumes with data of services that are to go: no other service gets those."""
+    for row in services:
+        if paths := row.get("anonymousVolumes"):
+            session.note(
+                f"{clean(row['name'])} has data in {clean(', '.join(paths))}, in volumes without a name: another"
+                " service, also one of the same name, starts without it"
+            )
 
 
 def lose_data_option() -> Callable[[F], F]:

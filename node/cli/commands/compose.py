@@ -16,7 +16,7 @@ from node.cli.compose.files import FileOptions, load_project
 from node.cli.compose.jobs import STEADY
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.confirming import abandon_option
+from node.cli.confirming import abandon_option, name_left_data
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
 from node.cli.inputs import check_name
@@ -321,6 +321,7 @@ def rm(session: ApiSession, services: tuple[str, ...], force: bool) -> None:
     """Remove services; stack, volumes and secrets stay."""
     work = _open(session, services)
     names = work.existing(choose_services(work.project, services))
+    name_left_data(session, map(work.stack.require, names))
     question = f"Remove {', '.join(names)} of stack {work.stack.name}{session.where}? Volumes stay."
     session.confirm(question, yes=force or not names or (bool(services) and not sys.stdin.isatty()))
     work.remove(names)

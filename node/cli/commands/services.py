@@ -8,7 +8,7 @@ import click
 from node.cli.commands.explain import explain
 from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
-from node.cli.confirming import confirm, count, yes_option
+from node.cli.confirming import confirm, count, name_left_data, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name, launch_config, launch_options
 from node.cli.lazy import CliGroup
@@ -306,6 +306,7 @@ def stop(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
 def rm(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
     """Remove services with their containers; volumes stay."""
     found = session.find_all("service", services)
+    name_left_data(session, (each.row for each in found))
     confirm(session, "removes", "service", found, services, yes=yes, note="Volumes stay.", detail=_size_of)
     for each in found:
         session.client.delete(session.path("service", each.id))

@@ -7,7 +7,7 @@ import click
 
 from node.cli.commands.upgrades import FOR_STACKS
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, count, yes_option
+from node.cli.confirming import confirm, count, name_left_data, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
@@ -133,6 +133,7 @@ def _contents_of(stack: NamedRow) -> str:
 def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
     """Remove stacks with their services and containers; volumes stay."""
     found = session.find_all("stack", stacks, include="services")
+    name_left_data(session, (row for each in found for row in each.row.get("services") or ()))
     confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)
     for each in found:
         session.client.delete(session.path("stack", each.id))

@@ -10,7 +10,7 @@ import click
 from node.cli.commands.launch_history import history, pick_version, versions_of
 from node.cli.commands.pulls import DONE, has_other_build, watch
 from node.cli.completing import complete_names
-from node.cli.confirming import abandon_option, confirm, yes_option
+from node.cli.confirming import abandon_option, confirm, name_left_data, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import launch_config, launch_options
 from node.cli.lazy import CliCommand
@@ -228,6 +228,7 @@ def _name_next_steps(session: ApiSession, name: str) -> None:
 @click.option(
     "--update-links/--no-update-links", default=True, help="Have links to OLD lead to NEW, too (the default)."
 )
+@abandon_option
 @click.option("--cleanup", is_flag=True, help="Remove OLD when NEW has taken over.")
 @pace_options
 @wait_options()
@@ -240,6 +241,7 @@ def replace(
     new: str,
     scale: int | None,
     update_links: bool,
+    abandon_data: bool,
     cleanup: bool,
     batch_size: int,
     interval: float,
@@ -251,6 +253,10 @@ def replace(
     if cleanup and not session.settings.wait:
         raise click.UsageError("--cleanup has to wait until NEW has taken over: leave out --no-wait")
     found, successor = session.find("service", old), session.find("service", new)
+    name_left_data(session, [found.row])
+    if found.row.get("anonymousVolumes") and not abandon_data:
+        try_ = f"`node service upgrade {found.names[0]}` hands the data on; or add --abandon-data"
+        raise CliError(f"{successor.names[0]} would start without the data of {found.names[0]}", None, try_)
     strategy = {
         "toServiceId": successor.id,
         "finalScale": scale or found.row.get("scale") or 1,

@@ -109,3 +109,17 @@ def test_anonymous_volume_with_data_stays_until_its_service_is_removed_and_then_
         assert db("volume", "prune", "--yes", "--json").json == []
         assert db(*line.split()).code == 0
     assert [each["name"] for each in db("volume", "prune", "--yes", "--json").json] == [name]
+
+
+@pytest.mark.parametrize("line", ["service rm shop/db --yes", "stack rm shop --yes"])
+def test_removal_names_the_data_that_no_later_service_gets(db: Typed, served: Served, line: str) -> None:
+    served.do(served.replica.restore, written(served.replica.state))
+    assert "db has data in /var/lib/pg, in volumes without a name" in db(*line.split()).err
+
+
+def test_service_with_anonymous_data_is_replaced_only_if_that_is_given_up(db: Typed, served: Served) -> None:
+    db("service", "create", "shop/db2", "db", "--scale", "0")
+    served.do(served.replica.restore, written(served.replica.state))
+    refused = db("service", "replace", "shop/db", "shop/db2")
+    assert (refused.code, "db has data in /var/lib/pg" in refused.err) == (1, True)
+    assert db("service", "replace", "shop/db", "shop/db2", "--abandon-data", "--no-wait").code == 0
