@@ -36,8 +36,8 @@ def test_volume_is_listed_with_host_size_and_users(db: Typed) -> None:
         [],
         ["service stop shop/db"],
         ["service scale shop/db=0"],
-        ["service upgrade shop/db -v other:/data"],
-        ["service upgrade shop/db -v other:/data", "service finish shop/db"],
+        ["service upgrade shop/db -v other:/data --abandon-data"],
+        ["service upgrade shop/db -v other:/data --abandon-data", "service finish shop/db"],
     ],
     ids=str,
 )
