@@ -43,7 +43,6 @@ class Mounts:
                 tmpfs[target] = flags
             elif source is None:
                 volumes.append(target)
-                said["volumes"].warn("a new container may not have the data of a volume without a name: give it one")
             else:
                 name, own = (_host_path(source), None) if kind == "bind" else self._volume(source)
                 volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
