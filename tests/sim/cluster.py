@@ -75,19 +75,17 @@ class WatchedConsensus(Consensus):
     def __init__(self, watch: RaftWatch, pace: Pace, *args: Any, **named: Any) -> None:
         super().__init__(*args, **named)
         self.watch, self.pace = watch, pace
-        self._wrong_change = ""
-        """Raised with the next output: the leader's loop would only log an error of `propose_config`."""
 
     def propose_config(self, config: Config) -> None:
         """A removed host gets no vote, and while all voters are well, it loses its own before any other change."""
         name, before, after = self.watch.seats[self._me].name, set(self.raft.config.voters), set(config.voters)
         removed = {node for node in before | after if host_of_node(self.state, node) is None}
-        if removed - before:
-            self._wrong_change = f"{name} gives a vote to a removed host"
+        self.watch.require(not removed - before, f"{name} gives a vote to a removed host")
         peers = self.raft.peers(trio.current_time())
         are_well = all(self._is_well(node, peers[node]) for node in before - {self._me})
-        if are_well and (removed - {self._me}) & before and not (removed & before) - after:
-            self._wrong_change = f"{name} changes the group and leaves a removed host its vote"
+        if are_well and (removed - {self._me}) & before:
+            is_in_order = bool((removed & before) - after)
+            self.watch.require(is_in_order, f"{name} changes the group and leaves a removed host its vote")
         super().propose_config(config)
 
     def _is_well(self, node: NodeId, peer: PeerStatus) -> bool:
@@ -100,7 +98,6 @@ class WatchedConsensus(Consensus):
         await self.pace.wait()
 
     async def _obey(self, raft: Raft, output: Output, nursery: trio.Nursery) -> None:
-        self.watch.require(not self._wrong_change, self._wrong_change)
         self.watch.obeys(self._me, raft, output)
         await super()._obey(raft, output, nursery)
         self.watch.check_commit(self._me, raft, raft.commit_index)

@@ -1,7 +1,6 @@
 """Who takes part in scene `entry`: hosts with the product's own parts on a folder in memory, and who wants to join."""
 
-import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -10,7 +9,6 @@ from typing import Any, cast
 import trio
 
 from node.consensus.driver import Consensus
-from node.consensus.errors import ErrorLog
 from node.consensus.leader_loop import LeaderLoop
 from node.host.certificate_renewal import RENEW_RETRY, CertificateRenewal
 from node.host.local_identity import LocalIdentity
@@ -20,7 +18,6 @@ from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _
 from node.joining.probes import ProbeService, Reached
 from node.peers.credentials import TlsContexts
 from node.peers.link import Handler, LinkHooks, PeerCaller
-from node.plan.leader.builder import Failure
 from node.store.identity import DataFolder, Identity
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, new_node_id
@@ -44,18 +41,11 @@ from protocol.wire import FrameReader
 from tests.fakes.consensus import run_here
 from tests.sim.entry_council import Council, Seat
 from tests.sim.entry_wires import Channel, EntryLink, Papers, Trust, Wires
+from tests.sim.nodes import LoudErrors
 
 PROBES = 6
 RENEW_WITHIN = RENEW_RETRY + 5.0
 """Seconds in which a host tries to renew its certificate twice."""
-
-
-class LoudErrors(ErrorLog):
-    """Ends the scene where the daemon logs and plans on: what this scene lacks would hide as an error there."""
-
-    def note(self, failures: Iterable[Failure]) -> None:
-        for failure in failures:
-            raise failure.error
 
 
 @dataclass(eq=False)
@@ -135,7 +125,7 @@ class Host:
             now_ms=lambda: round(self.now() * 1000),
             rng=world.rng,
         )
-        leader_loop._errors = LoudErrors(logging.getLogger("corral.sim"))
+        leader_loop._errors = LoudErrors()
         with trio.CancelScope() as self.scope:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.link.run_here)

@@ -1,7 +1,7 @@
 """What a simulated host needs to run the node of node.assembly: an identity, and adapters without I/O or threads."""
 
 import dataclasses
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import cache
 from pathlib import Path
 from random import Random
@@ -18,12 +18,14 @@ from node.adapters import Adapters, Options
 from node.assembly import Node
 from node.commands import AdmitHost, InitCluster, SealCaKey, SingleCommand
 from node.config import API_PORT, FEATURE_LEVEL, Folders
+from node.consensus.errors import ErrorLog
 from node.host.claims import Place
 from node.host.machine import Hardware, Machine
 from node.host.names import ZoneServer
 from node.host.resolvers import HostResolvers
 from node.joining.admission import ROLE, seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
+from node.plan.leader.builder import Failure
 from node.store.identity import DataFolder, Identity
 from node.tasks.supervisor import Supervisor
 from protocol.ids import NodeId
@@ -126,6 +128,17 @@ async def run_here(function: Callable[..., Any], *args: Any) -> Any:
     return function(*args)
 
 
+class LoudErrors(ErrorLog):
+    """Ends the scene where the daemon logs an error of a planner, or of one of the scene's checks, and plans on."""
+
+    def __init__(self) -> None:
+        """It logs nothing."""
+
+    def note(self, failures: Iterable[Failure]) -> None:
+        for failure in failures:
+            raise failure.error
+
+
 class Unforgiving(Supervisor):
     """Lets every error pass: here it is to be found."""
 
@@ -185,4 +198,6 @@ def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer,
     assert saved is not None
     identity = replace(saved, seeds=tuple(seeds))
     options = Options(Folders(folder, folder))
-    return Node(identity, DataFolder(folder), options, Adapters(**cast("Any", usual | adapters)))
+    node = Node(identity, DataFolder(folder), options, Adapters(**cast("Any", usual | adapters)))
+    node._leader_loop._errors = node._agent._errors = LoudErrors()
+    return node
