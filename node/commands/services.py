@@ -1,7 +1,10 @@
 """Commands for stacks, their services, and links between services."""
 
+from typing import Annotated
+
 from node.commands.command import Command
 from node.model import ServiceChange, ServiceConfig, ServiceHealth, ServiceState, StackConfig, WantedLink
+from node.model.features import Since
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
 """All links of services, by their names: alias and target as in StackService, but an alias may have several targets."""
@@ -70,6 +73,8 @@ class UpdateService(Command, ServiceChange, frozen=True, kw_only=True, forbid_un
     BY = "people"
 
     id: int
+    skip_dependencies: Annotated[tuple[str, ...] | None, Since(4)] = None
+    """For the start or the upgrade that is on its way."""
 
 
 class SetServiceLinks(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

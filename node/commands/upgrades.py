@@ -32,6 +32,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """As in `Upgrade`."""
     abandon_data: Annotated[bool, Since(4)] = False
     """A person accepts that the new containers lack volumes or folders that the old ones write to."""
+    skip_dependencies: Annotated[tuple[str, ...], Since(4)] = ()
+    """As in `Service`."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -134,6 +134,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """What the images of that version stand for, by their names, once a host has resolved them."""
     launch_history: tuple[LaunchVersion, ...] = ()
     """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
+    skip_dependencies: Annotated[tuple[str, ...], Since(4)] = ()
+    """Names in `depends_on` that it does not wait for, until its state changes."""
     upgrade: Upgrade | None = None
     """The upgrade that is neither finished nor rolled back."""
     upgrade_failure: str = ""

@@ -17,7 +17,7 @@ def why_wrong_plan(state: State, commands: Iterable[SingleCommand]) -> str | Non
         if len(homes) == 1 and command.placement.host_id not in homes:
             return f"{service.name} gets an empty volume"
         if service.state == "activating" and not _wanted(state, service):
-            for name in service.depends_on:
+            for name in sorted(service.depends_on.keys() - service.skip_dependencies):
                 other = _named(state, service, name)
                 if other is None or (other.scale and not any(row.seen.starts for row in _wanted(state, other))):
                     return f"{service.name} starts before {name}"

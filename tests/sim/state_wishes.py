@@ -270,6 +270,7 @@ FIELDS: dict[str, Draw] = {
     **dict.fromkeys(("CreateService.sidekicks", "StackService.sidekicks"), one_of((), (), *UNITS)),
     "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
     "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
+    "skip_dependencies": one_of(*[()] * 4, ("db",), ("web", "nobody")),
     "UpdateService.scale": some(0, 5),
     "ImageBuild.id": one_of(LOADED.id, LOADED.id, LOADED.id, "sha256:"),
     "ImageBuild.digest": one_of(""),

@@ -76,6 +76,7 @@ _SERVICES = (
         previousSecondaryLaunchConfigs=define("array[secondaryLaunchConfig]"),
         rollbackAfterMillis=define("int", "cN", min=1000, description=_ROLLBACK_AFTER),
         secondaryLaunchConfigs=define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
+        skipDependencies=define("array[string]", "cN", description="names in dependsOn that it does not wait for"),
         startFirst=define("boolean", "c", default=False),
     ),
     _taken(

@@ -41,6 +41,7 @@ from node.commands import ActivateService, AnyCommand, CreateService, Deactivate
 from node.model import Container, DependencyCondition, Service, ServiceConfig, ServiceKind
 from node.state.launch_history import versions_of
 from node.state.resources.volumes import anonymous_paths
+from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.service_states import STAGES, states_before
 from node.state.units import MAX_SIDEKICKS
@@ -101,6 +102,7 @@ def _values(call: Call, row: Service) -> Values:
         "metadata": row.metadata or None,
         "publicEndpoints": endpoints_of(call, containers_of(call, row)),
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
     }
 
@@ -126,7 +128,7 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said |= emptied
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
-    return msgspec.convert({"id": row.id, **said}, UpdateService)
+    return msgspec.convert({"id": row.id, "skip_dependencies": data.get("skipDependencies"), **said}, UpdateService)
 
 
 def _remove(call: Call, row: Service, data: Input | None = None) -> RemoveService:
@@ -181,6 +183,12 @@ SERVICE = Definition(
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
         "selectorContainer": define("string", "cuN", max_length=4096, later=_SELECTORS),
         "selectorLink": define("string", "cuN", max_length=4096, later=_SELECTORS),
+        "skipDependencies": define(
+            "array[string]",
+            "uN",
+            max_items=MAX_DEPENDENCIES,
+            description="names in dependsOn that the start or upgrade in progress does not wait for",
+        ),
         "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
         "upgrade": define("serviceUpgrade", "N"),
         "vip": define("string", "cN", max_length=255, later=_VIPS),
@@ -241,7 +249,7 @@ def _find_alias(call: Call, text: str) -> Service | None:
 
 _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    *("dependsOn", "imageDigests", "launchVersion"),
+    *("dependsOn", "imageDigests", "launchVersion", "skipDependencies"),
 )
 
 DNS_SERVICE = replace(

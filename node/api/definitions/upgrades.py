@@ -52,6 +52,7 @@ def upgrade_values(row: Service) -> Values | None:
         "previousSecondaryLaunchConfigs": sidekick_values(upgrade.previous_sidekicks),
         "rollbackAfterMillis": upgrade.roll_back_after_ms,
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "skipDependencies": list(row.skip_dependencies) or None,
         "startFirst": upgrade.start_first,
     }
     return {"inServiceStrategy": strategy, "toServiceStrategy": None}
@@ -89,6 +90,7 @@ def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeT
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
         monitor_ms=strategy.get("monitorMillis") or 0,
         abandon_data=abandons_data(call, strategy),
+        skip_dependencies=tuple(strategy.get("skipDependencies") or ()),
     )
 
 

@@ -1,7 +1,7 @@
 """Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose."""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 import msgspec
@@ -46,8 +46,6 @@ class Deployment:
     stack: RemoteStack
     report: Report
     _done: int = 0
-    _suspended: dict[str, Json] = field(default_factory=dict)
-    """The dependencies to give back to services."""
 
     def plan(self, texts: Sequence[str], options: PlanOptions) -> list[Planned]:
         """Return the plan for the services that the user has named, or for all.  Raises CliError if it cannot work."""
@@ -83,24 +81,20 @@ class Deployment:
             if not all(job.is_begun for job in jobs):
                 error.try_ = f"{error.try_}; `up --no-deps SERVICE` waits for no other service"
             raise
-        finally:
-            while self._suspended:
-                name, depends_on = self._suspended.popitem()
-                self.stack.update(name, {"dependsOn": depends_on})
         for each in services:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
-    def _suspend_dependencies(self, planned: Planned, chosen: Collection[str] | None) -> None:
-        """The cluster itself waits for what a service depends on: until `up` ends, that is only the chosen services."""
-        if chosen is None:
-            return
-        row = self.stack.require(planned.name)
-        depends_on = row.get("dependsOn") or {}
-        kept = {name: need for name, need in depends_on.items() if self.project.names.get(name) in chosen}
-        if kept != depends_on and (planned.steps.keys() & {"start", "upgrade"} or row["transitioning"] == "yes"):
-            self._suspended[planned.name] = depends_on
-            self.stack.update(planned.name, {"dependsOn": kept})
+    def _skipped(self, name: str, chosen: Collection[str] | None) -> Json:
+        """Return the field that has a service wait for no others than the `chosen` ones, if it needs that."""
+        needs = self.stack.require(name).get("dependsOn") or {}
+        others = [each for each in needs if chosen is not None and self.project.names.get(each) not in chosen]
+        return {"skipDependencies": others} if others else {}
+
+    def _end_waiting(self, name: str, chosen: Collection[str] | None) -> None:
+        """Let a start or an upgrade that is on its way go on without the services that are not `chosen`."""
+        if self.stack.require(name)["state"] in ("activating", "upgrading") and (body := self._skipped(name, chosen)):
+            self.stack.update(name, body)
 
     def _warn_of_reruns(self, planned: Planned) -> None:
         """Docker Compose leaves a service without `restart` ended, so its author may have meant a job."""
@@ -141,24 +135,28 @@ class Deployment:
         steps = self._announced(name, "Starting", "Started", self._up_steps(planned, chosen))
         return Job(name, steps, planned.after, may_end=undoes_itself, may_be_unhealthy="rollback" in planned.steps)
 
-    def _up_steps(self, planned: Planned, chosen: Collection[str] | None) -> Iterator[None]:
-        """With `chosen`, the service waits for no others than these."""
+    def _ask_for_changes(self, planned: Planned, chosen: Collection[str] | None) -> None:
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
         if wanted and "link" in steps:
             stack.set_links(name, wanted.links)
         if wanted and "update" in steps:
             self.report.info(f"Updating {name}")
             stack.update(name, service_body(wanted.config))
-        self._suspend_dependencies(planned, chosen)
         if wanted and "upgrade" in steps:
             self.report.info(f"Upgrading {name}")
-            stack.act(
-                name, "upgrade", {"inServiceStrategy": _strategy(wanted) | {"abandonData": planned.abandons_data}}
-            )
+            said = {"abandonData": planned.abandons_data, **self._skipped(name, chosen)}
+            stack.act(name, "upgrade", {"inServiceStrategy": _strategy(wanted) | said})
+        else:
+            self._end_waiting(name, chosen)
         if "rollback" in steps:
             stack.act(name, "rollback")
         if wanted and "scale" in steps:
             self._set_scale(name, wanted.config.scale)
+
+    def _up_steps(self, planned: Planned, chosen: Collection[str] | None) -> Iterator[None]:
+        """With `chosen`, the service waits for no others than these."""
+        name, steps, stack = planned.name, planned.steps, self.stack
+        self._ask_for_changes(planned, chosen)
         row = stack.require(name)
         if row["transitioning"] == "yes" or "scale" in steps or row.get("healthState") in _NOT_HEALTHY:
             yield
@@ -167,7 +165,9 @@ class Deployment:
         if "confirm" in steps:
             yield from self._acting(name, "finishupgrade")
         if "start" in steps:
-            yield from self._acting(name, "activate")
+            stack.act(name, "activate")
+            self._end_waiting(name, chosen)
+            yield
 
     def _is_stopped(self, name: str) -> bool:
         return self.stack.require(name)["state"] in STOPPED

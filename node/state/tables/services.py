@@ -179,11 +179,19 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
         check_metadata(command.metadata)
     said = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
     changed = msgspec.structs.replace(row, **said)
+    if command.skip_dependencies is not None:
+        changed = skipping(changed, command.skip_dependencies)
     is_updating = row.state == "active" and changed.scale != row.scale
     txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
     if command.name is not None or command.depends_on is not None:
         check_dependencies(txn, changed)
     return Done("service", row.id)
+
+
+def skipping(row: Service, names: tuple[str, ...]) -> Service:
+    """Return the service without a wait for these dependencies; only a start or an upgrade that is on its way waits."""
+    skipped = set(names) & row.depends_on.keys() if row.state in ("activating", "upgrading") else ()
+    return msgspec.structs.replace(row, skip_dependencies=tuple(sorted(skipped)))
 
 
 def move_service(txn: Txn, row: Service, move: Move) -> Done:
@@ -195,7 +203,7 @@ def move_service(txn: Txn, row: Service, move: Move) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is {row.state}: to {words} it, it must be {allowed}")
     if following != row.state:
         over = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
-        txn.put(msgspec.structs.replace(row, state=following, **over))
+        txn.put(msgspec.structs.replace(row, state=following, skip_dependencies=(), **over))
         if move in ("deactivate", "restart"):
             _release_jobs(txn, row)
     return Done("service", row.id)
@@ -237,5 +245,6 @@ def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     over: dict[str, None] = {} if STAGES[command.state].upgrades else dict.fromkeys(("upgrade", "succession"))
     over |= {} if command.state == "restarting" else {"restart": None}
     told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
-    txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, **told, **over))
+    skipped = row.skip_dependencies if command.state == row.state else ()
+    txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **told, **over))
     return Done("service", row.id)

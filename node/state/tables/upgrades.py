@@ -58,6 +58,7 @@ from node.state.tables.services import (
     choose_public_ports,
     move_service,
     refuse_without_containers,
+    skipping,
     update_service,
 )
 from node.state.tables.stacks import add_services, live_stack, naming
@@ -121,7 +122,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         check_start_first(row.name, launches_of(*old), launches_of(launch, sidekicks))
     builds = kept_builds(command.builds, launches_of(launch, sidekicks))
     done = move_service(txn, row, "upgrade")
-    moved = txn.table(Service)[row.id]
+    moved = skipping(txn.table(Service)[row.id], command.skip_dependencies)
     if not STAGES[moved.state].upgrades:
         txn.put(with_launch(moved, launch, sidekicks, builds, txn.at))
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):

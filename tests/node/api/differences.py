@@ -52,6 +52,7 @@ DIFFERENCES = (
     (rf"type (ulimit|volumeOptions)|\w+ field extra ({'|'.join(NEWER_FIELDS)})", "options that Docker has today"),
     (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
     (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),
+    (r"\w+ field extra skipDependencies", "one start or upgrade need not wait for others: `compose up --no-deps`"),
     (
         r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra secrets",
         "secrets as files in containers, as later releases of Rancher 1 have them",

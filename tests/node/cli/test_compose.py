@@ -261,6 +261,14 @@ def test_no_deps_starts_a_service_without_its_dependencies_and_leaves_them_in_pl
     assert (states(served), services(served)["web"].depends_on) == ({"web": "active"}, {"db": "started"})
 
 
+def test_no_deps_lets_a_service_go_on_that_waits_already(compose: Compose, served: Served) -> None:
+    write("db: {image: db, health_check: {port: 1}}\nweb: {image: a, depends_on: {db: {condition: service_healthy}}}")
+    assert compose("up -d --wait-timeout 0.01").code == 3
+    assert states(served)["web"] == "activating"
+    lines(compose("up -d --no-deps web"))
+    assert (states(served)["web"], services(served)["web"].depends_on) == ("active", {"db": "healthy"})
+
+
 def test_services_are_stopped_started_restarted_scaled_and_removed(compose: Compose, served: Served) -> None:
     compose("create")
     assert set(states(served).values()) == {"inactive"}

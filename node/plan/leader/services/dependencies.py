@@ -44,7 +44,7 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
     waits = list[_Unmet]()
     for name, condition in sorted(service.depends_on.items()):
         yield
-        if wait := _find_wait(plan, service, name, condition, runs=runs):
+        if name not in service.skip_dependencies and (wait := _find_wait(plan, service, name, condition, runs=runs)):
             waits.append(wait)
     if not waits:
         return False

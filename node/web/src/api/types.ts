@@ -696,6 +696,7 @@ export interface InServiceUpgradeStrategy extends Resource {
   readonly previousSecondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly rollbackAfterMillis: number | null;
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
+  readonly skipDependencies: readonly string[] | null;
   readonly startFirst: boolean;
 }
 
@@ -1480,6 +1481,7 @@ export interface Service extends Resource {
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly selectorContainer: string | null;
   readonly selectorLink: string | null;
+  readonly skipDependencies: readonly string[] | null;
   readonly startOnCreate: boolean | null;
   readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
   readonly transitioning: "yes" | "no" | "error";

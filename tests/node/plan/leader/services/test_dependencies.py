@@ -94,6 +94,15 @@ def test_only_activation_waits_also_the_second_one() -> None:
     assert has_begun(settled(done(state, ActivateService(id=2))))
 
 
+def test_skipped_dependency_counts_again_at_the_next_start() -> None:
+    state = done(waiting("started", start_on_create=False), UpdateService(id=1, skip_dependencies=("DB", "other")))
+    assert state.services[1].skip_dependencies == ("DB",)
+    state = settled(state, Random(2))
+    assert (state.services[1].state, state.services[1].skip_dependencies) == ("active", ())
+    state = done(settled(done(state, DeactivateService(id=1))), UpdateService(id=1, skip_dependencies=("DB",)))
+    assert not has_begun(settled(done(state, ActivateService(id=1))))
+
+
 def test_upgrade_of_a_waiting_service_waits_too() -> None:
     state = planned(done(waiting("started"), UpgradeService(id=1, launch=launch(user="1"))), Random(2))
     assert not has_begun(state)
@@ -125,6 +134,14 @@ def test_upgrade_waits_for_its_migration_and_is_taken_back_if_that_fails(code: i
     world.state = report(world.state, job, replace(job.seen, status="exited", exit_code=code))
     assert go_on(world) == end
     assert ("shop_db_1 exited with code 3" in world.state.services[1].upgrade_failure) == bool(code)
+
+
+def test_only_the_upgrade_that_says_so_skips_a_migration() -> None:
+    world = both_upgraded("completed", launch=JOB)
+    assert world.try_(UpgradeService(id=1, launch=launch(user="a"), skip_dependencies=("DB",)))
+    assert go_on(world) == ("upgraded", [None, "a"])
+    assert world.try_(UpgradeService(id=1, launch=launch(user="b")))
+    assert go_on(world) == ("upgrading", ["a"])
 
 
 def test_job_that_was_rolled_back_counts_as_completed_for_the_next_upgrade() -> None:
