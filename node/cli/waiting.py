@@ -299,6 +299,11 @@ def is_global(row: Json) -> bool:
     return str(labels.get(GLOBAL_LABEL)).lower() == "true"
 
 
+def is_taken_back(row: Json) -> bool:
+    """Whether a service that has settled after an upgrade has an earlier version again."""
+    return row["state"] == "active" or bool(row.get("upgradeFailure"))
+
+
 def count_running(row: Json) -> int:
     """Count a service's running containers as its scale does: without sidekicks."""
     return int(row.get("currentScale") or 0)

@@ -73,7 +73,10 @@ class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: an upgrade has failed, and was to roll back then or has made no container (upgrading → rolling-back)."""
+    """Planner: an upgrade has failed, and was to roll back then or has made no container (upgrading → rolling-back).
+
+    One that has made none gives its place back to the upgrade that it has superseded, if that one has containers.
+    """
 
     BY = "leader"
 

@@ -32,6 +32,16 @@ class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Start the new container before the old one stops: the service never has fewer containers than its scale."""
 
 
+class Superseded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """An unfinished upgrade whose place another one has taken; `after` and `interim` are as in `Upgrade`."""
+
+    launch_number: int
+    after: int
+    interim: tuple[int, ...] = ()
+    was_upgraded: bool = False
+    """Whether it had replaced all containers."""
+
+
 class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The upgrade of a service that is in progress or not confirmed yet."""
 
@@ -53,6 +63,8 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     interim: Annotated[tuple[int, ...], Since(4)] = ()
     """The sorted create_indexes of containers that an unfinished upgrade had made before this one took its place.  The
     upgrade replaces them as old ones, and its rollback as new ones: they do not have the launch config `previous`."""
+    superseded: Annotated[Superseded | None, Since(4)] = None
+    """The last such upgrade that has made any.  With `interim` it returns if this one fails before it begins."""
 
     def made(self, create_index: int) -> bool:
         """Whether a container is one of the new ones."""

@@ -152,7 +152,9 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
     of = _open_service(notes, new)
     if has_moved:
         notes.end(of, new.state)
-    if is_moving(new.state) if has_moved else said:
+    if new.state == "upgraded" and new.upgrade_failure and not old.upgrade_failure:
+        notes.add(of, "rollback", detail=said, why=why)
+    elif is_moving(new.state) if has_moved else said:
         moves = (move for move, state in STAGES[old.state].moves.items() if has_moved and state == new.state)
         what = "upgrade" if is_upgraded_again else next(moves, "update" if notes.who else None)
         if what is not None:

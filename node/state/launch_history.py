@@ -62,6 +62,11 @@ def versions_of(row: Service) -> tuple[LaunchVersion, ...]:
     return tuple(sorted((*row.launch_history, _present(row)), key=lambda each: each.number))
 
 
+def version_numbered(row: Service, number: int) -> LaunchVersion | None:
+    """Return a version of a service, unless its history has dropped it."""
+    return next((each for each in versions_of(row) if each.number == number), None)
+
+
 def _newest(versions: Sequence[LaunchVersion]) -> tuple[LaunchVersion, ...]:
     """Drop the oldest ones beyond the limits."""
     left, kept = MAX_BYTES, 0

@@ -1193,6 +1193,13 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "failed migration takes back the upgrade before it, too",
+        "node.state.tables.upgrades",
+        "    if not _give_place_back(txn, row, row.upgrade):\n",
+        "    if True:\n",
+        SERVICES,
+    ),
+    Bug(
         "upgrade waits for ever for a migration that has failed",
         "node.plan.leader.services.dependencies",
         "if wait.is_in_vain:",

@@ -246,7 +246,13 @@ class ServicesStory:
         self._require_image(before)
 
     async def _migrate(self) -> None:
-        """No new container is made before the new version of a job has completed, and none if that fails."""
+        """No new container is made before the new version of a job has completed, and none if that fails.
+
+        Then the containers stay, also those of an upgrade that was not finished.
+        """
+        if is_second := self.rng.random() < 0.5:
+            self._begin_upgrade(may_storm=False)
+            await self._until_state("upgraded")
         before, world, code = self.service.launch.image, self.world, self.rng.choice([0, 1])
         self._begin(self.scale, self.scale + 1, keeps=True, may_storm=False)
         job = self._create_other(labels={START_ONCE: "true"}, health_check=None)
@@ -259,10 +265,10 @@ class ServicesStory:
         )
         image = self._begin_upgrade(may_storm=False)
         self._promise.most += 1
-        self._promise.kept = self._units()
+        self._promise.kept = [row for row in self._units() if not is_second or row.desired == "running"]
         await self._end_job(job, code)
         self._require(not self._slots_with(image), "the application is upgraded before its migration has ended")
-        await self._until_state("active" if code else "upgraded")
+        await self._until_state("active" if code and not is_second else "upgraded")
         self._promise.kept = []
         self._ask(c.UpdateService(id=1, depends_on={}))
         self._ask(c.RemoveService(id=job))

@@ -104,6 +104,7 @@ def _values(call: Call, row: Service) -> Values:
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
         "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
+        "upgradeFailure": row.upgrade_failure or None,
     }
 
 
@@ -128,7 +129,9 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said |= emptied
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
-    return msgspec.convert({"id": row.id, "skip_dependencies": data.get("skipDependencies"), **said}, UpdateService)
+    return msgspec.convert(
+        {"id": row.id, "skip_dependencies": data.get("skipDependencies", "upgradeFailure"), **said}, UpdateService
+    )
 
 
 def _remove(call: Call, row: Service, data: Input | None = None) -> RemoveService:
@@ -191,6 +194,7 @@ SERVICE = Definition(
         ),
         "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
         "upgrade": define("serviceUpgrade", "N"),
+        "upgradeFailure": define("string", "N", description="why its last upgrade was taken back", is_filter=False),
         "vip": define("string", "cN", max_length=255, later=_VIPS),
     },
     links=(

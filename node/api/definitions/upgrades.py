@@ -20,7 +20,7 @@ from node.commands import (
     UpgradeToService,
 )
 from node.model import ImageBuild, LaunchVersion, Service
-from node.state.launch_history import versions_of
+from node.state.launch_history import version_numbered
 from node.state.rules.kept_data import ABANDON_SINCE
 from node.state.service_kinds import KINDS
 from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
@@ -103,7 +103,7 @@ def _kept_builds(row: Service, number: int | None, sent: Collection[str]) -> dic
     """Return the builds of the version with this number; without one, those of the images that were not sent."""
     if number is None:
         return {image: build for image, build in row.builds.items() if image not in sent}
-    version = next((each for each in versions_of(row) if each.number == number), None)
+    version = version_numbered(row, number)
     if version is None:
         message = f"service {row.name} has no version {number}: see `node service history`"
         raise ApiError("InvalidReference", message, field="digestsOfVersion")

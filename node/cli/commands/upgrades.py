@@ -18,7 +18,7 @@ from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import Goal, outcome, wait_for
+from node.cli.waiting import Goal, is_taken_back, outcome, wait_for
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -201,7 +201,7 @@ def _tell_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
 
 def _fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
     row = session.client.get(session.path("service", found.id))
-    if row["state"] == "active":
+    if is_taken_back(row):
         name = found.names[0]
         try_ = f"`node service history {name}` shows what was tried; mend it and upgrade again"
         raise CliError(f"{name} runs its old containers again", message_of(row) or "the upgrade was rolled back", try_)

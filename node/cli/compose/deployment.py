@@ -14,7 +14,7 @@ from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, is_sidekick
 from node.cli.output import clean, message_of
-from node.cli.waiting import is_global
+from node.cli.waiting import is_global, is_taken_back
 from node.compose.document import suggest
 from node.compose.plan import STOPPED, PlanError, Planned, PlanOptions, needed_by, plan_project
 from node.compose.project import ComposeService, Project
@@ -160,7 +160,7 @@ class Deployment:
         row = stack.require(name)
         if row["transitioning"] == "yes" or "scale" in steps or row.get("healthState") in _NOT_HEALTHY:
             yield
-        if "upgrade" in steps and stack.require(name)["state"] == "active":
+        if "upgrade" in steps and is_taken_back(stack.require(name)):
             raise CliError("the upgrade was rolled back", clean(message_of(stack.require(name))))
         if "confirm" in steps:
             yield from self._acting(name, "finishupgrade")

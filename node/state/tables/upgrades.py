@@ -34,6 +34,7 @@ from node.model import (
     ServiceConfig,
     Sidekick,
     StackFiles,
+    Superseded,
     ToServiceUpgrade,
     Upgrade,
     UpgradePace,
@@ -41,7 +42,7 @@ from node.model import (
 from node.state.builds import kept_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
-from node.state.launch_history import with_launch
+from node.state.launch_history import version_numbered, with_launch
 from node.state.resources.service_ports import keep_public_ports
 from node.state.resources.volumes import anonymous_paths, why_old_stops_first
 from node.state.rules.affinity import is_global
@@ -107,8 +108,10 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if txn.feature_level >= 4 and may_upgrade(row) else None
     interim: tuple[int, ...] = ()
+    superseded = None
     if unfinished is not None:
         interim = _keep_one_in_each_slot(txn, row, unfinished)
+        superseded = _supersede(row, unfinished)
         row = msgspec.structs.replace(row, state="active")
     elif row.state == "rolling-back":
         row = _give_rollback_up(txn, row)
@@ -135,6 +138,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,
+        superseded=superseded,
         previous_builds=row.builds if unfinished is None else unfinished.previous_builds,
         after=row.create_index,
         roll_back_after_ms=command.roll_back_after_ms,
@@ -153,6 +157,18 @@ def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> No
     if lost := abandoned_data(service, command.launch, command.sidekicks, sorted(paths)):
         message = f"{service.name} would start without its data in {lost}: keep that mount, or confirm this"
         raise RefusedError("InvalidOption", message, "abandonData")
+
+
+def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
+    """Return the last unfinished upgrade that has made containers, unless it was rolled back."""
+    if upgrade.until is not None:
+        return None
+    if upgrade.after == service.create_index:
+        return upgrade.superseded
+    was_upgraded = service.state == "upgraded"
+    return Superseded(
+        launch_number=service.launch_number, after=upgrade.after, interim=upgrade.interim, was_upgraded=was_upgraded
+    )
 
 
 def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spares: bool = False) -> tuple[int, ...]:
@@ -291,15 +307,38 @@ def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
     row = changeable_service(txn, command.id)
     if row.state != "upgrading" or row.upgrade is None or not _may_undo_itself(txn, row, row.upgrade):
         raise RefusedError("Conflict", f"service {row.name} is {row.state}, and does not roll back by itself")
-    done = roll_back_upgrade(txn, RollBackUpgrade(id=row.id))
+    if not _give_place_back(txn, row, row.upgrade):
+        roll_back_upgrade(txn, RollBackUpgrade(id=row.id))
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade_failure=command.why))
-    return done
+    return Done("service", row.id)
 
 
 def _may_undo_itself(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
-    """Whether people have asked for that, or it touches no container."""
-    has_not_begun = upgrade.after == service.create_index and not upgrade.interim
-    return upgrade.roll_back_after_ms is not None or (txn.feature_level >= 4 and has_not_begun)
+    """Whether people have asked for that, or it only takes the service to where it was."""
+    return upgrade.roll_back_after_ms is not None or (txn.feature_level >= 4 and can_be_withdrawn(service, upgrade))
+
+
+def can_be_withdrawn(service: Service, upgrade: Upgrade) -> bool:
+    """Whether an upgrade has made no container, and the version that the service had before it is still known."""
+    earlier = upgrade.superseded if upgrade.interim else None
+    is_known = earlier is None or version_numbered(service, earlier.launch_number) is not None
+    return upgrade.after == service.create_index and is_known
+
+
+def _give_place_back(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
+    """Let the superseded upgrade return, since a rollback would replace its containers; False if it cannot."""
+    earlier = upgrade.superseded if upgrade.interim else None
+    version = None if earlier is None else version_numbered(service, earlier.launch_number)
+    if earlier is None or version is None or upgrade.after != service.create_index:
+        return False
+    move_service(txn, service, "cancelupgrade")
+    row = with_launch(txn.table(Service)[service.id], version.launch, version.sidekicks, version.builds, txn.at)
+    # Only the other version was checked for `start_first`.
+    upgrade = msgspec.structs.replace(
+        upgrade, after=earlier.after, interim=earlier.interim, superseded=None, start_first=False
+    )
+    txn.put(msgspec.structs.replace(row, upgrade=upgrade, state="upgraded" if earlier.was_upgraded else row.state))
+    return True
 
 
 @handles(FinishUpgrade)

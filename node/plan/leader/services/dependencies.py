@@ -14,8 +14,9 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.services.steps import settle, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
-from node.state.service_states import STAGES
+from node.state.service_states import STAGES, UNFINISHED
 from node.state.tables.health import container_health
+from node.state.tables.upgrades import can_be_withdrawn
 from node.state.units import part_named
 
 _GOALS = {"started": "start", "healthy": "be healthy", "completed": "complete"}
@@ -38,7 +39,8 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
     begins_upgrade = upgrade is not None and upgrade.after == service.create_index
     if not service.depends_on or not (begins_upgrade or service.state == "activating"):
         return False
-    runs = any(row.desired == "running" for row in rows)
+    # A failed upgrade may have stopped all containers: the service has had its first start all the same.
+    runs = any(row.desired == "running" for row in rows) or (upgrade is not None and upgrade.superseded is not None)
     if runs and not begins_upgrade:
         return False
     waits = list[_Unmet]()
@@ -51,8 +53,7 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
     wait = max(waits, key=lambda each: (each.is_in_vain, bool(each.lack)))
     message = ": ".join(filter(None, (f"waits for {wait.name} to {_GOALS[service.depends_on[wait.name]]}", wait.lack)))
     settle(plan, service, service.state, message, is_stuck=wait.is_in_vain)
-    # With `interim` a rollback would replace containers that serve.
-    if runs and upgrade is not None and not upgrade.interim:
+    if runs and upgrade is not None and (can_be_withdrawn(service, upgrade) or upgrade.roll_back_after_ms):
         _give_up(plan, service, rows, wait)
     return True
 
@@ -88,8 +89,9 @@ def _give_up(plan: PlanBuilder, service: Service, rows: Sequence[Container], wai
 
 
 def _is_taken_back(other: Service, service: Service) -> bool:
-    """Whether a dependency has begun to roll back since the upgrade of a service began."""
-    return other.state == "rolling-back" and (other.since or 0) >= (service.since or 0)
+    """Whether the upgrade of a dependency was taken back since that of a service began."""
+    is_withdrawn = bool(other.upgrade_failure) and other.state in UNFINISHED
+    return (other.state == "rolling-back" or is_withdrawn) and (other.since or 0) >= (service.since or 0)
 
 
 def _has_failed(plan: PlanBuilder, other: Service, name: str, condition: DependencyCondition) -> bool:

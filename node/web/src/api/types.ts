@@ -452,6 +452,7 @@ export interface DnsService extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
+  readonly upgradeFailure: string | null;
   readonly uuid: string | null;
 }
 
@@ -1488,6 +1489,7 @@ export interface Service extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
+  readonly upgradeFailure: string | null;
   readonly uuid: string | null;
   readonly vip: string | null;
 }

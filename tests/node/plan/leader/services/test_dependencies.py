@@ -130,10 +130,71 @@ def go_on(world: ServiceWorld) -> tuple[str, list[str | None]]:
 def test_upgrade_waits_for_its_migration_and_is_taken_back_if_that_fails(code: int, end: object) -> None:
     world = both_upgraded("completed", launch=JOB)
     assert go_on(world) == ("upgrading", [None])
-    (job,) = world.serving(2)
-    world.state = report(world.state, job, replace(job.seen, status="exited", exit_code=code))
+    end_job(world, code)
     assert go_on(world) == end
     assert ("shop_db_1 exited with code 3" in world.state.services[1].upgrade_failure) == bool(code)
+
+
+def upgraded_twice(tries: int = 1) -> ServiceWorld:
+    """An upgrade of `web` is not finished, and the next one waits for a migration that runs."""
+    world = both_upgraded("completed", launch=JOB)
+    go_on(world)
+    end_job(world, 0)
+    assert go_on(world)[0] == "upgraded"
+    assert world.try_(UpgradeService(id=2, launch=replace(JOB, user="third")))
+    for each in range(tries):
+        assert world.try_(UpgradeService(id=1, launch=launch(user=f"third{each}")))
+    assert go_on(world) == ("upgrading", ["new"])
+    return world
+
+
+def end_job(world: ServiceWorld, code: int) -> None:
+    (job,) = world.serving(2)
+    world.state = report(world.state, job, replace(job.seen, status="exited", exit_code=code))
+
+
+@pytest.mark.parametrize("tries", [1, 2])
+def test_failed_migration_leaves_the_upgrade_before_it_as_it_was(tries: int) -> None:
+    world = upgraded_twice(tries=tries)
+    serving = world.serving(1)
+    end_job(world, 3)
+    assert go_on(world) == ("upgraded", ["new"])
+    assert (world.serving(1), world.state.services[1].launch.user) == (serving, "new")
+    assert "exited with code 3" in world.state.services[1].upgrade_failure
+    assert world.try_(RollBackUpgrade(id=1))
+    go_on(world)
+    assert go_on(world) == ("active", [None])
+
+
+def test_failed_migration_brings_back_the_container_that_a_failed_upgrade_has_stopped() -> None:
+    world = upgraded_twice()
+    assert world.try_(RollBackUpgrade(id=1))
+    go_on(world)
+    assert world.try_(UpgradeService(id=1, launch=launch(user="bad"), skip_dependencies=("DB",)))
+    assert go_on(world) == ("upgraded", [None, "bad"])
+    (bad,) = world.serving(1)
+    world.state = report(world.state, bad, replace(bad.seen, status="exited", exit_code=1))
+    assert world.try_(UpgradeService(id=1, launch=launch(user="mended")))
+    end_job(world, 3)
+    assert go_on(world) == ("active", [None])
+    assert world.serving(1)
+
+
+def test_second_upgrade_that_waits_gives_way_so_that_a_lost_container_is_replaced() -> None:
+    world = upgraded_twice()
+    world.dead = {world.live(1)[0].host_id or 0}
+    assert go_on(world) == ("upgraded", ["new"])
+    assert world.live(1)[0].host_id not in world.dead
+
+
+def test_upgrade_is_taken_back_with_the_second_one_of_its_dependency() -> None:
+    world = upgraded_twice()
+    world.state = settled(with_service(world.state, "front"), Random(4))
+    assert world.try_(UpdateService(id=3, depends_on={"web": "started"}))
+    assert world.try_(UpgradeService(id=3, launch=launch(user="third")))
+    end_job(world, 3)
+    go_on(world)
+    assert (world.state.services[3].state, world.state.services[3].launch.user) == ("active", None)
 
 
 def test_only_the_upgrade_that_says_so_skips_a_migration() -> None:
