@@ -129,9 +129,7 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said |= emptied
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
-    return msgspec.convert(
-        {"id": row.id, "skip_dependencies": data.get("skipDependencies", "upgradeFailure"), **said}, UpdateService
-    )
+    return msgspec.convert({"id": row.id, "skip_dependencies": data.get("skipDependencies"), **said}, UpdateService)
 
 
 def _remove(call: Call, row: Service, data: Input | None = None) -> RemoveService:
@@ -253,7 +251,7 @@ def _find_alias(call: Call, text: str) -> Service | None:
 
 _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    *("dependsOn", "imageDigests", "launchVersion", "skipDependencies"),
+    *("dependsOn", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
 )
 
 DNS_SERVICE = replace(

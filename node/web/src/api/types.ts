@@ -452,7 +452,6 @@ export interface DnsService extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
-  readonly upgradeFailure: string | null;
   readonly uuid: string | null;
 }
 
