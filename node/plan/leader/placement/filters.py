@@ -49,6 +49,8 @@ class Filter:
     """Hosts that are excluded for the same reason are counted together."""
 
     remedy: ClassVar[str]
+    remedy_is_safe: ClassVar[bool] = True
+    """Remedies that leave data behind are named last."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         """Return why `host` cannot have the container, None if it can."""

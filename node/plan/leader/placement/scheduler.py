@@ -275,7 +275,7 @@ def _no_hosts(environment_id: int) -> str:
 def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[Filter]) -> str:
     """Say which filter excluded which hosts."""
     excluded: dict[str, list[str]] = {}
-    remedies: dict[str, None] = {}
+    remedies: dict[str, bool] = {}
     for host in hosts:
         for each in filters:
             reason = each.excludes(allocations, host)
@@ -283,9 +283,9 @@ def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[
                 named = excluded.setdefault(reason, [])
                 # Only some hosts are named: describing all of them could take as long as the rest.
                 named.append(each.detail(allocations, host) if len(named) < MAX_NAMED_HOSTS else "")
-                remedies[each.remedy] = None
+                remedies[each.remedy] = each.remedy_is_safe
                 break
-    return f"no host fits: {_story(excluded)}: {' or '.join(remedies)}"
+    return f"no host fits: {_story(excluded)}: {' or '.join(sorted(remedies, key=lambda each: not remedies[each]))}"
 
 
 def _story(excluded: dict[str, list[str]]) -> str:

@@ -42,6 +42,7 @@ class HasVolume(Filter):
     """The host has a volume that the container needs."""
 
     remedy = f"see Volumes in docs/services.md, for NFS and the label {VOLUMES_LABEL}=per-host"
+    remedy_is_safe = False
     what: ClassVar[str] = "the volume"
     name: str
     hosts: frozenset[int]
