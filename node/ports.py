@@ -146,6 +146,8 @@ class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
     """Whether this cluster has made it, by its name and without a driver or options."""
     size_bytes: int | None = None
     """None until it is measured."""
+    left_by: str = ""
+    """Of an anonymous one, its last container and the path in it, such as `shop_db_1:/data`."""
 
 
 class ContainerNetwork(msgspec.Struct, frozen=True, kw_only=True):

@@ -20,6 +20,7 @@ from node.ports import ContainerSpec
 
 MAX_ENTRIES = 1000
 """Files and folders that are looked at; a volume with more holds data."""
+MAX_LEFT_BY = 200
 _MADE_UP = re.compile(r"[0-9a-f]{64}")
 """What Docker calls a volume without a name."""
 
@@ -68,21 +69,25 @@ class VolumeContents:
             self._note_of(mount).unlink()
         return digest != ""
 
-    def remove_unwritten(self, client: docker.APIClient, mounts: Iterable[AnonymousMount]) -> None:
-        """Remove those of these volumes that hold no data; Docker refuses those that a container has."""
+    def remove_unwritten(self, client: docker.APIClient, mounts: Iterable[AnonymousMount], title: str) -> None:
+        """Remove the volumes of the container `title` that hold no data; Docker refuses those that another has."""
         for mount in mounts:
             if self.has_data(mount):
                 with suppress(OSError):
                     self._folder.mkdir(mode=0o755, parents=True, exist_ok=True)
-                    (self._folder / f"{mount.name}.kept").touch()
+                    (self._folder / f"{mount.name}.kept").write_text(f"{title}:{mount.path}"[:MAX_LEFT_BY], "utf-8")
             else:
                 with suppress(docker.errors.APIError):
                     client.remove_volume(mount.name)
                     self.forget(mount.name)
 
-    def kept(self) -> set[str]:
-        """Return the volumes that were kept for their data; Docker does not know that they are the cluster's."""
-        return {path.stem for path in self._folder.glob("*.kept")}
+    def kept(self) -> dict[str, str]:
+        """Return the volumes that were kept for their data, each with its `left_by`: Docker knows neither."""
+        found = {}
+        for path in self._folder.glob("*.kept"):
+            with suppress(OSError):
+                found[path.stem] = path.read_text("utf-8", "replace")
+        return found
 
     def forget(self, name: str) -> None:
         """Delete the files about a volume that is removed."""

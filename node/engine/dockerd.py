@@ -24,7 +24,7 @@ from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonym
 from node.engine.creating import UUID_LABEL, create_container
 from node.engine.errors import engine_error
 from node.engine.images import ask_digest, find_build, pull_image
-from node.engine.inspecting import inspect_container, is_in_state, network_of, never_started
+from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, never_started
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, find_address_holder, remove_network
 from node.engine.processes import find_containers
@@ -268,8 +268,9 @@ class DockerEngine:
         def remove(client: docker.APIClient) -> None:
             found = client.inspect_container(external_id)
             client.remove_container(external_id, force=True)
-            self._contents.remove_unwritten(client, anonymous_mounts(found))
-            _delete(self._resolv_conf_of(found["Config"].get("Labels") or {}))
+            labels = found["Config"].get("Labels") or {}
+            self._contents.remove_unwritten(client, anonymous_mounts(found), labels.get(NAME_LABEL, ""))
+            _delete(self._resolv_conf_of(labels))
 
         try:
             await self._call(remove)

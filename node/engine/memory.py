@@ -256,18 +256,18 @@ class MemoryEngine:
         await self._reach()
         if (held := self._held.pop(external_id, None)) is not None:
             in_use = {name for other in self._held.values() for name in other.mounts.values()}
-            for name in set(held.mounts.values()) - in_use:
+            for name, path in {name: path for path, name in held.mounts.items() if name not in in_use}.items():
                 if not self.volumes[name]:
                     del self.volumes[name]
                 else:
-                    self.named_volumes[name] = EngineVolume(name, True, 0)
+                    self.named_volumes[name] = EngineVolume(name, True, 0, f"{held.seen.given_name}:{path}")
         if (log := self._logs.pop(external_id, None)) is not None:
             log.wake()
         self._wake()
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         await self._reach()
-        return tuple(EngineVolume(name, each.is_own) for name, each in self.named_volumes.items())
+        return tuple(msgspec.structs.replace(each, size_bytes=None) for each in self.named_volumes.values())
 
     async def measure_volumes(self) -> Mapping[str, int]:
         await self._reach()

@@ -4,7 +4,7 @@ Named volumes are never changed, and removed only for a person.  Messages never 
 """
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -39,11 +39,15 @@ def ensure_volumes(client: docker.APIClient, launch: LaunchConfig) -> None:
             raise EngineError("invalid", f"its host has the volume {name} with another driver or options: {remedy}")
 
 
-def list_volumes(client: docker.APIClient, cluster_id: str, kept: Collection[str]) -> tuple[EngineVolume, ...]:
+def list_volumes(client: docker.APIClient, cluster_id: str, kept: Mapping[str, str]) -> tuple[EngineVolume, ...]:
     """Return all volumes, without sizes; `kept` are the anonymous ones that containers of the cluster have left."""
     found = client.volumes()["Volumes"] or ()
     return tuple(
-        EngineVolume(each["Name"], each["Name"] in kept or (each.get("Labels") or {}).get(OWNER_LABEL) == cluster_id)
+        EngineVolume(
+            each["Name"],
+            each["Name"] in kept or (each.get("Labels") or {}).get(OWNER_LABEL) == cluster_id,
+            left_by=kept.get(each["Name"], ""),
+        )
         for each in found
     )
 

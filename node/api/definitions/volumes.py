@@ -101,6 +101,7 @@ def _values(call: Call, row: Volume) -> Values:
     users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
     return {
         **values,
+        "description": seen.left_by or None if seen and row.name else None,
         "driver": driver,
         "externalId": row.engine_name,
         "hostId": format_id("host", row.host_id),

@@ -27,13 +27,17 @@ def command() -> None:
 
 
 def _volumes(session: ApiSession) -> list[NamedRow]:
-    """Return the volumes, by `HOST:NAME` and by their name alone; each row gets the name of its `host`."""
+    """Return the volumes, by `HOST:NAME` and by their name alone; each row gets the name of its `host`.
+
+    An anonymous one that a container has left is called after that container, too.
+    """
     hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
     found = []
     for row in session.list("volume"):
         if (host := hosts.get(row["hostId"])) is not None:
-            name = row["name"] or row["externalId"] or row["id"]
-            found.append(NamedRow({**row, "host": host}, (f"{host}:{name}", name)))
+            known = filter(None, (row["description"], row["name"] or row["externalId"] or row["id"]))
+            names = tuple(each for name in known for each in (f"{host}:{name}", name))
+            found.append(NamedRow({**row, "host": host}, names))
     return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
 
 
@@ -43,7 +47,7 @@ def _users_of(row: Json) -> str:
 
 _COLUMNS = (
     Column("ID", lambda row: row["id"], is_wide=True),
-    Column("NAME", lambda row: row["name"] or f"(anonymous) {row['path']}"),
+    Column("NAME", lambda row: row["description"] or row["name"] or f"(anonymous) {row['path']}"),
     Column("HOST", lambda row: row["host"]),
     Column("SIZE", lambda row: render_size(row["sizeBytes"])),
     Column("USED BY", _users_of),

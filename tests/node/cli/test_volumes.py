@@ -104,10 +104,11 @@ def test_anonymous_volume_with_data_stays_until_its_service_is_removed_and_then_
     assert db("service", "create", "shop/pg", "pg", "-v", "/pg", "-v", "data:/data").code == 0
     (row,) = (each for each in served.replica.state.containers.values() if each.name == "shop_pg_1")
     served.do(served.replica.restore, written(served.replica.state, row.id, {"/pg": name}))
-    served.engine.named_volumes[name] = EngineVolume(name, True, 1)
+    served.engine.named_volumes[name] = EngineVolume(name, True, 1, "shop_pg_1:/pg")
     for line in ("service scale shop/pg=0", "service scale shop/pg=1", "service rm shop/pg --yes"):
         assert db("volume", "prune", "--yes", "--json").json == []
         assert db(*line.split()).code == 0
+    assert "h1:shop_pg_1:/pg (1 B) is deleted with its data" in db("volume", "prune").err
     assert [each["name"] for each in db("volume", "prune", "--yes", "--json").json] == [name]
 
 

@@ -11,6 +11,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from node.engine.inspecting import NAME_LABEL
 from node.model import PortBinding
 from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError, EngineVolume
 from tests.fakes.states import launch
@@ -66,7 +67,9 @@ class EngineContract:
     ) -> None:
         async def run_and_remove(file: str, **decided: object) -> dict[str, str]:
             said = {"data_volumes": ("/data", "/empty"), "command": ("touch", file)}
-            external_id = await engine.create(self.spec(image, said=said, **decided))
+            spec = self.spec(image, said=said, **decided)
+            spec.launch.labels[NAME_LABEL] = "box"
+            external_id = await engine.create(spec)
             await engine.start(external_id)
             await engine.stop(external_id, 10)
             found = await self.find(engine, external_id)
@@ -77,7 +80,7 @@ class EngineContract:
         written = await run_and_remove("/data/row")
         assert list(written) == ["/data"]
         assert await run_and_remove("/elsewhere", anonymous_volumes=written) == written
-        assert EngineVolume(written["/data"], is_own=True) in await engine.list_volumes()
+        assert EngineVolume(written["/data"], is_own=True, left_by="box:/data") in await engine.list_volumes()
         await engine.remove_volume(written["/data"])
 
     async def test_containers_that_run_are_found_without_the_engine(self, engine: Engine, image: str) -> None:

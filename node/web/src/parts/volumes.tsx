@@ -63,7 +63,8 @@ interface User {
   readonly forRollback: boolean;
 }
 
-const nameOf = ({ volume }: Used): string => volume.name ?? "";
+/** People know an anonymous volume that a container has left by its description: that container, and the path in it. */
+const nameOf = ({ volume }: Used): string => (volume.name && (volume.description ?? volume.name)) ?? "";
 const hostOf = ({ volume }: Used): string => {
   const host = store.value?.row("hosts", volume.hostId);
   return host ? hostNameOf(host) : "";
@@ -84,7 +85,7 @@ function columnsOf(isOfHost: boolean, askDelete: (row: Used) => void): readonly 
       head: common.name,
       class: "main",
       by: nameOf,
-      cell: (row) => row.volume.name ?? <span class="soft">{words.anonymous}</span>,
+      cell: (row) => nameOf(row) || <span class="soft">{words.anonymous}</span>,
     },
     { id: "state", head: common.state, by: (row) => wordOf(stateOf(row)), cell: (row) => <State row={stateOf(row)} /> },
     { id: "kind", head: words.kind, by: kindOf, cell: kindOf },
