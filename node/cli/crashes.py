@@ -17,6 +17,7 @@ from node.cli.session import ApiSession
 
 Json = dict[str, Any]
 
+START_ONCE = "io.rancher.container.start_once"
 CRASH_TIMEOUT = 4.0
 """Seconds after the first end: a container may need another try until the one that it depends on is ready."""
 START_TIMEOUT = 30.0
@@ -38,6 +39,16 @@ def is_ended(row: Json) -> bool:
 def is_completed(row: Json) -> bool:
     """Whether a container has ended by itself and without an error, as a job does."""
     return row.get("exitCause") == "exited" and row.get("exitCode") == 0
+
+
+def runs_once(row: Json) -> bool:
+    """Whether a container is meant to end."""
+    return (row.get("labels") or {}).get(START_ONCE) == "true"
+
+
+def describe_crash(row: Json) -> str:
+    """Return what to say of the service of a container that has ended, and should not have ended so."""
+    return "has failed" if runs_once(row) else "does not keep running"
 
 
 def cannot_run(row: Json) -> bool:

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 import click
 
-from node.cli.crashes import CrashWatch, cannot_run, describe_end, is_completed, is_ended, last_lines
+from node.cli.crashes import CrashWatch, cannot_run, describe_crash, describe_end, is_completed, is_ended, last_lines
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, LEAVING, is_sidekick
 from node.cli.output import clean, fold
@@ -45,7 +45,7 @@ class Goal:
     may_end: bool = False
     """Whether its containers need not run afterwards."""
     undoes_itself: bool = False
-    """Whether a failure takes the change back: then crashes are no reason to stop waiting."""
+    """Whether a failure takes the upgrade back: then crashes are no reason to stop waiting while it is on its way."""
     may_be_unhealthy: bool = False
     """Whether it is enough that the containers of a service run: a rollback may bring back unhealthy ones."""
 
@@ -230,7 +230,8 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     containers = () if goal.is_removal else _containers_in(goal, row)
     is_stable = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
     waits = is_stable and _waits_for_health(goal, row)
-    staying = () if goal.may_end else _staying(containers, row)
+    is_dealt_with = goal.undoes_itself and (state == "upgrading" or row.get("upgradeFailure"))
+    staying = () if goal.may_end or is_dealt_with else _staying(containers, row)
     return GoalStatus(
         is_stable and not waits,
         text,
@@ -356,11 +357,11 @@ def _raise_crashes(
     is_over: bool,
 ) -> None:
     for goal, each, watch in zip(goals, seen, watches, strict=True):
-        if watch.crashed is not None and not goal.undoes_itself and (is_over or watch.has_crashed(now)):
+        if watch.crashed is not None and (is_over or watch.has_crashed(now)):
             if cannot_run(watch.crashed):
                 try_ = f"name a program that the image has{each.undo}"
                 raise CliError(f"{goal.noun} {goal.name} cannot start", describe_end(watch.crashed), try_)
-            what = f"{goal.noun} {goal.name} does not keep running"
+            what = f"{goal.noun} {goal.name} {describe_crash(watch.crashed)}"
             try_ = f"see `node logs {goal.name}`{each.undo}{_hint_for_jobs(goal, watch.crashed)}"
             raise CliError(what, describe_end(watch.crashed), try_, log=last_lines(session, watch.crashed))
 

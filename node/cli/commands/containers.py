@@ -8,6 +8,7 @@ import click
 from node.cli.commands.services import health_column, image_of
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
+from node.cli.crashes import runs_once
 from node.cli.errors import CliError, typed
 from node.cli.inputs import check_name, launch_config, launch_options, read_restart
 from node.cli.lazy import CliGroup
@@ -192,9 +193,9 @@ def start(session: ApiSession, containers: tuple[str, ...]) -> None:
 @reach_options()
 @pass_session
 def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
-    """Stop containers that belong to no service; a service starts its own again."""
+    """Stop containers that belong to no service; a service starts its own again, unless they are jobs."""
     for each in _act(session, containers, "stop", "stopped"):
-        if (service := _service_of(session, each)) is not None:
+        if not runs_once(each.row) and (service := _service_of(session, each)) is not None:
             session.note(
                 f"{each.names[0]} belongs to {service}, which starts it again: to stop it, use "
                 + typed(f"`node service stop {service}` or `node service scale {service}=NUMBER`")

@@ -133,7 +133,9 @@ class Deployment:
         name, wanted = planned.name, planned.wanted
         undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
         steps = self._announced(name, "Starting", "Started", self._up_steps(planned, chosen))
-        return Job(name, steps, planned.after, may_end=undoes_itself, may_be_unhealthy="rollback" in planned.steps)
+        return Job(
+            name, steps, planned.after, undoes_itself=undoes_itself, may_be_unhealthy="rollback" in planned.steps
+        )
 
     def _ask_for_changes(self, planned: Planned, chosen: Collection[str] | None) -> None:
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack

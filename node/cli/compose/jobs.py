@@ -11,7 +11,7 @@ from typing import Any
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.crashes import CrashWatch, describe_end, is_completed, last_lines
+from node.cli.crashes import CrashWatch, describe_crash, describe_end, is_completed, last_lines, runs_once
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import LEAVING
 from node.cli.output import clean, message_of
@@ -37,7 +37,8 @@ class Job:
     """Services whose jobs end first, or wait only for health: that may take this service."""
     is_removal: bool = False
     may_end: bool = False
-    """Whether ended containers are no failure, or one that the cluster deals with."""
+    """Whether ended containers are no failure."""
+    undoes_itself: bool = False
     may_be_unhealthy: bool = False
     is_begun: bool = False
     is_done: bool = False
@@ -104,7 +105,7 @@ def run_jobs(
 
 def _look(stack: RemoteStack, job: Job, now: float) -> None:
     goal = Goal("service", job.name, "", job.is_removal, may_end=job.may_end, may_be_unhealthy=job.may_be_unhealthy)
-    job.seen = progress_of(goal, stack.find(job.name))
+    job.seen = progress_of(replace(goal, undoes_itself=job.undoes_itself), stack.find(job.name))
     job.watch.note(job.seen.containers, now)
     if job.seen.lacks_only_health and job.seen.reason:
         job.health_reason = job.seen.reason
@@ -163,9 +164,11 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
     for job in failing:
         if (row := _culprit(job, now)) is not None:
             is_error = row["state"] == "error"
-            what = f"service {job.name} {'cannot start' if is_error else 'does not keep running'}"
+            what = f"service {job.name} {'cannot start' if is_error else describe_crash(row)}"
             why = clean(f"{row['name']}: {message_of(row)}") if is_error else describe_end(row)
             hint = '; a job that may end needs `restart: "no"`' if is_completed(row) else ""
+            if runs_once(row) and not is_error:
+                hint = f"; `up -d --force-upgrade {job.name}` runs it again as it is"
             raise CliError(what, why, _advice(stack, job, jobs) + hint, log=last_lines(stack.session, row))
 
 

@@ -511,3 +511,23 @@ def test_up_warns_of_a_service_without_restart_that_has_ended_with_0_and_runs_ag
     )
     served.replica.settle()
     assert ("seed has ended with 0 and is started again" in compose("up -d").err) == is_warned
+
+
+def test_job_that_has_failed_is_named_with_the_command_that_runs_it_again(compose: Compose, served: Served) -> None:
+    write("services: {job: {image: a, restart: 'no'}}")
+    lines(compose("up -d"))
+    replica = served.replica
+    (row,) = replica.state.containers.values()
+    ended = Observation(container_id=row.id, seen=replace(row.seen, status="exited", exit_code=4))
+    replica.apply(ReportContainers(node=replica.state.hosts[row.host_id or 0].node, observations=(ended,)))
+    result = compose("up -d")
+    assert result.code == 1
+    assert all(each in result.err for each in ("service job has failed", "code 4", "`up -d --force-upgrade job`"))
+    lines(compose("up -d --force-upgrade job"))
+
+
+def test_job_that_is_stopped_is_not_said_to_come_back(compose: Compose, typed: Typed) -> None:
+    write("services: {job: {image: a, restart: 'no'}}")
+    lines(compose("up -d"))
+    result = typed("container", "stop", "shop_job_1", "--no-wait")
+    assert (result.code, "starts it again" in result.err) == (0, False)

@@ -101,6 +101,20 @@ def test_active_service_is_waited_for_until_it_is_healthy_unless_it_is_rolled_ba
     assert progress_of(replace(GOAL, may_be_unhealthy=True), row).is_done
 
 
+@pytest.mark.parametrize(
+    ("state", "failure", "counts"),
+    [("upgrading", None, False), ("rolling-back", "a crash", False), ("upgraded", None, True), ("active", None, True)],
+)
+def test_crashes_count_once_an_upgrade_can_no_longer_roll_back_by_itself(
+    state: str, failure: str | None, counts: bool
+) -> None:
+    failed = {"id": "1i1", "state": "stopped", "exitCause": "exited", "exitCode": 4}
+    seen = progress_of(
+        replace(GOAL, undoes_itself=True), {"state": state, "upgradeFailure": failure, "instances": [failed]}
+    )
+    assert seen.containers == ((failed,) if counts else ())
+
+
 def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> ApiSession:
     settings = SimpleNamespace(
         wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False, steady=steady
