@@ -129,7 +129,9 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said |= emptied
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
-    return msgspec.convert({"id": row.id, "skip_dependencies": data.get("skipDependencies"), **said}, UpdateService)
+    if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
+        said["skip_dependencies"] = data["skipDependencies"] or ()
+    return msgspec.convert({"id": row.id, **said}, UpdateService)
 
 
 def _remove(call: Call, row: Service, data: Input | None = None) -> RemoveService:

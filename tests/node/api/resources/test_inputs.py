@@ -161,7 +161,7 @@ async def test_null_empties_a_description_and_absence_keeps_it() -> None:
 async def test_null_empties_whatever_of_a_service_may_be_null() -> None:
     client = Client(FakeReplica(open_access=True))
     await make_stack(client)
-    new = await client.make("/v1/services", {"name": "web", "environmentId": "1e1", **launch()})
+    new = await client.make("/v1/services", {"name": "web", "environmentId": "1e1", "startOnCreate": True, **launch()})
     schemas = {each["id"]: each for each in (await client.get("/v1/schemas")).data}
     may_be_null = {
         name: Maker(schemas, lambda kind: None).value("service", name, spec)
@@ -169,6 +169,7 @@ async def test_null_empties_whatever_of_a_service_may_be_null() -> None:
         if spec["update"] and spec.get("nullable") and not spec.get("required") and SERVICE.fields[name].later is None
     }
     assert {"description", "metadata"} <= may_be_null.keys()
+    may_be_null["skipDependencies"] = list(may_be_null["dependsOn"])  # It takes no other names.
     changed = (await client.put(new["links"]["self"], may_be_null)).body
     assert {name: changed[name] for name in may_be_null} == may_be_null
     emptied = (await client.put(new["links"]["self"], dict.fromkeys(may_be_null))).body
