@@ -300,6 +300,7 @@ class ServicesStory:
 
     async def _restart(self) -> None:
         """Each container once, a batch at a time."""
+        await self._wait(1, harms=False)  # One that has started in the millisecond of the request counts as restarted.
         batch, starts = self.rng.randint(1, 2), {row.id: row.seen.starts for row in self._units()}
         self._begin(self.scale - batch, self.scale, keeps=True)
         self._ask(c.RestartService(id=1, batch_size=batch, interval_ms=self.rng.choice([0, 2000])))
