@@ -39,6 +39,7 @@ UNSEEN = {
     "launchConfig.dataVolumesFromLaunchConfigs": "it names a sidekick, of which there is none",
     "launchConfig.networkLaunchConfig": "it names a sidekick, of which there is none",
     "project.members": "read through their link",
+    "service.skipDependencies": "it counts only for a dependency for which a start or an upgrade waits",
 }
 """Fields that are taken and not shown, or not taken although the schema says so, each with the reason."""
 
