@@ -57,7 +57,8 @@ def node(shared_cluster: LightCluster) -> LightNode:
     """A cluster with one of everything, some of it with a long name."""
     node, project = emptied(shared_cluster).nodes[0], "/v1/projects/1a5"
     stack = node.ask("POST", f"{project}/environments", {"name": LONG}).body["id"]
-    launch = {"imageUuid": f"docker:registry.example.com:5000/{LONG}:1", "ports": ["10086:80"]}
+    launch: dict[str, object] = {"imageUuid": f"docker:registry.example.com:5000/{LONG}:1", "ports": ["10086:80"]}
+    launch |= {"dataVolumes": ["pages:/pages"], "labels": {"corral.volumes": "per-host"}}
     wish = {"name": LONG, "environmentId": stack, "scale": 2, "startOnCreate": True, "launchConfig": launch}
     service = node.ask("POST", f"{project}/services", wish).body["id"]
     eventually(lambda: node.ask("GET", f"{project}/services/{service}").body["state"] == "active" or None, "runs")
