@@ -1,17 +1,24 @@
-"""Rewrites the heads of requests to a container's web pages, and of its answers (RFC 9110, 9112).
+"""Rewrites requests to a container's web pages, and its answers (RFC 9110, 9112).
 
-The container does not get the client's credentials for this API: key, session and cookies.  Its answers can neither set
-cookies here nor act as our own pages.  Pure.
+The container does not get the client's credentials for this API: key, session and cookies.  The client gets one answer
+that this node has written: its status line, the headers on a list, and a body that this node delimits.  So no byte of
+a container can become a further answer on the connection, set cookies here, or act as our own pages.  Pure.
 """
 
 import re
+from dataclasses import dataclass
+from urllib.parse import unquote, urlsplit
 
 import msgspec
 
+from node.api.http_server.framing import render_head
 from node.api.http_server.messages import Request
+from node.api.http_server.websocket import check_handshake, handshake_headers, wants_websocket
 
+PATH = "/v1/container-proxy"
 MAX_HEAD_BYTES = 64 * 1024
-SANDBOX = b"Content-Security-Policy: sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
+MAX_CHUNK_LINE_BYTES = 1024
+SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
 """Gives a page no origin: it has no cookies, no storage, and none of this address's rights."""
 
 _HOPS = frozenset({
@@ -21,18 +28,73 @@ _HOPS = frozenset({
 """Headers for a single connection (RFC 9110, 7.6.1)."""
 _OURS = frozenset({"authorization", "content-length", "cookie", "x-forwarded-for", "x-forwarded-proto"})
 """Headers that are removed or replaced."""
-_NOT_OVER_US = frozenset({
-    b"alt-svc", b"clear-site-data", b"connection", b"keep-alive", b"proxy-authenticate", b"proxy-connection",
-    b"public-key-pins", b"service-worker-allowed", b"set-cookie", b"set-cookie2", b"strict-transport-security",
+_OF_ANSWERS = frozenset({
+    "accept-ranges", "access-control-allow-headers", "access-control-allow-methods", "access-control-allow-origin",
+    "allow", "content-disposition", "content-encoding", "content-language", "content-range", "content-security-policy",
+    "content-type", "date", "etag", "last-modified", "location", "retry-after", "server", "x-content-type-options",
+    "x-frame-options",
 })  # fmt: skip
-"""Headers that would change how browsers treat this whole address."""
+"""Headers that are passed on.  Add only those that concern their own answer, never the address or the connection."""
+_OF_WEBSOCKETS = frozenset({"sec-websocket-extensions", "sec-websocket-protocol"})
+_ENVELOPES = re.compile(r"multipart/|message/|signed-exchange|webbundle", re.IGNORECASE)
+"""Types of bodies in which browsers find further answers, with headers of their own."""
 _END = re.compile(rb"\r?\n\r?\n")
-_STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9]{2})(?: [^\r\0]*)?\Z")
-_HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):[^\r\0]*\Z")
+_STATUS = re.compile(r"HTTP/1\.[01] ([1-5][0-9]{2})(?: [^\r\0]*)?\Z")
+_HEADER = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]+):([\t -~\x80-\xff]*)\Z")
+_LENGTH = re.compile(r"[0-9]{1,18}\Z")
+_CHUNK = re.compile(rb"([0-9A-Fa-f]{1,15})[ \t]*+(?:;[^\r\n]*+)?\r\n\Z")
+
+Headers = list[tuple[str, str]]
 
 
-class InvalidHead(Exception):
-    """The container's answer is not valid HTTP."""
+class InvalidAnswer(Exception):
+    """The container's answer is not valid HTTP, or none to this request."""
+
+
+@dataclass(slots=True)
+class Body:
+    """Finds the end of a body in a container's data; what follows it is dropped."""
+
+    left: int | None
+    """Bytes of the body, or of the present chunk; None: all until the container closes the connection."""
+    has_more_chunks: bool = False
+    _line: bytes = b""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the client has got all of it."""
+        return self.left == 0 and not self.has_more_chunks
+
+    def take(self, data: bytes) -> bytes:
+        """Return what the client gets of the next data.  Raises InvalidAnswer."""
+        if self.left is None:
+            return data
+        is_chunked, parts, at = self.has_more_chunks, [], 0
+        while at < len(data) and not self.is_complete:
+            if self.left:
+                parts.append(data[at : at + self.left])
+                at, self.left = at + len(parts[-1]), self.left - len(parts[-1])
+            else:
+                end = data.find(b"\n", at) + 1 or len(data)
+                self._read_chunk_line(data[at:end])
+                at = end
+        content = b"".join(parts)
+        if not is_chunked:
+            return content
+        chunk = b"%x\r\n%b\r\n" % (len(content), content) if content else b""
+        return chunk + (b"0\r\n\r\n" if self.is_complete else b"")
+
+    def _read_chunk_line(self, more: bytes) -> None:
+        self._line += more
+        if len(self._line) <= MAX_CHUNK_LINE_BYTES and not self._line.endswith(b"\n"):
+            return
+        line, self._line = self._line, b""
+        if line == b"\r\n":  # The end of the last chunk's data.
+            return
+        if (size := _CHUNK.match(line)) is None:
+            raise InvalidAnswer("its answer has a chunk without a valid size")
+        self.left = int(size[1], 16)
+        self.has_more_chunks = self.left > 0
 
 
 class AnswerHead(msgspec.Struct, frozen=True):
@@ -40,18 +102,17 @@ class AnswerHead(msgspec.Struct, frozen=True):
 
     status: int
     head: bytes
+    body: Body
     rest: bytes
 
 
 def render_request(request: Request, target: str) -> bytes:
     """Return the request for the container, with its body."""
-    upgrade = request.header("upgrade")
     named = {word.strip().lower() for word in (request.header("connection") or "").split(",")}
     kept = [
         f"{name}: {value}"
         for name, value in request.headers
-        if name not in _HOPS | _OURS | named | {"x-forwarded-for", "x-forwarded-proto"}
-        and not name.startswith("x-api-")
+        if name not in _HOPS | _OURS | named and not name.startswith("x-api-")
     ]
     way = [request.header("x-forwarded-for"), request.client]
     lines = [
@@ -60,37 +121,101 @@ def render_request(request: Request, target: str) -> bytes:
         f"x-forwarded-for: {', '.join(each for each in way if each)}",
         f"x-forwarded-proto: {request.header('x-forwarded-proto') or request.scheme}",
         *([f"content-length: {len(request.body)}"] if request.body or request.method in ("POST", "PUT") else []),
-        *(["connection: upgrade", f"upgrade: {upgrade}"] if upgrade and "upgrade" in named else ["connection: close"]),
+        *(["connection: upgrade", "upgrade: websocket"] if _is_handshake(request) else ["connection: close"]),
     ]
     return "".join(f"{line}\r\n" for line in lines).encode("latin-1") + b"\r\n" + request.body
 
 
-def take_answer(data: bytes) -> AnswerHead | None:
-    """Return the head at the start of `data`, or None if it is incomplete; InvalidHead if it is invalid.
+def _is_handshake(request: Request) -> bool:
+    """Whether it opens a websocket.  Pages can set these headers in no other request."""
+    return wants_websocket(request) and check_handshake(request) is None
 
-    Each header is parsed and written again, so that all clients see the same headers.
-    """
+
+def take_answer(data: bytes, request: Request) -> AnswerHead | None:
+    """Return the head at the start of `data`, or None if it is incomplete.  Raises InvalidAnswer."""
     rest = data
     while (end := _END.search(rest)) is not None:
-        first, *lines = re.split(rb"\r?\n", rest[: end.start()])
+        first, *lines = re.split(r"\r?\n", rest[: end.start()].decode("latin-1"))
         rest = rest[end.end() :]
         if (status := _STATUS.match(first)) is None:
-            raise InvalidHead("it does not speak HTTP there")
+            raise InvalidAnswer("it does not speak HTTP there")
         number = int(status[1])
-        if number >= 200 or number == 101:  # Interim answers are not passed on.
-            return AnswerHead(number, _render_answer(number, first, lines), rest)
+        if number == 101:
+            return AnswerHead(number, render_head(number, _of_websocket(_parse(lines), request)), Body(None), rest)
+        if number >= 200:  # Interim answers are not passed on.
+            headers = _parse(lines)
+            framing, body = _frame(number, headers, request)
+            # One URL serves all containers, so nothing may be cached.
+            own = [("Cache-Control", "no-store"), ("Connection", "close"), ("Content-Security-Policy", SANDBOX)]
+            return AnswerHead(number, render_head(number, [*_allowed(headers, request), *framing, *own]), body, rest)
     if len(data) > MAX_HEAD_BYTES:
-        raise InvalidHead("the head of its answer is too long")
+        raise InvalidAnswer("the head of its answer is too long")
     return None
 
 
-def _render_answer(status: int, first: bytes, lines: list[bytes]) -> bytes:
-    kept = [first]
+def _parse(lines: list[str]) -> Headers:
+    headers = []
     for line in lines:
-        header = _HEADER.match(line)
-        if header is None:
-            raise InvalidHead("its answer has a header that can be read in two ways")
-        if header[1].lower() not in _NOT_OVER_US:
-            kept.append(line)
-    own = [b"Connection: Upgrade"] if status == 101 else [b"Connection: close", SANDBOX]
-    return b"\r\n".join([*kept, *own, b"", b""])
+        if (header := _HEADER.match(line)) is None:
+            raise InvalidAnswer("its answer has a header that can be read in two ways")
+        headers.append((header[1].lower(), header[2].strip(" \t")))
+    return headers
+
+
+def _values(headers: Headers, name: str) -> list[str]:
+    return [value for each, value in headers if each == name]
+
+
+def _of_websocket(headers: Headers, request: Request) -> Headers:
+    """Return the headers of a 101, if it accepts the client's handshake (RFC 6455, 4.1)."""
+    if not _is_handshake(request):
+        raise InvalidAnswer("it switches protocols, but the request opens no websocket")
+    own = handshake_headers(request)
+    is_websocket = [each.lower() for each in _values(headers, "upgrade")] == ["websocket"]
+    if not is_websocket or _values(headers, "sec-websocket-accept") != [dict(own)["Sec-WebSocket-Accept"]]:
+        raise InvalidAnswer("it switches protocols, but does not accept the key of the websocket")
+    return [*own, *((name, value) for name, value in headers if name in _OF_WEBSOCKETS)]
+
+
+def _frame(status: int, headers: Headers, request: Request) -> tuple[Headers, Body]:
+    """Return the header that delimits the body, and the body's reader (RFC 9112, 6.3)."""
+    if status in (204, 304):
+        return [], Body(0)
+    is_head = request.method == "HEAD"
+    match _values(headers, "content-length"), _values(headers, "transfer-encoding"):
+        case [], []:
+            return [], Body(0 if is_head else None)
+        case [length], [] if _LENGTH.match(length):
+            return [("Content-Length", str(int(length)))], Body(0 if is_head else int(length))
+        case [], [coding] if coding.lower() == "chunked":
+            return [("Transfer-Encoding", "chunked")], Body(0, has_more_chunks=not is_head)
+    raise InvalidAnswer("the length of its answer can be read in two ways")
+
+
+def _allowed(headers: Headers, request: Request) -> Headers:
+    kept = []
+    for name, value in headers:
+        if name == "location":
+            kept += [("Location", place) for place in [_below_proxy(value, request)] if place]
+        elif name == "content-type" and _ENVELOPES.search(value):
+            kept.append(("Content-Type", "application/octet-stream"))
+        elif name in _OF_ANSWERS:
+            kept.append((name.title(), value))
+    return kept
+
+
+def _below_proxy(location: str, request: Request) -> str | None:
+    """Return the place of a redirect below PATH; None if it leads elsewhere.
+
+    Clients follow redirects with their credentials, and after a 307 with the method and the body.
+    """
+    try:
+        url, own = urlsplit(location), urlsplit(f"//{request.header('host') or ''}")
+    except ValueError:
+        return None
+    below = request.path[len(PATH) :] or "/"
+    path = url.path if url.path.startswith("/") else f"{below.rpartition('/')[0]}/{url.path}" if url.path else below
+    # Browsers take a backslash for a slash, and %2e for a dot.
+    if url.hostname not in (None, own.hostname) or ".." in unquote(path):
+        return None
+    return f"{PATH}{path}?{url.query}" if url.query else PATH + path

@@ -1,13 +1,12 @@
 """Proxies requests to a container's web pages: `/v1/container-proxy/PATH`, with a ticket of the action `proxy`.
 
 One request for each connection; the answer is streamed.  If the container agrees, the connection becomes a websocket.
-node.api.definitions.streams issues the tickets, node.api.sockets.http_heads rewrites the heads.
+node.api.definitions.streams issues the tickets, node.api.sockets.http_heads rewrites requests and answers.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 import msgspec
 import trio
@@ -15,7 +14,7 @@ import trio
 from node.api.definitions.streams import PROXY, why_lost
 from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import Request, Response, Tunnel
-from node.api.sockets.http_heads import AnswerHead, InvalidHead, render_request, take_answer
+from node.api.sockets.http_heads import PATH, AnswerHead, InvalidAnswer, render_request, take_answer
 from node.api.sockets.merged_logs import Opens, Watched
 from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
@@ -26,7 +25,6 @@ from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, ExecOutput, Input, ReachPort
 from node.peers.streams import StreamFailed
 
-PATH = "/v1/container-proxy"
 RECEIVE_BYTES = 32 * 1024
 SILENCE = 300.0
 """Seconds of silence after which the connection to a container is closed."""
@@ -43,6 +41,8 @@ class Proxying(msgspec.Struct, frozen=True):
 
     def __call__(self, request: Request) -> Response | Tunnel:
         """Return a tunnel for a request, or a refusal."""
+        if request.header("service-worker") is not None:
+            return http_error(403, "a container's script cannot be a service worker at the address of the API")
         token, query = _token_of(request)
         claims = tickets.read(self.keys, token, self.now_ms())
         if claims is None or PROXY not in claims:
@@ -54,16 +54,16 @@ class Proxying(msgspec.Struct, frozen=True):
             return http_error(404, "the container is gone")
         path = request.path[len(PATH) :] or "/"
         data = render_request(request, f"{path}?{query}" if query else path)
-        return Tunnel(partial(self._serve, row, claims[PROXY], data))
+        return Tunnel(partial(self._serve, row, claims[PROXY]["port"], request, data))
 
     async def _serve(
-        self, row: Container, claim: Mapping[str, Any], data: bytes, connection: trio.abc.Stream, trailing: bytes
+        self, row: Container, port: int, request: Request, data: bytes, connection: trio.abc.Stream, trailing: bytes
     ) -> None:
         client = _Client(connection, trailing)
         try:
-            async with self.streams.open(row.host_id or 0, ReachPort(row.id, claim["port"])) as stream:
-                why = await _pass(stream, data, client)
-        except* StreamFailed as errors:
+            async with self.streams.open(row.host_id or 0, ReachPort(row.id, port)) as stream:
+                why = await _pass(stream, request, data, client)
+        except* (StreamFailed, InvalidAnswer) as errors:
             why = str(first_error(errors))
         except* StreamClosed:
             why = "its host broke off"
@@ -108,29 +108,27 @@ def _token_of(request: Request) -> tuple[str, str]:
     return token.removeprefix("token="), "&".join(part for part in parts if part is not token)
 
 
-async def _pass(stream: StreamEnd, data: bytes, client: _Client) -> str:
-    """Send the request and stream the answer; return an error, or ""."""
+async def _pass(stream: StreamEnd, request: Request, data: bytes, client: _Client) -> str:
+    """Send the request and stream the answer to its end; return an error, or "".  Raises InvalidAnswer."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_send, stream, data)
-        answer = await _receive_head(stream)
+        answer = await _receive_head(stream, request)
         if isinstance(answer, AnswerHead):
-            await client.write(answer.head + answer.rest)
+            await client.write(answer.head)
+            await client.write(answer.body.take(answer.rest))
             nursery.start_soon(client.pass_on, stream if answer.status == 101 else None, nursery.cancel_scope)
-            while isinstance(message := await _next(stream), ExecOutput):
-                await client.write(message.data)
+            while not answer.body.is_complete and isinstance(message := await _next(stream), ExecOutput):
+                await client.write(answer.body.take(message.data))
         nursery.cancel_scope.cancel()
     return answer if isinstance(answer, str) else ""
 
 
-async def _receive_head(stream: StreamEnd) -> AnswerHead | str:
+async def _receive_head(stream: StreamEnd, request: Request) -> AnswerHead | str:
     held = b""
     while isinstance(message := await _next(stream), ExecOutput):
         held += message.data
-        try:
-            if (answer := take_answer(held)) is not None:
-                return answer
-        except InvalidHead as bad:
-            return str(bad)
+        if (answer := take_answer(held, request)) is not None:
+            return answer
     return (message.error if isinstance(message, Ended) else "") or "it ended the connection without an answer"
 
 

@@ -1,5 +1,7 @@
 """A container's web pages through the API: with a ticket, and only those of the ticket's container."""
 
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import Any
 
 import msgspec
@@ -12,6 +14,8 @@ from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.sockets.proxying import Proxying
 from node.commands import RemoveHost
+from node.engine.memory import MemoryEngine
+from node.engine.memory_streams import MemoryServer
 from node.peers.streams import Streams
 from node.ports import ContainerSpec
 from tests.fakes.replica import ME
@@ -22,9 +26,37 @@ from tests.node.api.resources.test_methods import report
 from tests.node.api.sockets.test_streaming import PATIENCE, NoLink, Scene
 
 
+class Scripted(MemoryEngine):
+    """Its containers answer each request with the bytes that a test gives, and never close the connection."""
+
+    def __init__(self, answer: bytes = b"") -> None:
+        super().__init__(lambda: 0)
+        self.answer: Callable[[bytes], bytes] = lambda request: answer
+        self.heard = b""
+
+    @asynccontextmanager
+    async def reach(self, address: str, port: int) -> AsyncIterator[MemoryServer]:
+        yield _ScriptedServer(self)
+
+
+class _ScriptedServer(MemoryServer):
+    def __init__(self, engine: Scripted) -> None:
+        super().__init__(lambda path: (200, b""))
+        self._engine = engine
+
+    async def send(self, data: bytes) -> None:
+        self._engine.heard += data
+        if data.endswith(b"\r\n\r\n"):
+            await self._to_client.send(self._engine.answer(data))
+
+
 @pytest.fixture
 async def scene() -> Scene:
-    """A container that answers on port 80 with its address."""
+    return await with_page()
+
+
+async def with_page() -> Scene:
+    """Return a scene whose container answers on port 80 with its address."""
     scene = await Scene().run()
     address = scene.replica.state.containers[scene.number].address
     external_id = await scene.engine.create(ContainerSpec(name="r-page", launch=launch(), address=address))
@@ -105,3 +137,27 @@ async def test_other_requests_are_left_to_the_api(scene: Scene) -> None:
     assert head.startswith("HTTP/1.1 404 ")
     head, _ = await asked(scene, "/v1/hosts", "Connection: close")
     assert head.startswith("HTTP/1.1 200 ")
+
+
+PAGE = b"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\n\r\n<title>theirs</title>"
+
+
+@pytest.mark.parametrize(
+    ("answer", "status", "body"),
+    [
+        (b"HTTP/1.1 101 x\r\n\r\n", "502", None),
+        (b"HTTP/1.1 204 x\r\n\r\n", "204", ""),
+        (b"HTTP/1.1 200 x\r\nContent-Length: 2\r\n\r\nhi", "200", "hi"),
+        (b"HTTP/1.1 200 x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n", "200", "2\r\nhi\r\n0\r\n\r\n"),
+        (b"HTTP/1.1 200 x\r\nTransfer-Encoding: chunked\r\n\r\n", "200", ""),
+    ],
+)
+async def test_connection_ends_with_the_first_answer(
+    scene: Scene, answer: bytes, status: str, body: str | None
+) -> None:
+    access = await scene.access("proxy")
+    scene.engine = Scripted(answer + PAGE)
+    head, got = await asked(scene, f"/v1/container-proxy/?token={access['token']}")
+    assert head.split()[1] == status
+    assert "theirs" not in got
+    assert body in (None, got)
