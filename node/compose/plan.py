@@ -87,7 +87,9 @@ class Planned:
 class PlanError(Exception):
     """A plan that cannot work because of the service, secret or link target `name`."""
 
-    reason: Literal["no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data"]
+    reason: Literal[
+        "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens"
+    ]
     name: str = ""
     why: str = ""
 
@@ -154,6 +156,9 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     if running is None:
         if planned.wanted is None:
             raise PlanError("no service", name)
+        for part in (name, *(each.name for each in planned.wanted.config.sidekicks)):
+            if "--" in part and not options.is_atomic:
+                raise PlanError("hyphens", part)
         planned.steps["create"] = "the stack lacks it"
     elif running.state == "removing" and options.command in ("up", "create"):
         raise PlanError("removing", name)

@@ -115,6 +115,10 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """Set while it is stopped and is not to run again: node.state.jobs."""
     completions: Annotated[int, Since(4)] = 0
     """How often it has ended by itself with 0 soon after its start, as a job does."""
+    first_started: Annotated[int | None, Since(4)] = None
+    """When it first ran, in milliseconds since the epoch; None while `seen.started` says that."""
+    version_stamp: Annotated[int, Since(4)] = 0
+    """That of its service when it was made."""
 
     @property
     def starts_by_itself(self) -> bool:

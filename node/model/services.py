@@ -130,6 +130,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     links: tuple[ServiceLink, ...] = ()
     launch_number: int = 1
     """Which version of its launch config the service has now."""
+    version_stamp: Annotated[int, Since(4)] = 0
+    """0 at first; another one with each upgrade, even to an equal launch config.  A rollback restores it."""
     builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
     """What the images of that version stand for, by their names, once a host has resolved them."""
     launch_history: tuple[LaunchVersion, ...] = ()

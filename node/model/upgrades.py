@@ -38,6 +38,7 @@ class Superseded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     launch_number: int
     after: int
     interim: tuple[int, ...] = ()
+    version_stamp: int = 0
     was_upgraded: bool = False
     """Whether it had replaced all containers."""
 
@@ -49,6 +50,7 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     """The launch config that a rollback restores."""
     previous_sidekicks: tuple[Sidekick, ...] = ()
     previous_builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
+    previous_stamp: Annotated[int, Since(4)] = 0
     after: int
     """The service's create_index when the upgrade began: the containers made since are the new ones."""
     until: int | None = None

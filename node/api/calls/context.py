@@ -106,8 +106,7 @@ def role_of(caller: Caller, scope: Scope, viewed: str | None, state: State) -> R
 def urls_of(request: Request, scope: Scope) -> Urls:
     """Return the URLs as the client sees them; valid X-Forwarded-* headers of a proxy are respected."""
     scheme = (_first(request.header("x-forwarded-proto")) or request.scheme).lower()
-    if scheme not in ("http", "https"):
-        scheme = request.scheme
+    scheme = {"http": "http", "https": "https", "ws": "http", "wss": "https"}.get(scheme, request.scheme)
     host = _first(request.header("x-forwarded-host"))
     if host is None or not _is_host(host):
         host = request.header("host") or ""

@@ -45,6 +45,14 @@ LABEL_CHARS = "a-zA-Z0-9-"
 LEAVING = frozenset({"removing", "removed", "purging", "purged"})
 
 
+TRANSITION_FIELDS = {
+    "transitioning": define("enum", options=("yes", "no", "error"), is_filter=False),
+    "transitioningMessage": define("string", "N", is_filter=False),
+    "transitioningProgress": define("int", "N", is_filter=False),
+}
+"""Clients wait until `transitioning` is not `yes`; some read it from every answer."""
+
+
 def common_fields(states: tuple[str, ...], *, writable: str = "cu") -> dict[str, Field]:
     """Return the common fields; `writable` says when name and description can be set."""
     return {
@@ -56,9 +64,7 @@ def common_fields(states: tuple[str, ...], *, writable: str = "cu") -> dict[str,
         "name": define("string", f"{writable}N", max_length=255),
         "removed": define("date", "N", max_length=255),
         "state": define("enum", max_length=128, options=states),
-        "transitioning": define("enum", options=("yes", "no", "error"), is_filter=False),
-        "transitioningMessage": define("string", "N", is_filter=False),
-        "transitioningProgress": define("int", "N", is_filter=False),
+        **TRANSITION_FIELDS,
         "uuid": define("string", "N", max_length=128),
     }
 

@@ -22,7 +22,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
-from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values
+from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values, version_of
 from node.api.definitions.logs import CONTAINER_LOG_ACTION, LOG_FILE
 from node.api.definitions.lookups import LOOKUP
 from node.api.definitions.networking import labels_named
@@ -69,7 +69,7 @@ def _values(call: Call, row: Container) -> Values:
         "exitReason": exit_reason(row),
         "externalId": row.seen.external_id,
         "finishedAt": row.seen.finished,
-        "firstRunning": None,
+        "firstRunning": row.first_started or row.seen.started,
         "healthState": None if condition == "unknown" else container_health(row),
         "hostId": format_id("host", row.host_id),
         "hostPrivileges": [f"{field} {text}" for field, text in shell_privileges(row.launch)],
@@ -83,6 +83,7 @@ def _values(call: Call, row: Container) -> Values:
         "serviceId": format_id("service", row.service_id),
         "startCount": row.seen.starts,
         "startedAt": row.seen.started,
+        "version": version_of(row.service_id, row.version_stamp),
     }
 
 

@@ -10,6 +10,7 @@ import msgspec
 
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Field, Input, Values, define
+from node.api.derived.rows import uuid_of
 from node.api.http_server.errors import ApiError
 from node.model import HealthCheck, LaunchConfig, Sidekick
 from node.model.launch import CAPABILITIES
@@ -225,17 +226,23 @@ def _health_values(check: HealthCheck) -> Values:
     return {"type": "instanceHealthCheck", **values}
 
 
-def launch_config_values(launch: LaunchConfig) -> Values:
+def version_of(service_id: int | None, stamp: int) -> str:
+    """Return the `version` by which clients tell old containers from new ones: "0", and a uuid after an upgrade."""
+    return uuid_of(f"version/{service_id}/{stamp}") if stamp else "0"
+
+
+def launch_config_values(launch: LaunchConfig, version: str | None) -> Values:
     """Return a service's launchConfig: fields that are set, and defaults, but no nulls."""
-    values = {**_LAUNCH_DEFAULTS, **launch_values(launch)}
+    values = {**_LAUNCH_DEFAULTS, **launch_values(launch), "version": version}
     shown = {name: values[name] for name in sorted(values) if values[name] is not None}
     return {"type": "launchConfig", **shown}
 
 
-def sidekick_values(sidekicks: Iterable[Sidekick]) -> list[Values]:
+def sidekick_values(sidekicks: Iterable[Sidekick], version: str | None) -> list[Values]:
     """Return a service's secondaryLaunchConfigs."""
     return [
-        {**launch_config_values(each.launch), "type": "secondaryLaunchConfig", "name": each.name} for each in sidekicks
+        {**launch_config_values(each.launch, version), "type": "secondaryLaunchConfig", "name": each.name}
+        for each in sidekicks
     ]
 
 

@@ -169,6 +169,9 @@ def set_links(call: Call, row: Service, data: Input) -> SetServiceLinks:
 
 def add_link(call: Call, row: Service, data: Input) -> AddServiceLink:
     link = _wanted(data["serviceLink"])
+    if any((each.service_id, each.name) == (link.service_id, link.name) for each in row.links):
+        message = f"service {row.name} has this link already: for a second one, give it another name"
+        raise ApiError("NotUnique", message, field="serviceId")
     _check_names(call, row, (link,), 1)
     return AddServiceLink(id=row.id, link=link)
 

@@ -7,6 +7,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.definitions.common import TRANSITION_FIELDS
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
 from node.commands import SetPreference
 from node.model import ADMIN_ACCOUNT_ID
@@ -44,7 +45,7 @@ def _find(call: Call, text: str) -> Preference | None:
 
 def _values(call: Call, row: Preference) -> Values:
     owner = format_id("account", row.account_id)
-    return {"accountId": owner, "name": row.name, "value": row.value, "state": "active"}
+    return {"accountId": owner, "name": row.name, "value": row.value, "state": "active", "transitioning": "no"}
 
 
 def _set(call: Call, name: str, value: str | None) -> SetPreference:
@@ -64,6 +65,7 @@ USER_PREFERENCE = Definition(
         "id": define("int", "N"),
         "name": define("string", "cR", min_length=1, max_length=255, valid_chars=NAME_CHARS),
         "state": define("enum", options=("active",), is_filter=False),
+        **TRANSITION_FIELDS,
         "value": define("string", "cuR", max_length=MAX_PREFERENCES, is_filter=False),
     },
     acl={"admin": "crud", "user": "crud"},

@@ -26,7 +26,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
-from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of
+from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of, version_of
 from node.api.definitions.links import add_link, consumed_services, consuming_services, remove_link, set_links
 from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
 from node.api.definitions.placements import PLACEMENT_LINK
@@ -86,6 +86,7 @@ def _values(call: Call, row: Service) -> Values:
     condition = service_condition(call, row)
     own = row.message or (describe_failure(call, row) if condition in TROUBLES else None)
     message = "; ".join(filter(None, (row.upgrade_failure, own, mixed)))
+    version = version_of(row.id, row.version_stamp)
     values = common_values(row, kind=row.kind, owner=row.environment_id, state=row.state, message=message)
     return {
         **{name: getattr(row, field) for field, name in _API_NAMES.items()},
@@ -97,11 +98,11 @@ def _values(call: Call, row: Service) -> Values:
         "environmentId": format_id("environment", row.stack_id),
         "imageDigests": digest_values(row.builds),
         "healthState": health_of(row, condition),
-        "launchConfig": launch_config_values(row.launch) if KINDS[row.kind].has_containers else None,
+        "launchConfig": launch_config_values(row.launch, version) if KINDS[row.kind].has_containers else None,
         "launchVersion": row.launch_number,
         "metadata": row.metadata or None,
         "publicEndpoints": endpoints_of(call, containers_of(call, row)),
-        "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks, version),
         "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
         "upgradeFailure": row.upgrade_failure or None,

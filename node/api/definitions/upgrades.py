@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of
+from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of, version_of
 from node.api.derived.builds import digest_values
 from node.api.derived.processes import NO_WAY_BACK
 from node.api.http_server.errors import ApiError
@@ -40,18 +40,19 @@ def upgrade_values(row: Service) -> Values | None:
         return {"inServiceStrategy": None, "toServiceStrategy": to_service}
     if upgrade is None:
         return None
+    version, previous = version_of(row.id, row.version_stamp), version_of(row.id, upgrade.previous_stamp)
     strategy = {
         "batchSize": upgrade.batch_size,
         "intervalMillis": upgrade.interval_ms,
-        "launchConfig": launch_config_values(row.launch),
+        "launchConfig": launch_config_values(row.launch, version),
         "monitorMillis": upgrade.monitor_ms or None,
         "newAfterIndex": upgrade.after,
         "newUntilIndex": upgrade.until,
         "previousImageDigests": digest_values(upgrade.previous_builds),
-        "previousLaunchConfig": launch_config_values(upgrade.previous),
-        "previousSecondaryLaunchConfigs": sidekick_values(upgrade.previous_sidekicks),
+        "previousLaunchConfig": launch_config_values(upgrade.previous, previous),
+        "previousSecondaryLaunchConfigs": sidekick_values(upgrade.previous_sidekicks, previous),
         "rollbackAfterMillis": upgrade.roll_back_after_ms,
-        "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks, version),
         "skipDependencies": list(row.skip_dependencies) or None,
         "startFirst": upgrade.start_first,
     }
@@ -147,9 +148,9 @@ UPGRADE_ACTIONS = (
 def _version_values(call: Call, row: LaunchVersion) -> Values:
     return {
         "imageDigests": digest_values(row.builds),
-        "launchConfig": launch_config_values(row.launch),
+        "launchConfig": launch_config_values(row.launch, None),
         "number": row.number,
-        "secondaryLaunchConfigs": sidekick_values(row.sidekicks),
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks, None),
         "until": row.until,
     }
 

@@ -408,7 +408,8 @@ def rollback(
         raise CliError(f"{name} has version {number} already", "", f"see `node service history {name}`")
     undone = (found.row.get("upgrade") or {}).get("inServiceStrategy") or {}
     has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
-    if undone.get("previousLaunchConfig") == launch and has_same_builds:
+    previous = {key: value for key, value in (undone.get("previousLaunchConfig") or {}).items() if key != "version"}
+    if previous == launch and has_same_builds:
         _take_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
         return
     strategy = {

@@ -99,6 +99,9 @@ class RemoteStack:
                 why = f"the files no longer give it {error.why}"
                 try_ = "see `diff`, and check the folder, variables and -f of this command; --abandon-data goes on"
                 return CliError(f"service {name} would start without its data", why, try_)
+            case "hyphens":
+                why = "it has two hyphens in a row; `_` and `.` become hyphens"
+                return CliError(f"{name} cannot be the name of a new service", why, "rename it in the files")
             case "immutable":
                 try_ = f"give it a new name in the file and run `upgrade {name} NEW`; or `rm {name}`, then `up`"
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)

@@ -59,6 +59,12 @@ def check_name(name: str, what: str) -> None:
     _check(name, what, _LABEL, "letters, digits and hyphens, a letter or digit at both ends", MAX_LABEL)
 
 
+def check_new_service_name(name: str) -> None:
+    """Refuse what Rancher refuses, and earlier releases took: services that have such a name keep it."""
+    if "--" in name:
+        raise RefusedError("InvalidCharacters", f"{name!a} has two hyphens in a row: use one", "name")
+
+
 def check_container_name(name: str) -> None:
     """Stand-alone containers: as check_name with underscores.
 

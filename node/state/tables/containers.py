@@ -131,6 +131,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         environment_id=service.environment_id,
         name=name,
         launch=service.launch,
+        version_stamp=service.version_stamp,
         build=build_for(txn, service, service.launch),
         service_id=service.id,
         stack_id=stack.id,
@@ -399,7 +400,7 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             row, seen = _readdressed(txn, row, host, seen)
         if txn.feature_level >= 4 and _has_completed(host, row, seen):
             row = msgspec.structs.replace(row, completions=row.completions + 1)
-        observed = _observed(row, seen, txn.at)
+        observed = _observed(_with_first_start(txn, row, seen), seen, txn.at)
         txn.put(observed)
         pin_build(txn, observed)
         if row.anonymous_volumes:
@@ -411,6 +412,13 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         if observed.removed is not None:
             _retain_address(txn, observed)
     return Done("host", host.id)
+
+
+def _with_first_start(txn: Txn, row: Container, seen: ContainerStatus) -> Container:
+    """Keep the time of the first start before a report replaces it."""
+    if txn.feature_level >= 4 and row.first_started is None and seen.started != row.seen.started:
+        return msgspec.structs.replace(row, first_started=row.seen.started)
+    return row
 
 
 def _has_completed(host: Host, row: Container, seen: ContainerStatus) -> bool:

@@ -21,6 +21,7 @@ from node.state.rules.configs import (
     check_launch,
     check_metadata,
     check_name,
+    check_new_service_name,
     check_scale,
 )
 from node.state.rules.dependencies import check_dependencies
@@ -54,6 +55,8 @@ def changeable_service(txn: Txn, service_id: int) -> Service:
 
 def _check_unique_name(txn: Txn, stack_id: int, name: str, what: str = "service", besides: int = 0) -> None:
     check_name(name, what)
+    if txn.feature_level >= 4 and not (besides and txn.table(Service)[besides].name == name):
+        check_new_service_name(name)
     of = txn.named.sidekicks.get((stack_id, name.lower()))
     if of is not None:
         message = f"service {txn.table(Service)[of].name} of the stack has a sidekick {name} already"

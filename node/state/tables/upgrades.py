@@ -126,6 +126,8 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     builds = kept_builds(command.builds, launches_of(launch, sidekicks))
     done = move_service(txn, row, "upgrade")
     moved = skipping(txn.table(Service)[row.id], command.skip_dependencies)
+    if txn.feature_level >= 4:
+        moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1))
     if not STAGES[moved.state].upgrades:
         txn.put(with_launch(moved, launch, sidekicks, builds, txn.at))
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):
@@ -140,6 +142,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         interim=interim,
         superseded=superseded,
         previous_builds=row.builds if unfinished is None else unfinished.previous_builds,
+        previous_stamp=row.version_stamp if unfinished is None else unfinished.previous_stamp,
         after=row.create_index,
         roll_back_after_ms=command.roll_back_after_ms,
         monitor_ms=command.monitor_ms,
@@ -167,7 +170,11 @@ def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
         return upgrade.superseded
     was_upgraded = service.state == "upgraded"
     return Superseded(
-        launch_number=service.launch_number, after=upgrade.after, interim=upgrade.interim, was_upgraded=was_upgraded
+        launch_number=service.launch_number,
+        after=upgrade.after,
+        interim=upgrade.interim,
+        version_stamp=service.version_stamp,
+        was_upgraded=was_upgraded,
     )
 
 
@@ -297,7 +304,7 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
             _keep_one_in_each_slot(txn, row, row.upgrade, spares=True)
         upgrade = msgspec.structs.replace(row.upgrade, until=row.create_index)
         moved = with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, upgrade.previous_builds, txn.at)
-        txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
+        txn.put(msgspec.structs.replace(moved, upgrade=upgrade, version_stamp=upgrade.previous_stamp))
     return done
 
 
@@ -337,7 +344,8 @@ def _give_place_back(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
     upgrade = msgspec.structs.replace(
         upgrade, after=earlier.after, interim=earlier.interim, superseded=None, start_first=False
     )
-    txn.put(msgspec.structs.replace(row, upgrade=upgrade, state="upgraded" if earlier.was_upgraded else row.state))
+    state = "upgraded" if earlier.was_upgraded else row.state
+    txn.put(msgspec.structs.replace(row, upgrade=upgrade, state=state, version_stamp=earlier.version_stamp))
     return True
 
 

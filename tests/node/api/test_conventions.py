@@ -70,6 +70,8 @@ async def test_error_before_anybody_is_known_names_schemas_and_client_too() -> N
     ("sent", "base"),
     [
         ({"X-Forwarded-Proto": "HTTPS", "X-Forwarded-Host": "c.example:8443"}, "https://c.example:8443"),
+        ({"X-Forwarded-Proto": "wss", "X-Forwarded-Port": "443"}, "https://h1"),
+        ({"X-Forwarded-Proto": "ws"}, BASE),
         ({"X-Forwarded-Port": "0"}, BASE),
         ({"X-Forwarded-Port": "99999"}, BASE),
         ({"X-Forwarded-Port": "80\r\nX: y"}, BASE),

@@ -531,3 +531,10 @@ def test_job_that_is_stopped_is_not_said_to_come_back(compose: Compose, typed: T
     lines(compose("up -d"))
     result = typed("container", "stop", "shop_job_1", "--no-wait")
     assert (result.code, "starts it again" in result.err) == (0, False)
+
+
+def test_name_with_two_hyphens_is_refused_before_anything_is_made(compose: Compose, served: Served) -> None:
+    write("a: {image: a}\nmy__db: {image: a}")
+    result = compose("up -d")
+    assert (result.code, services(served)) == (1, {})
+    assert "my--db cannot be the name of a new service" in result.err

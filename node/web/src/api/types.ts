@@ -1692,6 +1692,9 @@ export interface UserPreference extends Resource {
   readonly accountId: string;
   readonly name: string;
   readonly state: "active";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
   readonly value: string;
 }
 

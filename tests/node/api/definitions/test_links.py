@@ -67,8 +67,9 @@ async def test_link_that_stays_keeps_its_id() -> None:
 async def test_one_link_is_added_and_removed() -> None:
     _, client = await linked()
     one = {"serviceLink": {"serviceId": "1s2", "name": "store"}}
-    for _ in range(2):
-        assert (await client.post("/v1/services/1s1/?action=addservicelink", one)).status == 200
+    assert (await client.post("/v1/services/1s1/?action=addservicelink", one)).status == 200
+    again = await client.post("/v1/services/1s1/?action=addservicelink", one)
+    assert (again.status, again.body["code"], again.body["fieldName"]) == (422, "NotUnique", "serviceId")
     assert len(await maps(client)) == 1
     assert (await client.post("/v1/services/1s1/?action=removeservicelink", one)).status == 200
     assert await maps(client) == []
