@@ -98,6 +98,7 @@ class DockerEngine:
         self._cluster_id = cluster_id
         self._resolv_dir = resolv_dir
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
+        self._host_root = host_root
         self._contents = VolumeContents(resolv_dir, host_root)
         self._unwritten: dict[str, list[AnonymousMount]] = {}
         """Container → its anonymous volumes without data.  Others may write to those of one that has ended."""
@@ -294,7 +295,7 @@ class DockerEngine:
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         """Return a running container's process and its resolv.conf."""
-        return await self._call(lambda client: network_of(client, external_id))
+        return await self._call(lambda client: network_of(client, external_id, self._host_root))
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         """Create or replace the overlay's bridge network; a network in use keeps its MTU."""

@@ -18,10 +18,9 @@ from node.ports import (
     EngineContainer,
     EngineError,
 )
+from node.untrusted_files import read_head
 
 NAME_LABEL = "io.rancher.container.name"
-MAX_RESOLV_CONF = 16_384
-"""Characters; a container can write its own."""
 MAX_COMPLAINT = 200
 """Characters of what a HEALTHCHECK has written."""
 _STATUS = {"created": "created", "running": "running", "paused": "running", "restarting": "running"}
@@ -88,15 +87,19 @@ def inspect_container(
     return container, unwritten
 
 
-def network_of(client: docker.APIClient, external_id: str) -> ContainerNetwork:
-    """Return a container's process and its resolv.conf; raise EngineError if it does not run."""
+def network_of(client: docker.APIClient, external_id: str, root: Path) -> ContainerNetwork:
+    """Return a container's process and the head of its resolv.conf; EngineError if it does not run or has none.
+
+    `root` is where this process sees the file system of Docker.
+    """
     found = client.inspect_container(external_id)
     if not found["State"]["Running"]:
         raise EngineError("failed", "the container does not run")
-    # Read outside of the container: inside, the file may be a link to anything.
-    mounts = (mount["Source"] for mount in found["Mounts"] if mount["Destination"] == "/etc/resolv.conf")
-    path = Path(next(mounts, found["ResolvConfPath"]))
-    return ContainerNetwork(pid=found["State"]["Pid"], resolv_conf=path.read_text(errors="replace")[:MAX_RESOLV_CONF])
+    pid = found["State"]["Pid"]
+    try:
+        return ContainerNetwork(pid=pid, resolv_conf=read_head(root / f"proc/{pid}/root", "etc/resolv.conf"))
+    except OSError as error:
+        raise EngineError("failed", f"cannot read /etc/resolv.conf of the container: {error.strerror}") from None
 
 
 def _complaint_in(state: Mapping[str, Any]) -> str:

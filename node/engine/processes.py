@@ -7,6 +7,8 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from node.untrusted_files import read_head
+
 PROC = Path("/proc")
 _ID = re.compile(r"[0-9a-f]{64}")
 _ENDED = frozenset("ZX")
@@ -18,7 +20,7 @@ def find_containers(external_ids: Collection[str], proc: Path = PROC) -> frozens
     found: set[str] = set()
     for process in _processes(proc) if external_ids else ():
         try:
-            ids = set(_ID.findall((process / "cgroup").read_text())).intersection(external_ids) - found
+            ids = set(_ID.findall(read_head(process, "cgroup"))).intersection(external_ids) - found
             if ids and _is_alive(process):
                 found |= ids
         except OSError:
@@ -32,4 +34,4 @@ def _processes(proc: Path) -> Iterator[Path]:
 
 def _is_alive(process: Path) -> bool:
     # The name, in brackets, may contain anything.
-    return (process / "stat").read_text(errors="replace").rpartition(")")[2].split()[0] not in _ENDED
+    return read_head(process, "stat").rpartition(")")[2].split()[0] not in _ENDED

@@ -17,6 +17,7 @@ import trio
 from node.engine.cutting import Demultiplexer, LogCutter
 from node.engine.raw import RawAnswer, ask_raw, upgrade_raw
 from node.ports import BOTH, EngineError, ExecSpec, LogLine
+from node.untrusted_files import read_head
 
 MAX_STATS_BYTES = 1024 * 1024
 RESIZE_TRIES = 6
@@ -215,9 +216,9 @@ def find_process(pid: int, external_id: str, proc: Path = Path("/proc")) -> int 
         if not entry.name.isdigit():
             continue
         try:
-            if external_id not in (entry / "cgroup").read_text():
+            if external_id not in read_head(entry, "cgroup"):
                 continue
-            status = (entry / "status").read_text()
+            status = read_head(entry, "status")
         except OSError:
             continue
         numbers = next((line.split()[1:] for line in status.splitlines() if line.startswith("NSpid:")), [entry.name])

@@ -21,6 +21,7 @@ from pyroute2 import NetlinkError, WireGuard as KernelWireGuard
 from node.overlay.uapi import GET, parse_device, parse_errno, render_set
 from node.plan.host.overlay_model import WireGuard, WireGuardPeer
 from node.plan.host.overlay_steps import ConfigureWireGuard, PeerChange
+from node.untrusted_files import read_head
 
 SOCKETS = Path("/var/run/wireguard")
 """The path is fixed in wireguard-go."""
@@ -200,8 +201,8 @@ def _find_processes(link: str) -> Iterator[int]:
         if not entry.name.isdigit():
             continue
         try:
-            words = (entry / "cmdline").read_bytes().split(b"\0")
-            is_ours = words[1:2] == [link.encode()] and os.path.basename(words[0]) == b"wireguard-go"
+            words = read_head(entry, "cmdline").split("\0")
+            is_ours = words[1:2] == [link] and os.path.basename(words[0]) == "wireguard-go"
             if is_ours and os.stat(entry / "ns/net").st_ino == here:
                 yield int(entry.name)
         except OSError:

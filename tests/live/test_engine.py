@@ -18,6 +18,7 @@ from node.model import HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
 from node.ports import Engine, EngineError, NetworkSpec
 from node.state.resources.addresses import gateway_of
+from node.untrusted_files import HEAD_BYTES
 from scripts.lablib import Lab
 from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import client_of, close, one_host
@@ -325,6 +326,17 @@ async def test_resolv_conf_can_be_written_inside_for_that_container_only(engine:
         for each in made:
             await engine.remove(each)
     assert not list(engine._resolv_dir.glob("*.conf"))
+
+
+async def test_only_the_head_of_a_containers_own_resolv_conf_is_read(engine: DockerEngine, lab: Lab) -> None:
+    text = "nameserver 169.254.169.250\n"
+    made = await engine.create(spec_of("busybox:latest", "r-huge", CLUSTER, resolv_conf=text))
+    try:
+        await engine.start(made)
+        docker(lab, "exec", made, "truncate", "-s", "600M", "/etc/resolv.conf")
+        assert (await engine.find_network(made)).resolv_conf == text.ljust(HEAD_BYTES, "\0")
+    finally:
+        await engine.remove(made)
 
 
 async def test_taken_address_is_told_apart(engine: DockerEngine) -> None:

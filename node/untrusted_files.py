@@ -1,0 +1,32 @@
+"""Reads files that a container controls, including what /proc says of its processes.
+
+Such a file may have any size and any bytes, or be a FIFO, a device, or a link to a file of the host.
+"""
+
+import errno
+import os
+import stat
+from contextlib import ExitStack
+from pathlib import Path
+
+HEAD_BYTES = 16_384
+
+
+def read_head(folder: Path, path: str) -> str:
+    """Return the first HEAD_BYTES of a regular file as text; raise OSError for all else.
+
+    `folder` is trusted.  In `path`, which is relative to it, no link is followed.
+    """
+    with ExitStack() as opened:
+        # O_PATH opens nothing yet: opening a FIFO waits, and opening a device may set it going.
+        found = os.open(folder, os.O_PATH | os.O_CLOEXEC)
+        opened.callback(os.close, found)
+        for name in path.split("/"):
+            found = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=found)
+            opened.callback(os.close, found)
+        if not stat.S_ISREG(os.fstat(found).st_mode):
+            raise OSError(errno.EINVAL, "Not a regular file", path)
+        # O_NONBLOCK: its owner could hold a lease on it.
+        file = os.open(f"/proc/self/fd/{found}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+        opened.callback(os.close, file)
+        return os.read(file, HEAD_BYTES).decode(errors="replace")
