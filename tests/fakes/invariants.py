@@ -232,6 +232,11 @@ def contents(allocations: Allocations) -> dict[str, Any]:
     )
     for name in names:
         said[name] = {key: value for key, value in getattr(allocations, name).items() if value}
+    index = allocations.neighbours
+    said["neighbours"] = [
+        {host: each for host, each in index.keys.items() if each},
+        {host: each for host, each in index.parts.items() if each},
+    ]
     said["ports"] = {host_id: _uses(ports) for host_id, ports in allocations.ports.items() if ports._holders}
     return said
 

@@ -66,7 +66,7 @@ class Planner:
 
     def __init__(self) -> None:
         self._state: State | None = None
-        self._allocations = Allocations(())
+        self._allocations = Allocations((), with_neighbours=True)
         self._behind: Iterator[Pair] = iter(())
         self._is_behind = False
         self._services = Agenda()

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 from node.model import Container, PortBinding
 from node.state.resources.addresses import address_number
+from node.state.resources.neighbours import NeighbourIndex
 from node.state.resources.ports import HostPorts
 from node.state.resources.volumes import folder_keys, local_folders, local_volumes
 from node.state.rules.affinity import is_global
@@ -18,7 +19,9 @@ from node.state.rules.affinity import is_global
 class Allocations:
     """A mutable index over the given containers; a planner adds what it intends to place."""
 
-    def __init__(self, containers: Iterable[Container]) -> None:
+    def __init__(self, containers: Iterable[Container], *, with_neighbours: bool = False) -> None:
+        """`with_neighbours` builds that index row by row, and not in one step on first use; replicas never use it."""
+        self._neighbours = NeighbourIndex() if with_neighbours else None
         self.uuids: set[str] = set()
         self.addresses: dict[int, dict[str, Container]] = defaultdict(dict)
         """Host → address → container; the oldest, where an upgrade gives a new one the address of the old one."""
@@ -45,6 +48,13 @@ class Allocations:
         """Service and local volume or folder → host → its containers that have it, and are to stay there."""
         for container in containers:
             self.add(container)
+
+    @property
+    def neighbours(self) -> NeighbourIndex:
+        """The labels and names of the containers on each host."""
+        if self._neighbours is None:
+            self._neighbours = NeighbourIndex(row for rows in self.rows_on_host.values() for row in rows.values())
+        return self._neighbours
 
     def replace(self, old: Container | None, new: Container | None) -> None:
         """Update a row.  Ports that do not change are left alone, since there may be hundreds."""
@@ -76,6 +86,8 @@ class Allocations:
     def _add_placed(self, container: Container, host_id: int) -> None:
         self.rows_on_host[host_id][container.id] = container
         self._count_volumes(container, host_id, 1)
+        if self._neighbours is not None:
+            self._neighbours.count(container, 1)
         if container.seen.external_id is not None:
             self.count_image(host_id, container.launch.image_uuid, 1)
         if container.address is not None:
@@ -103,6 +115,8 @@ class Allocations:
     def _discard_placed(self, container: Container, host_id: int) -> None:
         self.rows_on_host[host_id].pop(container.id, None)
         self._count_volumes(container, host_id, -1)
+        if self._neighbours is not None:
+            self._neighbours.count(container, -1)
         if container.seen.external_id is not None:
             self.count_image(host_id, container.launch.image_uuid, -1)
         if container.address is not None:

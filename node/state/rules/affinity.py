@@ -5,7 +5,8 @@ Soft rules exclude no host.  Case does not count, as in Rancher.
 
 from collections.abc import Mapping
 
-HOST_LABEL = "io.rancher.scheduler.affinity:host_label"
+RULE_PREFIX = "io.rancher.scheduler.affinity:"
+HOST_LABEL = f"{RULE_PREFIX}host_label"
 """`zone=a,disk=ssd`: the host has all of these labels; with `_ne` behind it none of them."""
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"

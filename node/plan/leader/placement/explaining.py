@@ -20,7 +20,7 @@ from node.state import Allocations
 MAX_EXPLAINED = 100
 """Containers of one service that are explained; the reasons repeat."""
 ROWS_AT_ONCE = 100
-"""Read between two pauses: a container may have hundreds of ports."""
+"""Read between two pauses: a container may have hundreds of ports, volumes and labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +56,12 @@ class Explanation(msgspec.Struct, frozen=True):
 
 def allocations_of(state: State, environment_id: int) -> Steps[Allocations]:
     """Return what the containers of an environment hold."""
-    allocations, since_pause = Allocations(()), 0
+    allocations, since_pause = Allocations((), with_neighbours=True), 0
     for row in state.containers.values():
         since_pause += 1
         if row.environment_id == environment_id:
             allocations.add(row)
-            since_pause += len(row.ports) + len(row.launch.data_volumes)  # There may be hundreds.
+            since_pause += len(row.ports) + len(row.launch.data_volumes) + len(row.launch.labels)
         if since_pause >= ROWS_AT_ONCE:
             since_pause = 0
             yield

@@ -6,17 +6,14 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import ClassVar, Literal, get_args
 
-from node.model import Container, Host, LaunchConfig, State
+from node.model import Host, LaunchConfig, State
 from node.plan.leader.placement.filters import Filter, brief
 from node.state import Allocations
-from node.state.rules.affinity import is_global
-
-PREFIX = "io.rancher.scheduler.affinity:"
-STACK_LABEL = "io.rancher.stack.name"
-SERVICE_LABELS = ("io.rancher.stack_service.name", "io.rancher.project_service.name")
-"""Labels that all containers of a service have, with the value `stack/service`."""
+from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
+from node.state.rules.affinity import RULE_PREFIX, is_global
 
 Kind = Literal["host_label", "container_label", "container"]
 
@@ -49,32 +46,24 @@ class Neighbours(Filter):
     replaced: str | None = None
     """The unit whose place the new one takes: it does not count.  Nor do those that an upgrade has stopped."""
 
+    @cached_property
+    def _keys(self) -> dict[int, str]:
+        return {key_of(self.kind, text): text for text in self.texts}
+
+    @cached_property
+    def _names_services(self) -> bool:
+        return any(text.startswith((STACK_LABEL, *SERVICE_LABELS)) for text in self.texts)
+
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        missing = set(self.texts)
-        for row in allocations.rows_on_host.get(host.id, {}).values():
-            if row.desired == "running" and row.deployment_unit != self.replaced:
-                missing -= self._texts_of(row)
-            if not missing:
-                break
-        odd = (
-            next((text for text in self.texts if text in missing), None)
-            if self.are_wanted
-            else next((text for text in self.texts if text not in missing), None)
-        )
-        if odd is None:
+        index, rows = allocations.neighbours, allocations.rows_on_host.get(host.id, {}).values()
+        replaced = () if self.replaced is None else [row for row in rows if row.deployment_unit == self.replaced]
+        with index.without(replaced):
+            found = index.find(host.id, self._keys, self.state if self._names_services else None)
+        if len(found) == (len(self._keys) if self.are_wanted else 0):
             return None
+        odd = next(text for key, text in self._keys.items() if (key in found) != self.are_wanted)
         what = "a container" if self.kind == "container" else "a container with the label"
         return f"{'without' if self.are_wanted else 'with'} {what} {brief(odd)}"
-
-    def _texts_of(self, row: Container) -> set[str]:
-        if self.kind == "container":
-            return {row.name.lower(), row.uuid, f"1i{row.id}"}
-        found = {f"{name}={value}".lower() for name, value in row.launch.labels.items()}
-        if row.service_id is not None:
-            path = _path_of(self.state, row.service_id)
-            own = f"{path}/{row.sidekick}".lower() if row.sidekick else path
-            found |= {f"{label}={own}" for label in SERVICE_LABELS} | {f"{STACK_LABEL}={path.partition('/')[0]}"}
-        return found
 
 
 @dataclass(frozen=True)
@@ -97,17 +86,17 @@ def affinity_rules(
     soft: list[Filter] = []
     if service_id is not None and is_global(labels):
         hard.append(OnePerHost(service_id))
-    rules = [(label, value) for label, value in labels.items() if label.startswith(PREFIX) and value.strip()]
-    own = _path_of(state, service_id) if rules and service_id is not None else "/"
+    rules = [(label, value) for label, value in labels.items() if label.startswith(RULE_PREFIX) and value.strip()]
+    own = path_of(state, service_id) if rules and service_id is not None else "/"
     for label, value in rules:
-        if (rule := _read_rule(label.removeprefix(PREFIX), _split(value, own), state)) is not None:
+        if (rule := _read_rule(label.removeprefix(RULE_PREFIX), _split(value, own), state)) is not None:
             (soft if "_soft" in label else hard).append(rule)
     return tuple(hard), tuple(soft)
 
 
 def needs_neighbours(launches: Iterable[LaunchConfig]) -> bool:
     """Whether a container or a sidekick may only run beside others, so that a new container can give it a place."""
-    return any(f"{PREFIX}container" in each.labels or f"{PREFIX}container_label" in each.labels for each in launches)
+    return any(f"{RULE_PREFIX}{kind}" in each.labels for each in launches for kind in ("container", "container_label"))
 
 
 def _read_rule(kind: str, texts: tuple[str, ...], state: State) -> Filter | None:
@@ -117,12 +106,6 @@ def _read_rule(kind: str, texts: tuple[str, ...], state: State) -> Filter | None
         return HostLabels(texts, are_wanted)
     found = next((each for each in get_args(Kind) if each == kind), None)
     return None if found is None else Neighbours(found, texts, are_wanted, state)
-
-
-def _path_of(state: State, service_id: int) -> str:
-    """Return `stack/service`, in lower case."""
-    service = state.services[service_id]
-    return f"{state.stacks[service.stack_id].name}/{service.name}".lower()
 
 
 def _split(value: str, own: str) -> tuple[str, ...]:

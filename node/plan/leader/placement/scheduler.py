@@ -31,6 +31,7 @@ from node.state import Allocations
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
 from node.state.resources.ports import HostPorts
 from node.state.resources.service_ports import ServicePorts
+from node.state.service_kinds import NO_LAUNCH
 from node.state.units import launches_of, split_ports
 
 MAX_NAMED_HOSTS = 5
@@ -66,7 +67,8 @@ class Scheduler:
         only_host: int | None = None,
     ) -> "Search":
         """Start to search for places for equal containers, each with its sidekicks."""
-        launches = launches_of(launch, sidekicks)
+        # Every account may have an environment without hosts: nothing in it is worth reading.
+        launches = launches_of(launch, sidekicks) if self.members(environment_id) else (NO_LAUNCH,)
         rules = [affinity_rules(self._state, each.labels, service_id) for each in launches]
         hard, soft = (tuple(dict.fromkeys(chain.from_iterable(each))) for each in zip(*rules, strict=True))
         hard += () if only_host is None else (RequestedHost(only_host),)

@@ -152,8 +152,11 @@ class VolumeHomes:
     def _linked(self, names: Iterable[str]) -> Iterable[Service]:
         """Return the services with these volumes, then those with their other volumes, and so on."""
         found: dict[int, Service] = {}
-        queue = list(names)
+        queue, seen = list(names), set[str]()
         for name in queue:
+            if name in seen:
+                continue
+            seen.add(name)
             for service in chain.from_iterable(self._users.get(key, ()) for key in _keys_of_users(name)):
                 if len(found) >= MAX_LINKED:
                     return found.values()

@@ -10,10 +10,10 @@ from node.commands import Placement, SetHostState, UpdateHost, UpdateService
 from node.model import State
 from node.plan.leader.builder import finish
 from node.plan.leader.placement.explaining import MAX_EXPLAINED, Explanation, explain
-from node.plan.leader.placement.rules import PREFIX
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.services.balancing import find_moves
 from node.state import Allocations, apply
+from node.state.rules.affinity import RULE_PREFIX
 from tests.fakes.crowds import STEP, full_cluster, timed
 from tests.fakes.invariants import contents
 from tests.fakes.states import done, launch, with_service
@@ -56,7 +56,7 @@ def test_it_says_when_a_container_would_go_elsewhere_now() -> None:
 
 def test_what_has_no_place_is_told_for_each_host_with_the_holder_of_a_port() -> None:
     state = settled(with_service(shop(hosts=3, scale=0), "api", scale=2, launch=launch(ports=("10086:80",))))
-    odd = launch(ports=("10086:81",), labels={f"{PREFIX}host_label": "ssd=true"})
+    odd = launch(ports=("10086:81",), labels={f"{RULE_PREFIX}host_label": "ssd=true"})
     state = done(state, UpdateHost(id=1, labels={"ssd": "true"}))
     state = settled(with_service(state, "odd", launch=odd))
     found = explained(state, 3)

@@ -1,16 +1,21 @@
 """Rancher's scheduler labels: what must be on a host, what must not be there, and what is only preferred."""
 
-import pytest
+from typing import Any
 
-from node.commands import UpdateHost
+import pytest
+from msgspec.structs import replace
+
+from node.commands import UpdateHost, UpdateService
 from node.model import Container, LaunchConfig, State
-from node.plan.leader.placement.rules import PREFIX
+from node.plan.leader.placement.scheduler import NoPlace, place
+from node.state import Allocations
+from node.state.rules.affinity import RULE_PREFIX
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.placement.test_scheduler import chosen, container, refused
 
 
 def ruled(**rules: str) -> LaunchConfig:
-    return launch(labels={PREFIX + kind: value for kind, value in rules.items()})
+    return launch(labels={RULE_PREFIX + kind: value for kind, value in rules.items()})
 
 
 def labelled() -> State:
@@ -64,3 +69,41 @@ def test_service_can_keep_its_own_containers_apart() -> None:
         rows.append(container(number, host_id, service_id=1, stack_id=1, number=number))
     assert {row.host_id for row in rows} == {1, 2, 3}
     refused(labelled(), *rows, config=config, service_id=1)
+
+
+class CountedLabels(dict[str, str]):
+    """Labels that know how often they were read."""
+
+    reads = 0
+
+    def items(self) -> Any:
+        self.reads += 1
+        return super().items()
+
+
+def test_rules_read_the_labels_of_a_container_once_however_many_they_are() -> None:
+    state, labels = labelled(), CountedLabels(role="cache")
+    allocations = Allocations([container(1, 2, launch=launch(labels=labels))], with_neighbours=True)
+    for number in range(5):
+        config = ruled(container_label_soft=f"a={number}", container_label="role=cache", container_label_ne="b=c")
+        assert not isinstance(place(state, allocations, environment_id=5, launch=config), NoPlace)
+    assert labels.reads == 1
+
+
+def test_rules_follow_containers_that_stop_and_services_that_are_renamed() -> None:
+    state, allocations = labelled(), Allocations([OF_DB], with_neighbours=True)
+
+    def fits(state: State, name: str) -> bool:
+        config = ruled(container_label=f"io.rancher.stack_service.name=shop/{name}")
+        return not isinstance(place(state, allocations, environment_id=5, launch=config), NoPlace)
+
+    renamed = done(state, UpdateService(id=2, name="store"))
+    assert (fits(state, "db"), fits(renamed, "db"), fits(renamed, "store")) == (True, False, True)
+    allocations.replace(OF_DB, replace(OF_DB, desired="stopped"))
+    assert not fits(renamed, "store")
+
+
+def test_rules_are_not_read_in_an_environment_without_hosts() -> None:
+    labels = CountedLabels({f"{RULE_PREFIX}container": "a"})
+    assert "has no hosts" in refused(grown(0), config=launch(labels=labels))
+    assert labels.reads == 0

@@ -7,9 +7,8 @@ import pytest
 
 from node.commands import AdmitHost, Batch, FinishUpgrade, MarkHostDown, SetHostState, UpdateHost, UpgradeService
 from node.model import Sidekick, State
-from node.plan.leader.placement.rules import PREFIX
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX
 from tests.fakes.states import admit, done, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import live, settled
 from tests.node.plan.leader.services.test_moving import DEAD, modern
@@ -35,7 +34,7 @@ def test_global_service_runs_once_on_each_host_and_follows_new_ones() -> None:
 
 
 def test_global_service_heeds_labels_of_hosts_and_their_changes() -> None:
-    config = msgspec.structs.replace(EVERYWHERE, labels={**EVERYWHERE.labels, f"{PREFIX}host_label_ne": "role=db"})
+    config = msgspec.structs.replace(EVERYWHERE, labels={**EVERYWHERE.labels, f"{RULE_PREFIX}host_label_ne": "role=db"})
     state = modern(hosts=3, scale=1, launch=config)
     state = settled(done(state, UpdateHost(id=2, labels={"role": "db"})), Random(2))
     assert places(state) == [1, 3]
@@ -81,7 +80,7 @@ def test_service_that_becomes_global_ends_with_one_container_on_each_host() -> N
 
 
 def test_global_service_waits_for_no_host_that_its_sidekick_excludes() -> None:
-    sidekick = Sidekick(name="logs", launch=launch(labels={f"{PREFIX}host_label": "role=db"}))
+    sidekick = Sidekick(name="logs", launch=launch(labels={f"{RULE_PREFIX}host_label": "role=db"}))
     state = modern(hosts=3, scale=1, launch=EVERYWHERE, sidekicks=(sidekick,))
     state = settled(done(state, UpdateHost(id=2, labels={"role": "db"})), Random(2))
     assert (places(state), state.services[1].state) == ([2, 2], "active")
@@ -94,7 +93,7 @@ def test_global_service_waits_for_no_other_host_than_the_requested_one() -> None
 
 @pytest.mark.parametrize("labels", [{}, EVERYWHERE.labels])
 def test_service_follows_its_neighbour_at_once(labels: dict[str, str]) -> None:
-    state = modern(hosts=3, scale=1, launch=launch(labels={**labels, f"{PREFIX}container_label": "role=db"}))
+    state = modern(hosts=3, scale=1, launch=launch(labels={**labels, f"{RULE_PREFIX}container_label": "role=db"}))
     state = with_service(state, name="db", scale=1, launch=launch(labels={"role": "db"}, requested_host_id=2))
     planner, rng = Planner(), Random(2)
     for _ in range(2):

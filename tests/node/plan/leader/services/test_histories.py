@@ -30,17 +30,16 @@ from node.commands import (
     UpgradeService,
     UpgradeToService,
 )
-from node.plan.leader.placement.rules import PREFIX
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.plan.leader.rounds import EVERYTHING_EVERY_MS
-from node.state.rules.affinity import GLOBAL_LABEL, is_global
+from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX, is_global
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import grown, launch, with_service, with_stack
 
 Event = tuple[str, int, int]
 """What happens, a number that says to whom or how, and how many steps follow."""
 
-APART = {f"{PREFIX}container_label_ne": "io.rancher.stack_service.name=${stack_name}/${service_name}"}
+APART = {f"{RULE_PREFIX}container_label_ne": "io.rancher.stack_service.name=${stack_name}/${service_name}"}
 KINDS: Mapping[str, dict[str, Any]] = {
     "plain": {},
     "with a port": {"ports": ("8088:80/tcp",)},
@@ -48,7 +47,7 @@ KINDS: Mapping[str, dict[str, Any]] = {
     "with shared data": {"data_volumes": ("data:/data",)},
     "kept apart": {"labels": APART},
     "global": {"labels": {GLOBAL_LABEL: "true"}},
-    "global on some hosts": {"labels": {GLOBAL_LABEL: "true", f"{PREFIX}host_label_ne": "ssd=true"}},
+    "global on some hosts": {"labels": {GLOBAL_LABEL: "true", f"{RULE_PREFIX}host_label_ne": "ssd=true"}},
     "not started": {"start_on_create": False},
 }
 MOVES: Mapping[str, Callable[[int], Command]] = {
@@ -315,7 +314,9 @@ def test_upgrade_rolls_back_by_itself_with_another_leader_after_each_single_comm
     cluster = world("with data", 3, 1)
     cluster.one_by_one = True
     kept = {(row.id, row.address) for row in cluster.live(1)}
-    new = launch(image_uuid="docker:nginx:2", data_volumes=("data:/data",), labels={f"{PREFIX}host_label": "ssd=true"})
+    new = launch(
+        image_uuid="docker:nginx:2", data_volumes=("data:/data",), labels={f"{RULE_PREFIX}host_label": "ssd=true"}
+    )
     for host_id in (1, 2):
         assert cluster.try_(UpdateHost(id=host_id, labels={"ssd": "true"}))
     assert cluster.try_(UpgradeService(id=1, launch=new, roll_back_after_ms=5000))

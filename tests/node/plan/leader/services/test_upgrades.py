@@ -32,11 +32,11 @@ from node.commands import (
     UpgradeToService,
 )
 from node.model import Container, ContainerStatus, Done, HealthCheck, State
-from node.plan.leader.placement.rules import PREFIX
 from node.plan.leader.rounds import ClusterView
 from node.plan.leader.services.failed_upgrades import STUCK_MS
 from node.state import apply
 from node.state.resources.volumes import MOVE_LABEL
+from node.state.rules.affinity import RULE_PREFIX
 from tests.fakes.planning import plan
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import carried_out, done, launch, with_service
@@ -316,7 +316,7 @@ def test_upgrade_without_that_option_waits_for_people() -> None:
 
 def test_upgrade_that_finds_no_place_rolls_back_by_itself() -> None:
     cluster = Cluster(scale=2)
-    new = launch(labels={f"{PREFIX}host_label": "ssd=true"})
+    new = launch(labels={f"{RULE_PREFIX}host_label": "ssd=true"})
     cluster.do(UpgradeService(id=1, launch=new, interval_ms=INTERVAL, roll_back_after_ms=PATIENCE))
     assert cluster.run() == "active"
     assert "no host fits" in cluster.state.services[1].upgrade_failure
