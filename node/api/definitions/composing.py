@@ -6,18 +6,16 @@ node.compose.write writes them from the current state, and not from the files th
 
 import io
 import zipfile
+from functools import partial
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import LEAVING, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
 from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import with_checkpoints
+from node.api.http_server.turns import list_off_loop, off_loop
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, described
 from node.model import Service, Stack
-
-AT_A_TIME = 20
-"""Services that are written before other tasks run: about 5 ms of work."""
 
 
 def _compose_values(call: Call, row: ComposeFiles) -> Values:
@@ -54,13 +52,16 @@ async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
     from node.compose.write import write_files
 
     chosen = _exported(call, row, set(data.get("serviceIds") or ()))
-    services = [described(call.state, one) async for one in with_checkpoints(chosen, AT_A_TIME)]
-    parts = [part async for part in with_checkpoints(write_files(row.name, services), AT_A_TIME)]
-    return ComposeFiles("".join(part.docker for part in parts), "".join(part.rancher for part in parts))
+    services = await list_off_loop(described(call.state, one) for one in chosen)
+    parts = await list_off_loop(write_files(row.name, services))
+    return await off_loop(lambda: ComposeFiles("".join(p.docker for p in parts), "".join(p.rancher for p in parts)))
 
 
 async def _archive(call: Call, row: Stack) -> bytes:
-    files = await _export(call, row, {})
+    return await off_loop(partial(_zipped, await _export(call, row, {})))
+
+
+def _zipped(files: ComposeFiles) -> bytes:
     archive = io.BytesIO()
     # No times in the archive, so that equal files give an equal archive.
     with zipfile.ZipFile(archive, "w") as packed:

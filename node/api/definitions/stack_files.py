@@ -9,13 +9,13 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Literal
 
 import msgspec
-import trio
 
 from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
 from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
+from node.api.http_server.turns import off_loop
 from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described, named_volumes
 from node.model import Container, Service, Stack, StackFiles, State
@@ -37,7 +37,6 @@ MAX_FOLLOWED = 40_000
 that leaves a public port open, and for each address that it binds.  Each service may follow all dependencies, to
 find a cycle."""
 
-_READERS = trio.CapacityLimiter(1)
 _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",)}
 
 
@@ -110,9 +109,7 @@ def _port_searches(service: ComposeService) -> int:
 
 async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
     """Return the command for a new stack with the services of its files."""
-    plan, warnings = await trio.to_thread.run_sync(
-        _plan, command.name, command, call.state, (), start, limiter=_READERS
-    )
+    plan, warnings = await off_loop(lambda: _plan(command.name, command, call.state, (), start))
     links = {name: own for name, own in _links(plan).items() if own}
     return msgspec.structs.replace(command, services=tuple(_created(call, plan)), links=links, warnings=warnings)
 
@@ -129,7 +126,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         external_id=data.get("externalId", row.external_id),
     )
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
-    plan, warnings = await trio.to_thread.run_sync(_plan, row.name, files, call.state, rows, True, limiter=_READERS)
+    plan, warnings = await off_loop(lambda: _plan(row.name, files, call.state, rows, start=True))
     return UpgradeStack(
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),

@@ -9,12 +9,11 @@ from dataclasses import replace
 from typing import Any
 
 import msgspec
-import trio
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Values, define
 from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import finish
+from node.api.http_server.turns import list_off_loop, off_loop
 from node.commands import AnyCommand, CreateStack, UpgradeStack
 from node.compose.project import described
 from node.model import Refused, RefusedError, Service, State
@@ -24,7 +23,6 @@ from node.state.apply import apply
 from node.state.rules.affinity import is_global
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
-_PLANNERS = trio.CapacityLimiter(1)
 
 
 class StackPlan(msgspec.Struct, frozen=True):
@@ -81,14 +79,14 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
         raise no_plan()
     # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
     at = max(call.now, call.state.last_at)
-    applied = await trio.to_thread.run_sync(lambda: apply(call.state, command, at=at), limiter=_PLANNERS)
+    applied = await off_loop(lambda: apply(call.state, command, at=at))
     result = applied.result
     if isinstance(result, Refused):
         raise RefusedError(result.code, result.message, result.field)
     stack = applied.state.stacks[result.id]
     rows = [row for row in applied.state.services.values() if row.stack_id == stack.id and row.removed is None]
     plan = StackPlan([], [], stack.warnings)
-    await finish(_fill(plan, call.state, applied.state, rows, command))
+    await list_off_loop(_fill(plan, call.state, applied.state, rows, command))
     if call.query.get(IF_PLAN, plan.digest) != plan.digest:
         detail = "the stack or the cluster has changed since this plan was made: look at the new plan, then try again"
         raise ApiError("PreconditionFailed", detail, status=412)

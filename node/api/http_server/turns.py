@@ -4,6 +4,7 @@ Long computations are generators that yield None as a pause; the functions here 
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from itertools import islice
 from typing import TypeVar
 
 import trio
@@ -18,6 +19,7 @@ RENDERED_AT_A_TIME = 10
 FILTERED_AT_A_TIME = 1000
 
 T = TypeVar("T")
+_THREAD = trio.CapacityLimiter(1)
 
 
 def with_checkpoints(rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIME) -> AsyncIterator[T]:
@@ -49,6 +51,22 @@ async def finish(work: Iterable[None]) -> None:
     """Finish a computation, and let other tasks run at each pause."""
     for _ in work:
         await _pause()
+
+
+async def off_loop(work: Callable[[], T]) -> T:
+    """Return the result of work on a whole service or stack, done in a thread; it may read states, which never change.
+
+    One such thread runs at a time: each more would take its share of the interpreter from the event loop.
+    """
+    return await trio.to_thread.run_sync(work, limiter=_THREAD)
+
+
+async def list_off_loop(pieces: Iterator[T]) -> list[T]:
+    """The same for work in pieces: other requests get their turn between them, and it ends if it is cancelled."""
+    found: list[T] = []
+    while more := await off_loop(lambda: list(islice(pieces, RENDERED_AT_A_TIME))):
+        found += more
+    return found
 
 
 def filter_rows(rows: Iterable[T | None], where: Callable[[T], bool]) -> Iterator[T | None]:

@@ -1,9 +1,12 @@
 """A stack's compose files: as texts by `exportconfig`, as an archive under the link `composeConfig`."""
 
 import io
+import threading
 import zipfile
+from typing import Any
 
 import yaml
+from msgspec.structs import replace
 
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack
@@ -32,6 +35,23 @@ async def test_exportconfig_gives_the_services_of_the_stack_by_name() -> None:
     assert docker["db"]["environment"] == {"PASSWORD": "a$$b"}
     assert (docker["web"]["ports"], docker["web"]["links"]) == (["22:22"], ["db:db"])
     assert yaml.safe_load(answer.body["rancherComposeConfig"]) == {"db": {"scale": 1}, "web": {"scale": 2}}
+
+
+async def test_export_is_written_outside_of_the_event_loop() -> None:
+    readers = set[threading.Thread]()
+
+    class Watched(dict[str, Any]):
+        def items(self) -> Any:
+            readers.add(threading.current_thread())
+            return super().items()
+
+    replica = FakeReplica()
+    client = Client(replica, is_local=True)
+    await make_service(client, await make_stack(client, "shop"))
+    replica.restore(replace(replica.state, services={1: replace(replica.state.services[1], metadata=Watched(a=1))}))
+    assert (await client.raw("GET", "/v1/environments/1e1/composeconfig")).status == 200
+    assert readers
+    assert threading.current_thread() not in readers
 
 
 async def test_exportconfig_gives_only_the_services_asked_for() -> None:
