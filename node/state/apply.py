@@ -19,6 +19,7 @@ from node.state.clock import next_time
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
 from node.state.indexes import Indexes
+from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
 from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
     audit as audit,
@@ -129,6 +130,8 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
         done = HANDLERS[type(command)](txn, command)
+        if txn.feature_level >= BOUNDS_SINCE:
+            check_bounds(command, txn.changed_since(before))
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:

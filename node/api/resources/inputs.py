@@ -16,11 +16,12 @@ from node.api.definitions import BY_ID
 from node.api.definitions.definition import Definition, Field, Input
 from node.api.definitions.rights import ADMIN_ROLES
 from node.api.http_server.errors import ApiError
+from node.state.rules.bounds import MAX_VALUES
 
 Mode = Literal["create", "update"]
 
-MAX_ITEMS = 4096
-"""In one array or map."""
+MAX_ITEMS = MAX_VALUES
+"""In one array or map: no row has room for more, and this refusal can name the field."""
 MAX_TEXT = 64 * 1024
 """The longest text for fields without a limit of their own."""
 MAX_KEY = 1024

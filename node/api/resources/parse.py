@@ -15,8 +15,9 @@ MAX_JSON_DEPTH = 32
 MAX_PARAMS = 256
 METHODS = ("GET", "POST", "PUT", "DELETE")
 
-MAX_NESTED = 50_000
-"""Arrays and objects in a body; each costs memory and time in the garbage collector."""
+MAX_BODY_VALUES = 20_000
+"""Each is converted and checked before the bounds of a row apply.  Clients send whole resources back, and a service has
+its launch configs three times during an upgrade."""
 MAX_FRACTIONS = 10_000
 """Numbers with a fraction or an exponent in a body, which take up to 6 µs each to parse."""
 MAX_FORM_BYTES = 64 * 1024
@@ -139,8 +140,8 @@ def _check_cost(outside: bytes) -> None:
             "InvalidBodyContent",
             f"the JSON is nested deeper than {MAX_JSON_DEPTH} levels, or its brackets do not match",
         )
-    if outside.count(b"[") + outside.count(b"{") > MAX_NESTED:
-        raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_NESTED} arrays and objects")
+    if sum(map(outside.count, (b"[", b"{", b","))) > MAX_BODY_VALUES:
+        raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_BODY_VALUES} values")
     words = outside.count(b"true") + outside.count(b"false")  # Their `e` is no exponent.
     if len(outside) - len(outside.translate(None, delete=b".eE")) - words > MAX_FRACTIONS:
         raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_FRACTIONS} fractions and exponents")

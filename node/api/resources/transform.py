@@ -12,7 +12,6 @@ from node.engine.docker_names import CONFIG, HOST_CONFIG
 
 Json = dict[str, Any]
 
-MAX_ITEMS = 4096
 _UNTOLD = ("volumeDriver",)
 """Fields that Rancher's answer lacks, since clients take them from their own files."""
 _ONCE_IN_CONFIG = {"cpuSet": "Cpuset", "cpuShares": "CpuShares", "memory": "Memory", "memorySwap": "MemorySwap"}
@@ -118,8 +117,8 @@ def _object(source: Mapping[str, Any], name: str) -> Mapping[str, Any]:
     value = source.get(name)
     if value is None:
         return {}
-    if not isinstance(value, Mapping) or len(value) > MAX_ITEMS:
-        raise _wrong(name, f"an object of at most {MAX_ITEMS} entries")
+    if not isinstance(value, Mapping):
+        raise _wrong(name, "an object")
     return value
 
 
@@ -129,8 +128,8 @@ def _list(source: Mapping[str, Any], name: str) -> Sequence[Any]:
         return []
     if isinstance(value, str):
         return [value]
-    if not isinstance(value, list) or len(value) > MAX_ITEMS:
-        raise _wrong(name, f"an array of at most {MAX_ITEMS} entries")
+    if not isinstance(value, list):
+        raise _wrong(name, "an array")
     return value
 
 

@@ -72,6 +72,13 @@ def test_null_and_nothing_are_an_empty_object() -> None:
     assert parse_body(Request("POST", "/", body=b" \n"), []) == {}
 
 
+@pytest.mark.parametrize("value", [b"0,", b"[],", b'{"a":""},'])
+def test_body_with_too_many_values_is_refused_before_it_is_parsed(value: bytes) -> None:
+    with pytest.raises(ApiError, match="more than 20000 values"):
+        parse_body(Request("POST", "/", body=b'{"a":[%s0]}' % (value * 20_000)), [])
+    assert parse_body(Request("POST", "/", body=b'{"a":"%s"}' % (b"[{," * 20_000)), [])
+
+
 def test_form_is_read_as_fields() -> None:
     headers = (("content-type", "application/x-www-form-urlencoded; charset=utf-8"),)
     json_body = Request("POST", "/", headers=headers, body=b' {"name":"a=b"}')

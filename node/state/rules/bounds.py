@@ -1,0 +1,99 @@
+"""How much one row may hold, whatever its type: planners, hosts and the API work on a whole row in one step.
+
+A value is an entry of a list or map, at any depth.  New types and fields count without a line here.  Real services have
+up to 120 values, 15 labels and 180 characters of scheduler rules.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+import msgspec
+
+from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade
+from node.model import Container, EnvironmentKey, History, Host, PullTask, RefusedError, Service, Stack
+from node.state.rules.affinity import RULE_PREFIX
+from node.state.rules.configs import MAX_LABEL
+
+BOUNDS_SINCE = 4
+MAX_VALUES = 4096
+MAX_LABELS = 512
+MAX_RULES = 4096
+"""Characters of the labels that are rules for the scheduler."""
+MAX_VOLUMES = 128
+"""Like labels, each is indexed for each container."""
+
+WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
+    Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),
+    EnvironmentKey: frozenset({"copies"}),
+    Host: frozenset({"anonymous_volumes", "facts", "volumes"}),
+    PullTask: frozenset({"hosts"}),
+    Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),
+    Stack: frozenset({"previous", "warnings"}),
+}
+"""Fields that do not count: reports, and copies of what was counted before.  Their handlers bound them."""
+
+_RESTORING = (ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade)
+_NESTED = (dict, list, tuple, msgspec.Struct)
+
+
+class RowSize(NamedTuple):
+    """What a row holds, in the units of the bounds."""
+
+    values: int = 0
+    labels: int = 0
+    rules: int = 0
+    volumes: int = 0
+
+
+BOUNDS = RowSize(MAX_VALUES, MAX_LABELS, MAX_RULES, MAX_VOLUMES)
+_REFUSALS = (
+    ("entries in all its lists and maps", "put long lists into a file of the image or into a secret", None),
+    ("labels", "leave some out", "labels"),
+    ("characters of scheduler rules", "give the hosts or containers one label, and name that", "labels"),
+    ("volumes", "mount a folder that has several of them", "dataVolumes"),
+)
+
+
+def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]]) -> None:
+    """Raise RefusedError if a command has made a row grow beyond a bound; `changed` are rows before and after.
+
+    A row from before the bounds may stay as large as it is.  Its containers have copies of it, and a rollback
+    restores it.
+    """
+    for old, new in () if isinstance(command, _RESTORING) else changed:
+        if new is None or isinstance(new, History) or (isinstance(new, Container) and new.service_id is not None):
+            continue
+        if old is not None and all(getattr(old, name, None) is value for name, value in _counted(new)):
+            continue
+        for place, has in enumerate(size_of(new)):
+            if has > BOUNDS[place] and (old is None or has > size_of(old)[place]):
+                what, remedy, field = _REFUSALS[place]
+                who = (getattr(new, "name", None) or "it")[:MAX_LABEL]
+                parts = ", sidekicks included" if getattr(new, "sidekicks", ()) else ""
+                message = f"{who} would have {has} {what}{parts}, and may have {BOUNDS[place]}: {remedy}"
+                raise RefusedError("MaxLimitExceeded", message, field)
+
+
+def size_of(row: msgspec.Struct) -> RowSize:
+    """Count what users have put into a row."""
+    values = labels = rules = volumes = 0
+    waiting: list[Any] = [row]
+    while waiting:
+        each = waiting.pop()
+        if isinstance(each, msgspec.Struct):
+            own: Mapping[str, str] = getattr(each, "labels", None) or {}
+            labels += len(own)
+            rules += sum(len(name) + len(value) for name, value in own.items() if name.startswith(RULE_PREFIX))
+            volumes += len(getattr(each, "data_volumes", ()))
+            waiting += [value for _, value in _counted(each) if value]
+        else:
+            values += len(each)
+            waiting += [one for one in (each.values() if isinstance(each, dict) else each) if isinstance(one, _NESTED)]
+    return RowSize(values, labels, rules, volumes)
+
+
+def _counted(record: msgspec.Struct) -> list[tuple[str, Any]]:
+    """Return the fields that count and may hold values, by name."""
+    skipped = WRITTEN_BY_CLUSTER.get(type(record), ())
+    fields = zip(record.__struct_fields__, msgspec.structs.astuple(record), strict=True)
+    return [(name, value) for name, value in fields if isinstance(value, _NESTED) and name not in skipped]

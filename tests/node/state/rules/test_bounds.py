@@ -1,0 +1,112 @@
+"""No row grows beyond its bounds; those from before the bounds go on working."""
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from node.commands import (
+    CreateContainer,
+    CreateService,
+    CreateStack,
+    DeactivateService,
+    RemoveService,
+    RollBackUpgrade,
+    SingleCommand,
+    UpdateHost,
+    UpdateService,
+    UpgradeService,
+)
+from node.model import Done, Refused, Sidekick, State
+from node.state.apply import apply
+from node.state.rules.affinity import RULE_PREFIX
+from node.state.rules.bounds import MAX_LABELS, MAX_RULES, MAX_VALUES, WRITTEN_BY_CLUSTER
+from tests.fakes.service_world import ServiceWorld
+from tests.fakes.states import done, grown, launch, with_service, with_stack
+
+
+def many(count: int) -> dict[str, str]:
+    return {f"key{number}": "x" for number in range(count)}
+
+
+def service(**fields: Any) -> CreateService:
+    return CreateService(**{"uuid": "u", "stack_id": 1, "name": "big", "launch": launch(), **fields})
+
+
+def with_sidekicks(**fields: object) -> CreateService:
+    sidekicks = tuple(Sidekick(name=f"s{number}", launch=launch(**fields)) for number in range(10))
+    return service(launch=launch(**fields), sidekicks=sidekicks)
+
+
+def container(**fields: object) -> CreateContainer:
+    return CreateContainer(uuid="u", environment_id=5, name="big", launch=launch(**fields))
+
+
+TOO_LARGE: dict[str, tuple[SingleCommand, str]] = {
+    "nested metadata": (service(metadata={"a": [[0] * 64] * 64}), "4161 entries in all its lists and maps"),
+    "two fields": (service(metadata=many(2049), launch=launch(environment=many(2048))), "4097 entries"),
+    "sidekicks": (with_sidekicks(command=("a",) * 400), "4410 entries in all its lists and maps, sidekicks included"),
+    "a change": (UpdateService(id=1, metadata=many(MAX_VALUES + 1)), "web would have 4097 entries"),
+    "variables": (CreateStack(uuid="u", environment_id=5, name="big", variables=many(5000)), "5000 entries"),
+    "labels": (container(labels=many(MAX_LABELS + 1)), "513 labels, and may have 512"),
+    "labels of sidekicks": (with_sidekicks(labels=many(50)), "550 labels"),
+    "labels of a host": (UpdateHost(id=1, labels=many(MAX_LABELS + 1)), "h1 would have 513 labels"),
+    "volumes": (with_sidekicks(data_volumes=tuple(f"/{number}" for number in range(12))), "132 volumes"),
+    "a rule": (container(labels={f"{RULE_PREFIX}container": "a" * MAX_RULES}), "characters of scheduler rules"),
+    "rules of sidekicks": (with_sidekicks(labels={f"{RULE_PREFIX}container": "a" * 400}), "scheduler rules"),
+}
+
+
+@pytest.mark.parametrize("what", TOO_LARGE)
+def test_row_beyond_a_bound_is_refused_from_level_four_on(what: str) -> None:
+    command, why = TOO_LARGE[what]
+    state = with_service(with_stack(grown(1)))
+    applied = apply(state, command, at=1)
+    assert isinstance(applied.result, Refused)
+    assert (applied.result.code, applied.state) == ("MaxLimitExceeded", state)
+    assert why in applied.result.message
+    assert isinstance(apply(msgspec.structs.replace(state, feature_level=3), command, at=1).result, Done)
+
+
+def test_row_at_its_bounds_runs_and_is_upgraded() -> None:
+    config = launch(labels=many(MAX_LABELS), environment=many(MAX_VALUES - MAX_LABELS))
+    world = settled(done(with_stack(grown(2)), service(launch=config, scale=2, start_on_create=True)))
+    new = msgspec.structs.replace(config, image_uuid="docker:nginx:2")
+    assert settled(done(world, UpgradeService(id=1, launch=new))).services[1].state == "upgraded"
+
+
+def settled(state: State) -> State:
+    world = ServiceWorld(state)
+    for _ in range(40):
+        world.step()
+    return world.state
+
+
+@pytest.fixture(scope="module")
+def old() -> State:
+    """A cluster that has got a large service at level 3."""
+    command = service(launch=launch(labels=many(5000)), start_on_create=True)
+    return settled(msgspec.structs.replace(done(with_stack(grown(2, feature_level=3)), command), feature_level=4))
+
+
+def test_large_row_from_before_is_scaled_stopped_and_removed(old: State) -> None:
+    state = settled(done(old, UpdateService(id=1, scale=2, description="large")))
+    assert [row.seen.status for row in state.containers.values()] == ["running", "running"]
+    state = settled(done(state, DeactivateService(id=1)))
+    assert state.services[1].state == "inactive"
+    assert settled(done(state, RemoveService(id=1))).services[1].state == "removed"
+
+
+@pytest.mark.parametrize("labels", [0, 5000])
+def test_large_row_from_before_is_upgraded_and_rolled_back(old: State, labels: int) -> None:
+    state = settled(done(old, UpgradeService(id=1, launch=launch(image_uuid="docker:nginx:2", labels=many(labels)))))
+    back = settled(done(state, RollBackUpgrade(id=1))).services[1]
+    assert (back.state, back.launch) == ("active", old.services[1].launch)
+
+
+def test_large_row_from_before_does_not_grow(old: State) -> None:
+    assert isinstance(apply(old, UpdateService(id=1, metadata={"a": 1}), at=1).result, Refused)
+
+
+def test_fields_that_do_not_count_exist() -> None:
+    assert all(names <= set(kind.__struct_fields__) for kind, names in WRITTEN_BY_CLUSTER.items())
