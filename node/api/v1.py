@@ -21,11 +21,18 @@ from node.api.calls.call import (
 )
 from node.api.calls.context import Scope, caller_of, role_of, scope_of, unauthorized, urls_of
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
-from node.api.calls.privileges import check_command
 from node.api.calls.times import format_time
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
 from node.api.definitions.definition import Definition, Role
-from node.api.definitions.stack_plans import DRY_RUN, IF_PLAN, STACK_PLAN, asks_for_plan, no_plan, plan_stack
+from node.api.definitions.stack_plans import (
+    DRY_RUN,
+    IF_PLAN,
+    STACK_PLAN,
+    asks_for_plan,
+    no_plan,
+    plan_stack,
+    try_on_copy,
+)
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
 from node.api.http_server.errors import JSON, ApiError
@@ -37,7 +44,7 @@ from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_package
 from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
-from node.api.resources.output import Json, check_revision, encode_in_pieces, is_listable, is_visible, render
+from node.api.resources.output import Json, check_revision, encode_in_pieces, is_listable, is_visible, render, role_for
 from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path
 from node.api.resources.session_tokens import answer_token
 from node.api.resources.transform import transform
@@ -337,22 +344,21 @@ class Api:
             return await self._submit(exchange, call, planned)
         return 200, planned
 
-    def _signed(self, call: Call, command: AnyCommand) -> AnyCommand:
-        """Return a command that says who asked for it, for the history of what it changes."""
-        who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
-        if isinstance(command, Batch):
-            return Batch(commands=tuple(msgspec.structs.replace(each, who=who) for each in command.commands))
-        return msgspec.structs.replace(command, who=who)
-
     async def _submit(self, exchange: _Exchange, call: Call, change: methods.Submission) -> Answer:
         command = await change.command(self._node.access) if callable(change.command) else change.command
-        check_command(call, command)
+        who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
+        is_restricted = role_for(call, change.definition) == "restricted"
+        command = _with_fields(command, who=who, is_restricted=is_restricted)
         try:
             if asks_for_plan(call):
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
                     return 200, render(call, STACK_PLAN, plan)
-            done = await self._replica.submit(self._signed(call, command))
+            if is_restricted and self._replica.state.feature_level < 4:
+                # Hosts of release 0.3 cannot judge it, so this node does, by its own state.
+                await try_on_copy(self._replica.state, command, call.now)
+                command = _with_fields(command, is_restricted=False)
+            done = await self._replica.submit(command)
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None
         scope = Scope(call.scope, call.urls.scope)
@@ -368,6 +374,12 @@ _OPEN_TO_STRANGERS: Mapping[str, Callable[[Api, AuditedRequest, Urls], Awaitable
     "tokens": Api._answer_token,
 }
 """By the type in the path: requests that need no credentials.  A handler may return None to decline."""
+
+
+def _with_fields(command: AnyCommand, **fields: Any) -> AnyCommand:
+    if isinstance(command, Batch):
+        return Batch(commands=tuple(msgspec.structs.replace(each, **fields) for each in command.commands))
+    return msgspec.structs.replace(command, **fields)
 
 
 def _json(status: int, body: bytes, headers: tuple[tuple[str, str], ...] = ()) -> Response:

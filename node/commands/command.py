@@ -1,23 +1,24 @@
 """What all commands have in common."""
 
-from typing import TYPE_CHECKING, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
 
 from node.model import Table
+from node.model.features import Since
 
 
 class CommandType(msgspec.StructMeta):
-    """Gives each command the field `who`.
+    """Gives each command the fields `who` and `is_restricted`.
 
-    Command itself cannot have it: many commands inherit the fields of a second struct, and Python allows slots from one
-    base class only.
+    Command itself cannot have them: many commands inherit the fields of a second struct, and Python allows slots from
+    one base class only.
     """
 
     def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
         if bases != (msgspec.Struct,):
-            namespace.setdefault("__annotations__", {})["who"] = str
-            namespace["who"] = ""
+            namespace.setdefault("__annotations__", {}).update(who=str, is_restricted=Annotated[bool, Since(4)])
+            namespace.update(who="", is_restricted=False)
         return super().__new__(cls, name, bases, namespace, **config)
 
 
@@ -46,3 +47,5 @@ class Command(
     if TYPE_CHECKING:
         who: str = ""
         """Who asked for it, for the history of what it changes; empty: the cluster itself."""
+        is_restricted: bool = False
+        """Whether a restricted member asked for it: then node.state.protection judges what it writes."""

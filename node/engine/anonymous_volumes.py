@@ -7,7 +7,6 @@ If that cannot be told, it holds data.  Such a volume is never removed here.
 import hashlib
 import os
 import posixpath
-import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -17,12 +16,11 @@ import docker
 import docker.errors
 
 from node.ports import ContainerSpec
+from node.state.rules.privileges import ANONYMOUS_VOLUME
 
 MAX_ENTRIES = 1000
 """Files and folders that are looked at; a volume with more holds data."""
 MAX_LEFT_BY = 200
-_MADE_UP = re.compile(r"[0-9a-f]{64}")
-"""What Docker calls a volume without a name."""
 
 
 class AnonymousMount(NamedTuple):
@@ -41,7 +39,7 @@ def anonymous_mounts(container: Mapping[str, Any]) -> list[AnonymousMount]:
     return [
         AnonymousMount(each["Name"], each["Destination"], each["Source"] if each.get("Driver") == "local" else None)
         for each in container["Mounts"]
-        if _MADE_UP.fullmatch(each.get("Name", "")) and each["Name"] not in named
+        if ANONYMOUS_VOLUME.fullmatch(each.get("Name", "")) and each["Name"] not in named
     ]
 
 
@@ -91,7 +89,7 @@ class VolumeContents:
 
     def forget(self, name: str) -> None:
         """Delete the files about a volume that is removed."""
-        for suffix in ("files", "kept") if _MADE_UP.fullmatch(name) else ():
+        for suffix in ("files", "kept") if ANONYMOUS_VOLUME.fullmatch(name) else ():
             (self._folder / f"{name}.{suffix}").unlink(missing_ok=True)
 
     def _note_of(self, mount: AnonymousMount) -> Path:

@@ -129,9 +129,12 @@ def _apply_each(txn: Txn, command: AnyCommand) -> list[Result]:
 def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
+        protection = txn.influences.protection if command.is_restricted else None
         done = HANDLERS[type(command)](txn, command)
         if txn.feature_level >= BOUNDS_SINCE:
             check_bounds(command, txn.changed_since(before))
+        if protection is not None:
+            protection.check(txn.view(), txn.changed_since(before))
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:

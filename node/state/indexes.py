@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from node.model import AnyRow, Container, History, Service, Stack, State
+from node.state.protection import Influences
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.service_ports import ServicePorts
@@ -27,6 +28,14 @@ class Named:
             self.add(stack)
         for service in services:
             self.add(service)
+
+    def replace(self, old: Stack | Service | None, new: Stack | Service | None) -> None:
+        if old is not None and new is not None and old.name == new.name and old.removed == new.removed:
+            return  # Its key stays the same: a row never moves to another parent.
+        if old is not None:
+            self.discard(old)
+        if new is not None:
+            self.add(new)
 
     def add(self, row: Stack | Service) -> None:
         if row.removed is None:
@@ -59,6 +68,7 @@ class Indexes:
         self._allocations: Allocations | None = None
         self._named: Named | None = None
         self._service_ports: ServicePorts | None = None
+        self._influences: Influences | None = None
         self._told: int | None = None
         self.results = KnownResults()
         self._copies: dict[str, tuple[Rows, Rows]] = {}
@@ -91,6 +101,12 @@ class Indexes:
             self._service_ports = ServicePorts(services)
         return self._service_ports
 
+    def influences(self, services: Iterable[Service], containers: Iterable[Container]) -> Influences:
+        """Return what can influence what; the rows are all of the state, and are read only the first time."""
+        if self._influences is None:
+            self._influences = Influences((*services, *containers))
+        return self._influences
+
     def told(self, histories: Iterable[History]) -> int:
         """Return how many events histories have; they are all of the state, and are read only the first time."""
         if self._told is None:
@@ -100,6 +116,8 @@ class Indexes:
     def note(self, old: Any, new: Any) -> None:
         """Update the indexes for a written row; None means no row before or after."""
         kind = type(old if new is None else new)
+        if self._influences is not None and (kind is Container or kind is Service):
+            self._influences.replace(old, new)
         if kind is Container:
             if self._allocations is not None:
                 self._allocations.replace(old, new)
@@ -111,12 +129,7 @@ class Indexes:
         if kind is Service and self._service_ports is not None:
             self._service_ports.replace(old, new)
         if (kind is Stack or kind is Service) and self._named is not None:
-            if old is not None and new is not None and old.name == new.name and old.removed == new.removed:
-                return  # Its key stays the same: a row never moves to another parent.
-            if old is not None:
-                self._named.discard(old)
-            if new is not None:
-                self._named.add(new)
+            self._named.replace(old, new)
 
     def undo(self, written: Sequence[tuple[AnyRow | None, AnyRow | None]]) -> None:
         """Undo writes, given as (old, new), oldest first."""
@@ -125,7 +138,7 @@ class Indexes:
                 self.note(new, old)
         except Exception:
             # The last write may have failed half way.  All indexes are built again on next use.
-            self._allocations = self._named = self._service_ports = self._told = None
+            self._allocations = self._named = self._service_ports = self._influences = self._told = None
 
 
 def indexes_of(state: State) -> Indexes:
@@ -134,5 +147,6 @@ def indexes_of(state: State) -> Indexes:
     indexes.allocations(state.containers.values())
     indexes.named(state.stacks.values(), state.services.values())
     indexes.service_ports(state.services.values())
+    indexes.influences(state.services.values(), state.containers.values())
     indexes.told(state.histories.values())
     return indexes

@@ -33,6 +33,7 @@ from node.model import (
     Table,
 )
 from node.state.indexes import Indexes, Named
+from node.state.protection import Influences
 from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.service_ports import ServicePorts
@@ -178,6 +179,11 @@ class Txn:
     def service_ports(self) -> ServicePorts:
         """Which public ports services name, including the writes so far."""
         return self._indexes.service_ports(self.table(Service).values())
+
+    @property
+    def influences(self) -> Influences:
+        """What can influence services and containers, including the writes so far."""
+        return self._indexes.influences(self.table(Service).values(), self.table(Container).values())
 
     @property
     def told(self) -> int:

@@ -208,6 +208,7 @@ def check_indexes(indexes: Indexes, state: State) -> None:
     assert indexes.told(state.histories.values()) == sum(len(row.events) for row in state.histories.values())
     fresh, tables = indexes_of(state), (state.stacks.values(), state.services.values())
     assert contents(indexes.allocations(())) == contents(fresh.allocations(()))
+    assert indexes.influences((), ()).protection == fresh.influences((), ()).protection
     assert vars(indexes.named((), ())) == vars(fresh.named(*tables))
     named, again = (each.service_ports(tables[1]).by_environment for each in (indexes, fresh))
     assert {key: _uses(ports) for key, ports in named.items() if ports._holders} == {

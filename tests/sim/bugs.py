@@ -34,6 +34,14 @@ SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
 
 BUGS: tuple[Bug, ...] = (
+    # Rights.
+    Bug(
+        "what a restricted member writes is not judged",
+        "node.state.apply",
+        "txn.influences.protection if command.is_restricted else None",
+        "None",
+        ONLY_STATE,
+    ),
     # Data.
     Bug(
         "a host does not report anonymous volumes",

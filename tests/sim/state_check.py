@@ -13,6 +13,7 @@ from node.plan.host.logins import pull_login
 from node.plan.host.names import DOMAIN, MAX_LABEL, NameRenderer, is_preferred, render_names
 from node.state import apply_proposal, state_digest
 from node.state.clock import MAX_BACK_MS
+from node.state.rules.privileges import host_privileges
 from node.state.tables.drains import runs_nothing
 from node.state.units import uses_of
 from protocol.ids import NodeId
@@ -105,6 +106,9 @@ class StateChecker:
                 self._end_sessions(command, before)
                 untold = self.history.find_untold(proposal, command, came, before, state)
                 self.require(untold is None, str(untold))
+                if command.is_restricted and before is not None and len(commands) == 1:
+                    is_same = _privileged(before) == _privileged(state)
+                    self.require(is_same, f"a restricted member's {type(command).__name__} changed what has privileges")
                 if before is not None and proposal.id not in self.confused:
                     wrong = (
                         why_wrong_removal(command, before)
@@ -268,6 +272,15 @@ def _why_not_at_scale(service: Service, state: State) -> str | None:
     expected = service.scale * (1 + len(service.sidekicks))
     slots = {(row.number, row.sidekick) for row in rows}  # One that moves has two containers.
     return None if len(slots) == expected else f"{service.name} has {len(rows)} of {expected} containers"
+
+
+def _privileged(state: State) -> list[object]:
+    """Return the services and containers with privileges on their hosts, and their stacks."""
+    rows = [
+        *(row for row in state.services.values() if row.removed is None and any(host_privileges(row.launch))),
+        *(row for row in state.containers.values() if row.removed is None and any(host_privileges(row.launch))),
+    ]
+    return [(row, state.stacks.get(row.stack_id or 0)) for row in rows]
 
 
 def _has_room(new: Container, state: State) -> bool:

@@ -19,7 +19,7 @@ from node.commands import SingleCommand
 from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
 from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
-from node.plan.host.agent import PULL_LABEL
+from node.state.rules.privileges import PULL_LABEL
 from node.state.service_states import Move, states_before
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import LOADED, node_id
@@ -251,6 +251,7 @@ FIELDS: dict[str, Draw] = {
     "uuid": lambda wisher: f"u{wisher.rng.getrandbits(64):016x}",
     "why": one_of("a person"),
     "who": one_of("", "alice", "bob"),
+    "is_restricted": lambda wisher: wisher.rng.random() < 0.1,
     "ClaimHost.start": one_of("s1", "s2", "s3"),
     "ClaimHost.place": one_of("here", "there"),
     "ClaimHost.known": one_of((), ("s1",), ("s2", "s3")),

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.calls.privileges import shell_privileges
 from node.api.definitions.balances import MIGRATE
 from node.api.definitions.common import (
     CONTAINER_STATES,
@@ -38,6 +37,7 @@ from node.model import Container, Host, Service
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.spec import render_labels
 from node.state.builds import build_in_use
+from node.state.rules.privileges import host_privileges
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import as_its_host_runs_it, runs_nothing
 from node.state.tables.health import container_health
@@ -72,7 +72,7 @@ def _values(call: Call, row: Container) -> Values:
         "firstRunning": row.first_started or row.seen.started,
         "healthState": None if condition == "unknown" else container_health(row),
         "hostId": format_id("host", row.host_id),
-        "hostPrivileges": [f"{field} {text}" for field, text in shell_privileges(row.launch)],
+        "hostPrivileges": [f"{field} {text}" for field, text in host_privileges(row.launch)],
         "imageDigest": build.text if (build := build_in_use(row)) else None,
         "movesToHostId": format_id("host", row.moves_to),
         "labels": {**row.launch.labels, **render_labels(row, call.state)},
@@ -244,7 +244,7 @@ CONTAINER = Definition(
             options=("healthy", "unhealthy", "updating-healthy", "updating-unhealthy", "initializing"),
         ),
         "hostPrivileges": define(
-            "array[string]", description="what gives a shell in it privileges on its host, such as `pidMode host`"
+            "array[string]", description="what gives it privileges on its host, such as `pidMode host`"
         ),
         "imageDigest": define("string", "N", description="or image id; only in services", is_filter=False),
         "movesToHostId": define("reference[host]", "N"),

@@ -54,11 +54,6 @@ def _only_read(letters: str | None) -> str | None:
     return None if letters is None else "r" if "r" in letters else ""
 
 
-def may_rule_hosts(role: Role) -> bool:
-    """Whether a role may create containers with privileges on their hosts."""
-    return role != "restricted"
-
-
 def may_act(definition: Definition, action: Action, role: Role) -> bool:
     """Whether a role may run an action."""
     if role in ("readonly", "readAdmin"):

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from node.api.calls.access import Access
 from node.api.calls.call import Call
-from node.api.calls.privileges import check_shell
 from node.api.definitions.common import (
     account_of,
     common_fields,
@@ -18,7 +17,6 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
-from node.api.definitions.rights import may_rule_hosts
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
@@ -27,7 +25,7 @@ from node.ports import Unavailable
 from node.sealing import file_purpose
 from node.state.rules.engine import LAST_USER
 from node.state.secrets import MAX_VALUE_BYTES
-from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS, uses_of
+from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS
 
 NO_VALUE = "its value is lost, because the last host that could read it is gone: set it again"
 _MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4
@@ -77,7 +75,6 @@ def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
     if data.get("value") is None:
         return command
     value = _read_value(data)
-    _check_may_set(call, row)
 
     async def seal(access: Access) -> AnyCommand:
         same_as = row.version if await _has_value(call, row, value) else None
@@ -87,19 +84,11 @@ def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
     return seal
 
 
-def _check_may_set(call: Call, row: Secret) -> None:
-    """The file may be a script, so writing it needs the same rights as a shell in the containers that have it."""
-    if not may_rule_hosts(call.role):
-        for _, launch in uses_of(call.state, row):
-            check_shell(call, launch)
-
-
 async def _has_value(call: Call, row: Secret, value: bytes) -> bool | None:
     return None if call.node.comparer is None else await call.node.comparer.has_value(row, value)
 
 
 async def _compare(call: Call, row: Secret, data: Input) -> Comparison:
-    _check_may_set(call, row)
     is_equal = await _has_value(call, row, _read_value(data))
     if is_equal is None:
         raise Unavailable(f"no host that can read the secret {row.name} answers: see `node host ls`", 2.0)

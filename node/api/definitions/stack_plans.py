@@ -16,7 +16,7 @@ from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import list_off_loop, off_loop
 from node.commands import AnyCommand, CreateStack, UpgradeStack
 from node.compose.project import described
-from node.model import Refused, RefusedError, Service, State
+from node.model import Done, Refused, RefusedError, Service, State
 from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import NoPlace, Scheduler
 from node.state.apply import apply
@@ -73,20 +73,26 @@ def no_plan() -> ApiError:
     return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
 
 
+async def try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[State, Done]:
+    """Return the state that a command would lead to, and its result; raises its refusal."""
+    # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
+    at = max(now, state.last_at)
+    applied = await off_loop(lambda: apply(state, command, at=at))
+    result = applied.result
+    if isinstance(result, Refused):
+        raise RefusedError(result.code, result.message, result.field)
+    return applied.state, result
+
+
 async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
     """Return what a command would do; raises its refusal, or 412 if the caller expects another plan."""
     if not isinstance(command, CreateStack | UpgradeStack):
         raise no_plan()
-    # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
-    at = max(call.now, call.state.last_at)
-    applied = await off_loop(lambda: apply(call.state, command, at=at))
-    result = applied.result
-    if isinstance(result, Refused):
-        raise RefusedError(result.code, result.message, result.field)
-    stack = applied.state.stacks[result.id]
-    rows = [row for row in applied.state.services.values() if row.stack_id == stack.id and row.removed is None]
+    after, done = await try_on_copy(call.state, command, call.now)
+    stack = after.stacks[done.id]
+    rows = [row for row in after.services.values() if row.stack_id == stack.id and row.removed is None]
     plan = StackPlan([], [], stack.warnings)
-    await list_off_loop(_fill(plan, call.state, applied.state, rows, command))
+    await list_off_loop(_fill(plan, call.state, after, rows, command))
     if call.query.get(IF_PLAN, plan.digest) != plan.digest:
         detail = "the stack or the cluster has changed since this plan was made: look at the new plan, then try again"
         raise ApiError("PreconditionFailed", detail, status=412)

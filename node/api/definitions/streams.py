@@ -10,15 +10,15 @@ from typing import Any
 import msgspec
 
 from node.api.calls.call import Call
-from node.api.calls.privileges import check_shell
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
+from node.api.definitions.rights import strongest
+from node.api.derived.index import Index
 from node.api.http_server.errors import ApiError
 from node.auth import tickets
 from node.auth.access import Caller, still
 from node.model import Container, Host, State, Table
 from node.plan import docker_access
 from node.state.tables.members import roles_in
-from node.state.units import uses_of
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The claims of tickets; each gives access to one kind of websocket."""
@@ -109,11 +109,6 @@ def claims_of(call: Call, row: Container) -> dict[str, Any]:
 def _exec(call: Call, row: Container, data: Input) -> SocketAccess:
     if not data["command"]:
         raise ApiError("MinLengthExceeded", "a command has at least one word", field="command")
-    check_shell(call, row.launch)
-    if uses_of(row.launch):  # It may have the volumes of all others in its unit.
-        for other in call.index.containers_of_service.get(row.service_id or 0, ()):
-            if other.deployment_unit == row.deployment_unit:
-                check_shell(call, other.launch)
     opened = {
         "AttachStdin": data["attachStdin"],
         "AttachStdout": data["attachStdout"],
@@ -168,6 +163,16 @@ def why_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None
         if not roles or (EXEC in claims and set(roles) == {"readonly"}):
             return "you have lost your rights in this environment"
     return None
+
+
+def why_no_shell(index: Index, claims: Mapping[str, Any]) -> str | None:
+    """Return why the holder of a ticket, with its present role, may only read the container; else None."""
+    state, caller = index.state, msgspec.convert(claims[HOLDER]["caller"], Caller)
+    roles = () if caller.account_id is None else roles_in(state, caller.account_id, claims[HOLDER]["environmentId"])
+    if (strongest(roles) or caller.role) != "restricted":
+        return None
+    why = index.protection.why_read_only(state, state.containers.get(claims["containerId"]))
+    return why and "it can influence a host now, or your role has become restricted: ask an owner or a member"
 
 
 _OWNERS = "a host's Docker is root there: only owners of the environment and administrators may talk to it"

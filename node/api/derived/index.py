@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Any, TypeVar
 
 from node.model import TABLES, Container, Service, State, Table
+from node.state.protection import Protection, ProtectionWatch
 
 T = TypeVar("T")
 Work = Callable[..., Generator[None, None, T]]
@@ -51,6 +52,7 @@ class Index:
             rows = getattr(state, table)
             if table not in self._tables or self._tables[table].rows is not rows:
                 self._tables[table] = _TableIndex(rows)
+        self._watch: ProtectionWatch = ProtectionWatch() if other is None else other._watch
         self._running: dict[tuple[Any, ...], Generator[None, None, Any]] = {}
         self._found: dict[tuple[Any, ...], Any] = {}
 
@@ -85,6 +87,11 @@ class Index:
     def results(self) -> list[Any]:
         """Return all that `work_out` has computed so far."""
         return list(self._found.values())
+
+    @cached_property
+    def protection(self) -> Protection:
+        """What restricted members may only read."""
+        return self._watch.protection_in(self.state)
 
     @property
     def containers_of_service(self) -> Mapping[int, Sequence[Container]]:

@@ -28,6 +28,7 @@ from node.api.resources.output import (
     render,
     rights,
     role_for,
+    why_read_only,
 )
 from node.commands import AnyCommand, CreateEnvironment, UpdateEnvironment, UpdateHost
 from node.model import RefusedError
@@ -213,6 +214,8 @@ def _check_may_act(call: Call, definition: Definition, action: Action, row: Any)
 def _check_may_change(call: Call, definition: Definition, row: Any) -> None:
     if not definition.may_change(call, row):
         raise ApiError("Forbidden", f"this {definition.id} is changed by its owners and by administrators only")
+    if (why := why_read_only(call, row)) is not None:
+        raise ApiError("Forbidden", why)
 
 
 def _action_input(call: Call, definition: Definition, action: Action, data: Mapping[str, Any]) -> Input:

@@ -225,7 +225,7 @@ def _is_ruling(call: Call) -> bool:
 def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Action]:
     """Return the actions that are shown to this caller now."""
     possible = _possible_actions(definition, role_for(call, definition), state)
-    may_change = bool(possible) and definition.may_change(call, row)
+    may_change = bool(possible) and definition.may_change(call, row) and why_read_only(call, row) is None
     return [
         action
         for action in possible
@@ -233,6 +233,11 @@ def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Ac
         and (call.caller.is_local if action.local_only else action.why_forbidden(call, row) is None)
         and (may_change or action.local_only or action.name in READING)
     ]
+
+
+def why_read_only(call: Call, row: Any) -> str | None:
+    """Return why a row is protected from this caller, or None.  For commands, `apply` has the last word."""
+    return call.index.protection.why_read_only(call.state, row) if call.role == "restricted" else None
 
 
 def link_named(definition: Definition, name: str) -> Relationship | None:

@@ -19,7 +19,17 @@ import trio
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.logs import LOGS, QUERY_CLAIM
-from node.api.definitions.streams import DOCKER, EXEC, STATS, find_stats_sources, is_there, why_lost, why_no_docker
+from node.api.definitions.streams import (
+    DOCKER,
+    EXEC,
+    STATS,
+    find_stats_sources,
+    is_there,
+    why_lost,
+    why_no_docker,
+    why_no_shell,
+)
+from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery, encode_frames, from_claim
 from node.api.http_server.websocket import Socket, SocketClosed
 from node.api.resources.listing import Params
@@ -91,7 +101,9 @@ class _Serving:
 
             def why_not() -> str | None:
                 state, now_ms = self._replica.state, call.now + int((trio.current_time() - began) * 1000)
-                return why_lost(state, call.ticket or {}, now_ms)
+                claims = call.ticket or {}
+                why = why_lost(state, claims, now_ms)
+                return why_no_shell(Index(state, call.index), claims) if why is None and EXEC in claims else why
 
             if (why := why_not()) is not None:
                 await socket.close(GONE, why)

@@ -44,6 +44,7 @@ from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import has_ended, is_job, starts_again
 from node.state.resources.slot_volumes import bounded
+from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.units import uses_of
 
@@ -64,7 +65,6 @@ MAX_OBSERVATIONS = 128
 ENDED_UNSEEN = "ended while Docker did not answer"
 VANISHED = "was deleted in Docker while it ran"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
-PULL_LABEL = "io.rancher.container.pull_image"
 _FOR_ALL_HOSTS = frozenset(
     {"services", "stacks", "hosts", "registries", "registry_credentials", "secrets", "environment_keys"}
 )

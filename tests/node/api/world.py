@@ -25,7 +25,12 @@ OWN, FOREIGN = "1a5", "1a7"
 MEMBERS: tuple[MemberRole, ...] = ("owner", "member", "restricted", "readonly")
 FOR_HOSTS = ("registrationToken",)
 """What administrators make for an environment."""
-LAUNCH = {"ports": ["80"], "dataVolumes": ["/srv:/srv:ro", "/cache"], "labels": {"tier": "front"}}
+LAUNCH = {
+    "ports": ["80"],
+    "dataVolumes": ["files:/srv:ro", "/cache"],
+    "labels": {"tier": "front", "corral.move": "always"},
+}
+"""Without privileges, and without data that ties it: neither keeps a caller from anything."""
 SIGNING = b"k" * 32
 """As tests.node.api.client signs sessions."""
 
@@ -82,6 +87,7 @@ class World:
         people = {name: self._person(name) for name in (*MEMBERS, "stranger")}
         self.replica.apply(SetMembers(environment_id=5, members=_members({role: people[role] for role in MEMBERS})))
         self.replica.apply(SetMembers(environment_id=7, members=_members({"owner": people["stranger"]})))
+        await self._key(self.root, f"/v1/projects/{OWN}/apikeys?_role=restricted")  # The first is tried by everybody.
         for number, scope in enumerate((OWN, FOREIGN), 1):
             await self._deploy(scope, number)
             await self._make_all(scope)

@@ -13,11 +13,12 @@ from node.engine.memory import MemoryEngine, build_with, first_digest
 from node.host.builds import resolve
 from node.model import UNRESOLVED, ContainerStatus, ImageBuild, Sidekick, State
 from node.model.images import split_image
-from node.plan.host.agent import PULL_LABEL, plan_host
+from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Resolve
 from node.ports import EngineError, Login
 from node.state.builds import MAX_PINNED
 from node.state.launch_history import versions_of
+from node.state.rules.privileges import PULL_LABEL
 from tests.fakes.states import done, launch, node_id, resolved
 from tests.node.plan.leader.services.test_lifecycle import planned, shop
 from tests.sim.services_versions import Versions

@@ -15,7 +15,7 @@ from node.api.http_server.messages import HttpLimits
 from node.api.http_server.server import ConnectionPool
 from node.api.sockets.streaming import stream_routes
 from node.auth import tickets
-from node.commands import RemoveHost, SetContainerDesired
+from node.commands import ChangeMember, CreateService, RemoveHost, SetContainerDesired
 from node.engine.memory import MemoryEngine
 from node.peers.streams import Streams
 from node.ports import ERR, ContainerSpec
@@ -265,6 +265,26 @@ async def test_open_websocket_ends_with_the_rights_of_who_opened_it(scene: Scene
         with trio.fail_after(PATIENCE):
             while not isinstance(event := await peer.receive(), CloseConnection):
                 pass
+        assert event.code == 1008
+
+
+@pytest.mark.parametrize("last", ["role", "privileges"])
+async def test_open_shell_ends_when_its_container_becomes_read_only(scene: Scene, last: str) -> None:
+    await scene.client.make("/v1/localauthconfig", ENABLE)
+    root = await logged_in(scene.replica, "root", "secret of root")
+    alice = await member(scene.replica, root, "alice", "restricted" if last == "privileges" else "member")
+    privileged = CreateService(uuid="agent", stack_id=1, name="agent", launch=states.launch(privileged=True))
+    if last == "role":
+        scene.replica.apply(privileged)
+    access = await alice.post(f"/v1/projects/1a5/containers/1i{scene.number}/?action=execute", {"command": ["cat"]})
+    async with scene.connected(access.body) as peer:
+        await peer.send(TextMessage(base64.b64encode(b"hello").decode()))
+        await text_of(peer)
+        her = f"1a{max(scene.replica.state.accounts)}"
+        demotion = ChangeMember(environment_id=5, uuid="her", external_id=her, role="restricted")
+        scene.replica.apply(demotion if last == "role" else privileged)
+        with trio.fail_after(PATIENCE):
+            assert isinstance(event := await peer.receive(), CloseConnection)
         assert event.code == 1008
 
 

@@ -1,17 +1,12 @@
-"""Finds the fields of a container that give privileges on its host; only callers who may change hosts may set them.
+"""Finds the fields of a container that give privileges on its host; node.state.protection says what follows.
 
 All host paths count: a container that can write below one can create a link to `/` there, and the next container would
 mount that.  Pure.
 """
 
+import re
 from collections.abc import Iterator
-from typing import Any
 
-import msgspec
-
-from node.api.calls.call import Call
-from node.api.definitions.rights import may_rule_hosts
-from node.api.http_server.errors import ApiError
 from node.model import LaunchConfig
 
 ORDINARY = frozenset({
@@ -19,8 +14,6 @@ ORDINARY = frozenset({
     "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT",
 })  # fmt: skip
 """Capabilities that Docker gives to all containers."""
-DATA = ("/data/", "/media/", "/mnt/", "/opt/", "/srv/")
-"""Folders with containers' data.  A shell in a container that mounts such data gives no access to the host itself."""
 LOG_DRIVERS = ("", "json-file", "local", "none")
 """Drivers that write to Docker's own folder or nowhere.  Others connect to sockets and services as the host."""
 VOLUME_DRIVERS = ("", "local")
@@ -29,8 +22,9 @@ RUNTIMES = ("", "runc")
 """Other runtimes are programs on the host, which may give its devices to a container."""
 REALTIME_LIMITS = ("nice", "rtprio")
 """Limits that let processes run ahead of the host's own, as SYS_NICE does."""
-OF_DRIVERS = ("logConfig", "volumeDriver")
-"""Privileges of users who choose a driver, but not of those with a shell in the container."""
+ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
+"""What Docker calls a volume without a name.  It may be that of any container, and the state knows only some."""
+PULL_LABEL = "io.rancher.container.pull_image"
 
 
 def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
@@ -73,52 +67,9 @@ def _kernel_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
 
 def _volume_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
     """Options of the local driver are those of `mount`, run as root.  They may hold passwords and are never shown."""
+    yield from (("dataVolumes", text) for text in launch.data_volumes if ANONYMOUS_VOLUME.match(text))
     for name, volume in launch.volume_options.items():
         if volume.options:
             yield "volumeOptions", name
         elif (volume.driver or "") not in VOLUME_DRIVERS:
             yield "volumeDriver", str(volume.driver)
-
-
-def check_command(call: Call, command: Any) -> None:
-    """Refuse a command that creates containers with more privileges on hosts than the caller has."""
-    if may_rule_hosts(call.role):
-        return
-    for launch in _launches(command):
-        for field, text in host_privileges(launch):
-            raise _forbidden(field, text, "ask an owner or a member to create it")
-
-
-def shell_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
-    """Yield the fields with which a shell in the container has privileges on its host, and their values."""
-    for field, text in host_privileges(launch):
-        if field in OF_DRIVERS:
-            continue
-        path = text.partition(":")[0] + "/"
-        if field != "dataVolumes" or not path.startswith(DATA) or "/../" in path:
-            yield field, text
-
-
-def check_shell(call: Call, launch: LaunchConfig) -> None:
-    """Refuse a shell in a container that has more privileges on its host than the caller."""
-    if may_rule_hosts(call.role):
-        return
-    for field, text in shell_privileges(launch):
-        raise _forbidden(field, text, "ask an owner or a member to do that")
-
-
-def _forbidden(field: str, text: str, advice: str) -> ApiError:
-    detail = f"{field} {text[:60]!r} gives privileges on the host that your role here does not have: {advice}"
-    return ApiError("Forbidden", detail, field=field)
-
-
-def _launches(value: Any) -> Iterator[LaunchConfig]:
-    """Yield all launch configs in a command."""
-    if isinstance(value, LaunchConfig):
-        yield value
-    elif isinstance(value, msgspec.Struct):
-        for name in value.__struct_fields__:
-            yield from _launches(getattr(value, name))
-    elif isinstance(value, tuple | list):
-        for item in value:
-            yield from _launches(item)

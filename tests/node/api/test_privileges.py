@@ -5,9 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.api.calls.privileges import host_privileges
 from node.commands import PlaceContainer, Placement
 from node.model import LaunchConfig, Ulimit, VolumeOptions
+from node.state.rules.privileges import host_privileges
 from tests.node.api.resources.test_methods import report
 from tests.node.api.world import Caller, World
 
@@ -27,7 +27,7 @@ DRIVERS: tuple[dict[str, Any], ...] = (
     {"logConfig": {"driver": "journald"}},
     {"volumeDriver": "local-persist", "dataVolumes": ["cache:/cache"]},
 )
-"""A driver runs as the host, but gives nothing to a user with a shell in the container."""
+"""A driver runs as the host."""
 HARMLESS = {
     "capAdd": ["CHOWN"],
     "dataVolumes": ["/cache", "cache:/other"],
@@ -131,9 +131,7 @@ async def test_restricted_member_makes_containers_that_stay_in_their_place(kind:
     ("launch", "status"),
     [
         (HARMLESS, 200),
-        ({"dataVolumes": ["/srv/a:/a"]}, 200),
-        *((each, 403) for each in PRIVILEGED[:-1]),
-        *((each, 200) for each in DRIVERS),
+        *((each, 403) for each in (*PRIVILEGED, *DRIVERS)),
     ],
 )
 async def test_shell_in_a_powerful_container_needs_the_same(launch: dict[str, Any], status: int, world: World) -> None:
@@ -149,12 +147,12 @@ async def test_shell_in_a_powerful_container_needs_the_same(launch: dict[str, An
 async def test_containers_tell_what_gives_power_over_their_host(world: World) -> None:
     member = called(world, "member")
     powerful = await make(member, "containers", {"pidMode": "host", "dataVolumes": ["/srv/a:/a", "/etc:/b"]})
-    assert powerful.body["hostPrivileges"] == ["pidMode host", "dataVolumes /etc:/b"]
+    assert powerful.body["hostPrivileges"] == ["pidMode host", "dataVolumes /srv/a:/a", "dataVolumes /etc:/b"]
     assert (await make(member, "containers", HARMLESS)).body["hostPrivileges"] == []
 
 
 def test_every_field_of_a_launch_config_is_judged() -> None:
-    """Add a new field to node/api/calls/privileges.py and JUDGED, or with a reason to UNPRIVILEGED."""
+    """Add a new field to node/state/rules/privileges.py and JUDGED, or with a reason to UNPRIVILEGED."""
     assert {*LaunchConfig.__struct_fields__} == JUDGED.keys() | UNPRIVILEGED.keys()
     assert not JUDGED.keys() & UNPRIVILEGED.keys()
     plain = LaunchConfig(image_uuid="docker:nginx")

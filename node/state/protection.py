@@ -1,0 +1,229 @@
+"""The one rule for restricted members: what has privileges on a host, and all that can influence it, is read-only.
+
+`Influences` is a graph of what influences what; `Protection` is all that it reaches from privileged services and
+containers.  `Protection.check` judges the rows that a command has written, whatever the command is, and refuses rows of
+a type that it does not know.  Pure.  docs/security.md, "Restricted members", says what the rule leaves open.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, compress
+from operator import attrgetter, is_not
+from typing import Any, Literal
+
+import msgspec
+
+from node import model as m
+from node.model import Container, LaunchConfig, RefusedError, Service, State
+from node.model.images import registry_of, split_image
+from node.state.rules.privileges import PULL_LABEL, host_privileges
+from node.state.units import launches_of
+
+Kind = Literal["stack", "service", "container", "volume", "secret", "registry", "image"]
+Asset = tuple[Kind, int, str]
+"""A row by its id and without a name, or a name in the environment with this id."""
+
+ASK = "ask an owner or a member of the environment"
+_HARMLESS = (m.Account, m.Certificate, m.EnvironmentKey, m.History)
+"""Rows that no container gets anything from.  An account has its preferences."""
+_JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
+_BASIS: Mapping[type, Any] = {
+    Service: attrgetter("removed", "launch", "sidekicks", "upgrade", "succession", "links"),
+    Container: attrgetter("removed", "launch"),
+}
+"""The fields that can change the edges of a row."""
+_HOST: Asset = ("service", 0, "")
+"""The root of the graph: it has an edge to each privileged service and container."""
+
+
+def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
+    """Yield the launch configs that a row has, or can get back without anyone naming them."""
+    if isinstance(row, Container):
+        yield row.launch
+        return
+    yield from launches_of(row.launch, row.sidekicks)
+    if (upgrade := row.upgrade) is not None:
+        yield from launches_of(upgrade.previous, upgrade.previous_sidekicks)
+        for version in row.launch_history:
+            if upgrade.superseded is not None and version.number == upgrade.superseded.launch_number:
+                yield from launches_of(version.launch, version.sidekicks)
+
+
+def _privilege_of(row: Service | Container) -> tuple[str, str] | None:
+    return next(chain.from_iterable(map(host_privileges, launches_in(row))), None)
+
+
+def _owner(row: Service | Container) -> Asset:
+    service_id = row.id if isinstance(row, Service) else row.service_id
+    return ("container", row.id, "") if service_id is None else ("service", service_id, "")
+
+
+def _image(environment_id: int, image: str) -> Asset:
+    repository, tag, _ = split_image(image)
+    return "image", environment_id, f"{repository}:{tag}"
+
+
+def _shared(row: Service | Container) -> Iterator[Asset]:
+    """Yield what a row influences, and is influenced by."""
+    if row.stack_id is not None:
+        yield "stack", row.stack_id, ""
+    if isinstance(row, Service) and row.succession is not None:
+        yield "service", row.succession.service_id, ""
+    for launch in launches_in(row):
+        yield from (("volume", row.environment_id, name) for name in launch.named_volumes)
+
+
+def _read(row: Service | Container) -> Iterator[Asset]:
+    """Yield what a row is influenced by, and only reads."""
+    if isinstance(row, Service):
+        yield from (("service", link.service_id, "") for link in row.links)
+    for launch in launches_in(row):
+        yield "registry", row.environment_id, registry_of(launch.image)
+        yield _image(row.environment_id, launch.image)
+        yield from (("secret", row.environment_id, each.name) for each in launch.secrets)
+
+
+def _edges(row: Service | Container | None) -> set[tuple[Asset, Asset]]:
+    """Return pairs of which the second can influence the first."""
+    if row is None or row.removed is not None:
+        return set()
+    owner, shared = _owner(row), list(_shared(row))
+    edges = {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
+    return edges if _privilege_of(row) is None else {*edges, (_HOST, owner)}
+
+
+def _touched(state: State, row: object) -> Iterator[Asset]:
+    """Yield what the writer of a row can influence."""
+    match row:
+        case Service() | Container():
+            yield from (_owner(row), *_shared(row))
+            yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
+        case m.Stack():
+            yield "stack", row.id, ""
+        case m.Secret():
+            yield "secret", row.environment_id, row.name
+        case m.Registry():
+            yield "registry", row.environment_id, row.address
+        case m.RegistryCredential():
+            yield from _touched(state, state.registries.get(row.registry_id))
+        case m.PullTask():
+            yield _image(row.environment_id, row.image)
+
+
+def _moves_tag(launch: LaunchConfig) -> bool:
+    """Whether its pull can give the tag of its image another build, for all containers of the host."""
+    return "@" in launch.image or launch.platform is not None or PULL_LABEL in launch.labels
+
+
+class Protection(msgspec.Struct, frozen=True):
+    """What is protected in one state."""
+
+    reasons: Mapping[Asset, Asset]
+    """Each with the first privileged service or container that it can influence."""
+
+    def why_read_only(self, state: State, row: object) -> str | None:
+        """Return why restricted members may only read a row, or None.  `state` gives the names."""
+        if isinstance(row, m.ApiKey) and row.role not in ("restricted", "readonly"):
+            return f"this key has more rights than your role restricted: {ASK}"
+        asset = next((each for each in _touched(state, row) if each in self.reasons), None) if self.reasons else None
+        if asset is None:
+            return None
+        reason = self.reasons[asset]
+        subject = _title(state, reason)
+        if asset != reason:
+            subject = f"{_title(state, asset)} can influence {subject}, which"
+        return f"{subject} has privileges on its host, so your role restricted may only read it: {ASK}"
+
+    def check(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
+        """Raise RefusedError unless a restricted member may write these rows, given as before and after.
+
+        This is the protection before the command.  The one after it is larger only if a written row has privileges
+        itself or touches what was protected, so it need not be computed.
+        """
+        rows = [row for pair in written if not _is_harmless(*pair) for row in pair if row is not None]
+        for row in rows:
+            if not isinstance(row, _JUDGED):
+                raise RefusedError("Forbidden", f"your role restricted changes no {m.TABLE_OF[type(row)]}: {ASK}")
+            if (why := self.why_read_only(state, row)) is not None:
+                raise RefusedError("Forbidden", why)
+        for row in rows:
+            if isinstance(row, Service | Container) and (found := _privilege_of(row)) is not None:
+                detail = f"{found[0]} {found[1][:60]!a} gives privileges on the host that your role restricted lacks"
+                raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
+
+
+def _is_harmless(old: Any, new: Any) -> bool:
+    if isinstance(old, m.Host) and new is not None:  # It remembers the volumes of removed containers.
+        return msgspec.structs.replace(new, volumes=old.volumes, anonymous_volumes=old.anonymous_volumes) == old
+    return isinstance(old or new, _HARMLESS)
+
+
+def _title(state: State, asset: Asset) -> str:
+    kind, number, name = asset
+    if kind == "stack":
+        name = state.stacks[number].name
+    elif kind == "container":
+        name = state.containers[number].title
+    elif kind == "service":
+        name = f"{state.stacks[state.services[number].stack_id].name}/{state.services[number].name}"
+    return f"{kind} {name}"
+
+
+class Influences:
+    """A mutable index: which assets can influence which.  Its answers do not depend on the order of updates."""
+
+    def __init__(self, rows: Iterable[Service | Container] = ()) -> None:
+        self._edges: dict[Asset, dict[Asset, int]] = {}
+        """Asset → what can influence it → how many rows say so."""
+        self._protection: Protection | None = None
+        for row in rows:
+            self.replace(None, row)
+
+    def replace(self, old: Service | Container | None, new: Service | Container | None) -> None:
+        """Update for a written row; None means no row."""
+        if old is not None and new is not None and _BASIS[type(old)](old) == _BASIS[type(new)](new):
+            return
+        for row, change in ((new, 1), (old, -1)):
+            for source, target in _edges(row):
+                targets = self._edges.setdefault(source, {})
+                known = targets.pop(target, 0)
+                if known + change:
+                    targets[target] = known + change
+                elif not targets:
+                    del self._edges[source]
+                is_other = not (known and known + change)
+                if is_other and self._protection and (source == _HOST or source in self._protection.reasons):
+                    self._protection = None
+
+    @property
+    def protection(self) -> Protection:
+        """All that privileged services and containers can be influenced by; it costs as much as there is of that."""
+        if self._protection is None:
+            reasons = {root: root for root in sorted(self._edges.get(_HOST, ()))}
+            for root in list(reasons):
+                waiting = [root]
+                while waiting:
+                    found = [each for each in self._edges.get(waiting.pop(), ()) if each not in reasons]
+                    reasons |= dict.fromkeys(found, root)
+                    waiting += found
+            self._protection = Protection(reasons)
+        return self._protection
+
+
+class ProtectionWatch:
+    """Gives the protection of any state to those who do not see its writes; similar states cost little."""
+
+    def __init__(self) -> None:
+        self._influences = Influences()
+        self._services: Mapping[int, Service] = {}
+        self._containers: Mapping[int, Container] = {}
+
+    def protection_in(self, state: State) -> Protection:
+        self._follow(self._services, state.services)
+        self._follow(self._containers, state.containers)
+        self._services, self._containers = state.services, state.containers
+        return self._influences.protection
+
+    def _follow(self, old: Mapping[int, Any], new: Mapping[int, Any]) -> None:
+        if old is not new:
+            for key in (*compress(new, map(is_not, new.values(), map(old.get, new))), *(old.keys() - new.keys())):
+                self._influences.replace(old.get(key), new.get(key))

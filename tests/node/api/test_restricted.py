@@ -1,0 +1,300 @@
+"""What has privileges on a host, and all that can influence it, is read-only for restricted members."""
+
+from collections.abc import Iterator
+from random import Random
+from typing import Any
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from node import commands as c
+from node.api.definitions import DEFINITIONS
+from node.model import RefusedError, State
+from node.model.features import needed_level
+from node.state.protection import Influences, ProtectionWatch
+from node.state.rules.privileges import host_privileges
+from tests.fakes.states import launch
+from tests.node.api.client import Answer, make_service
+from tests.node.api.resources.test_methods import add_container, report
+from tests.node.api.test_privileges import called, run
+from tests.node.api.world import World
+
+INSIDE = "/v1/projects/1a5"
+PLAIN = {"imageUuid": "docker:busybox"}
+AGENT = {"imageUuid": "docker:quay.io/ops/agent:1"}
+GUARDED_STACKS = ("ops", "feeder", "linked", "rolling")
+GUARDED_VOLUMES = ("jobs", "inbox", "earlier", "alone")
+
+
+def secret(name: str) -> dict[str, Any]:
+    return {"secrets": [{"name": name, "target": "/run/script"}]}
+
+
+class Site:
+    """An environment with privileged containers, each way to influence them, and things that are free."""
+
+    def __init__(self) -> None:
+        self.world = World()
+        self.made: dict[str, Any] = {}
+
+    async def build(self) -> "Site":
+        root, made = (await self.world.build()).root, self.made
+        for name in ("script", "feed", "free"):
+            made[f"secret {name}"] = await root.make(f"{INSIDE}/secrets", {"name": name, "value": "eA=="})
+        made["registry"] = await root.make(f"{INSIDE}/registries", {"serverAddress": "quay.io"})
+        login = {
+            "registryId": made["registry"]["id"],
+            "publicValue": "ops",
+            "email": "a@b.c",
+            "secretValue": "password",
+        }
+        made["login"] = await root.make(f"{INSIDE}/registrycredentials", login)
+        made["key"] = await root.make(f"{INSIDE}/apikeys", {"name": "a member's"})
+        await root.post(f"{made['key']['links']['self']}/?action=deactivate")
+        for name in (*GUARDED_STACKS, "free"):
+            made[f"stack {name}"] = await root.make(f"{INSIDE}/environments", {"name": name})
+        sidekick = {**AGENT, "name": "agent", "dataVolumes": ["/opt:/opt", "jobs:/jobs"], **secret("script")}
+        await self._service("ops", "main", {}, secondaryLaunchConfigs=[sidekick])
+        await self._service("ops", "neighbour", {})
+        await self._service("feeder", "writer", {"dataVolumes": ["jobs:/jobs", "inbox:/inbox"], **secret("feed")})
+        await self._service("linked", "target", {})
+        await self._service("rolling", "was", {"privileged": True, "dataVolumes": ["earlier:/earlier"]})
+        await self._service("free", "mine", {"dataVolumes": ["mine:/mine"], **secret("free")})
+        apply = self.world.replica.apply
+        link = {"serviceLink": {"serviceId": made["target"]["id"]}}
+        assert (await root.post(f"{made['main']['links']['self']}/?action=addservicelink", link)).status == 200
+        for place, name in enumerate(("neighbour", "writer", "mine"), 20):
+            row = add_container(self.world.replica, self.number(name), 1, place)
+            report(self.world.replica, row, status="running", starts=1, external_id=name)
+            made[f"container {name}"] = (await root.get(f"/v1/containers/1i{row}")).body
+        for name in ("main", "was", "mine"):
+            apply(c.SetServiceState(id=self.number(name), state="active"))
+        apply(c.UpgradeService(id=self.number("was"), launch=launch(), abandon_data=True))
+        alone = {**PLAIN, "name": "alone", "dataVolumes": ["/opt:/opt", "alone:/alone"]}
+        made["alone"] = await root.make(f"{INSIDE}/containers", alone)
+        run(self.world, self.number("alone"))
+        self.start = self.world.replica.state
+        return self
+
+    async def _service(self, stack: str, name: str, config: dict[str, Any], **more: Any) -> None:
+        root, parent = self.world.root, self.made[f"stack {stack}"]
+        self.made[name] = await make_service(root, parent, name, launchConfig=config, startOnCreate=True, **more)
+
+    def number(self, name: str) -> int:
+        return int(self.made[name]["id"][2:])
+
+    async def ask(self, method: str, what: str, body: Any = None) -> Answer:
+        """As the restricted member; `what` is a URL, a collection, or a name in `made`, perhaps with `?ACTION`."""
+        name, _, action = what.partition("?")
+        url = self.made[name]["links"]["self"] if name in self.made else name if "/" in name else f"/v1/{name}"
+        caller = called(self.world, "restricted")
+        return await caller.client.ask(method, f"{url}/?action={action}" if action else url, body, caller.headers)
+
+
+@pytest.fixture(scope="module")
+def built_site() -> Site:
+    return trio.run(Site().build)
+
+
+@pytest.fixture
+def site(built_site: Site) -> Site:
+    built_site.world.replica.restore(built_site.start)
+    return built_site
+
+
+def upgrade(config: dict[str, Any]) -> dict[str, Any]:
+    return {"inServiceStrategy": {"launchConfig": {**PLAIN, **config}}}
+
+
+SHELL, VALUE = {"command": ["sh"]}, {"value": "cmVib290"}
+ATTACKS: tuple[tuple[str, str, Any, str], ...] = (
+    ("POST", "main?upgrade", upgrade({"dataVolumesFromLaunchConfigs": ["agent"]}), "ops/main"),
+    ("PUT", "stack ops", {"environment": {"IMAGE": "evil"}}, "ops/main"),
+    ("DELETE", "stack ops", None, "ops/main"),
+    ("POST", "neighbour?deactivate", None, "ops/main"),
+    ("POST", "was?rollback", None, "rolling/was"),
+    ("POST", "containers", {**PLAIN, "dataVolumes": ["jobs:/jobs:ro"]}, "ops/main"),
+    ("POST", "containers", {**PLAIN, "dataVolumes": ["inbox:/inbox"]}, "ops/main"),
+    ("POST", "containers", {**PLAIN, "dataVolumes": ["earlier:/earlier"]}, "rolling/was"),
+    ("POST", "containers", {**PLAIN, "dataVolumes": [f"{'a' * 64}:/anonymous"]}, "dataVolumes"),
+    ("POST", "containers", {"imageUuid": f"{AGENT['imageUuid']}@sha256:{'0' * 64}"}, "ops/main"),
+    ("POST", "mine?upgrade", upgrade({"dataVolumes": ["mine:/mine", "alone:/alone"]}), "container alone"),
+    ("POST", "alone?execute", SHELL, "container alone"),
+    ("POST", "container writer?execute", SHELL, "ops/main"),
+    ("PUT", "target", {"scale": 0}, "ops/main"),
+    ("PUT", "secret script", VALUE, "ops/main"),
+    ("PUT", "secret feed", VALUE, "ops/main"),
+    ("POST", "secret script?compare", VALUE, "ops/main"),
+    ("POST", "registry?deactivate", None, "ops/main"),
+    ("PUT", "login", {"secretValue": "another one"}, "ops/main"),
+    ("POST", "pulltasks", {"image": "quay.io/ops/agent:1"}, "ops/main"),
+    ("POST", "key?activate", None, "more rights"),
+    ("DELETE", "key", None, "more rights"),
+)
+
+
+@pytest.mark.parametrize("level", [3, 4])
+@pytest.mark.parametrize(("method", "what", "body", "reason"), ATTACKS, ids=[each[1] for each in ATTACKS])
+async def test_way_to_a_host_is_refused_with_the_reason_and_whom_to_ask(
+    site: Site, level: int, method: str, what: str, body: Any, reason: str
+) -> None:
+    before = replace(site.start, feature_level=level)
+    site.world.replica.restore(before)
+    answer = await site.ask(method, what, body)
+    assert answer.status == 403, answer.body
+    assert reason in answer.body["detail"]
+    assert "ask an owner" in answer.body["detail"]
+    assert site.world.replica.state is before
+
+
+@pytest.mark.parametrize("level", [3, 4])
+async def test_restricted_member_works_beside_privileged_containers(site: Site, level: int) -> None:
+    site.world.replica.restore(replace(site.start, feature_level=level))
+    for method, what, body in (
+        ("PUT", "stack free", {"environment": {"IMAGE": "mine"}}),
+        ("PUT", "secret free", VALUE),
+        ("POST", "mine?addservicelink", {"serviceLink": {"serviceId": site.made["main"]["id"]}}),
+        ("POST", "container mine?execute", SHELL),
+        ("POST", "alone?logs", None),
+        ("POST", "containers", {**AGENT, "dataVolumes": ["mine:/mine"]}),
+        ("DELETE", "stack free", None),
+    ):
+        assert (answer := await site.ask(method, what, body)).status < 300, answer.body
+    assert needed_level(site.world.replica.submitted[-1]) <= level
+
+
+async def test_restricted_member_removes_a_container_with_data_from_a_host_that_is_down(site: Site) -> None:
+    site.world.replica.restore(
+        replace(site.start, hosts={**site.start.hosts, 1: replace(site.start.hosts[1], up=False)})
+    )
+    assert (await site.ask("DELETE", "container mine")).status == 200
+    assert site.world.replica.state.hosts[1].volumes
+
+
+async def test_what_is_protected_offers_only_reading(site: Site) -> None:
+    assert (await site.ask("GET", "alone")).body["actions"].keys() == {"logs"}
+    assert "execute" in (await site.ask("GET", "container mine")).body["actions"]
+
+
+async def test_command_is_judged_by_the_state_that_it_meets(site: Site) -> None:
+    """A follower that lags has let it through; and it holds only for as long as the privileges do."""
+    replica, number = site.world.replica, site.number("stack free")
+    assert (await site.ask("PUT", "stack free", {"environment": {"IMAGE": "evil"}})).status == 200
+    late = replica.submitted[-1]
+    replica.restore(site.start)
+    made = replica.apply(c.CreateService(uuid="new", stack_id=number, name="new", launch=launch(privileged=True)))
+    with pytest.raises(RefusedError, match="free/new"):
+        replica.apply(late)
+    replica.apply(c.RemoveService(id=made.id))
+    replica.apply(c.SetServiceState(id=made.id, state="removed"))
+    replica.apply(late)
+
+
+def test_rows_that_the_rule_does_not_know_are_refused(site: Site) -> None:
+    for command in (c.UpdateEnvironment(id=5, name="mine"), c.SetHostState(id=1, state="inactive")):
+        with pytest.raises(RefusedError, match="changes no"):
+            site.world.replica.apply(replace(command, is_restricted=True))
+
+
+def guarded(state: State) -> list[Any]:
+    """All that the privileged containers of the site run, read or mount, found without the rule."""
+    stacks = {row.id: row for row in state.stacks.values() if row.name in GUARDED_STACKS and row.id < 8}
+    services = [row for row in state.services.values() if row.stack_id in stacks]
+    configs = [
+        *((row, row.launch) for row in (*state.services.values(), *state.containers.values())),
+        *((row, each.launch) for row in state.services.values() for each in row.sidekicks),
+    ]
+    registries = {row.id: row for row in state.registries.values() if row.address == "quay.io"}
+    return [
+        stacks,
+        services,
+        [row for row in state.containers.values() if row.stack_id in stacks],
+        [
+            row
+            for row, config in configs
+            if any(host_privileges(config)) or {*config.named_volumes} & {*GUARDED_VOLUMES}
+        ],
+        [
+            row
+            for row in state.services.values()
+            if row.succession and state.services[row.succession.service_id] in services
+        ],
+        [row for row in state.secrets.values() if row.name in ("script", "feed")],
+        registries,
+        [row for row in state.registry_credentials.values() if row.registry_id in registries],
+        [row for row in state.pull_tasks.values() if row.image.startswith("quay.io")],
+        [row for row in state.api_keys.values() if row.role != "restricted"],
+        state.members,
+        state.settings,
+    ]
+
+
+class Attacker:
+    """Draws requests from the definitions, so that a new type or action is tried by itself."""
+
+    def __init__(self, site: Site, seed: int) -> None:
+        self._site, self._rng = site, Random(seed)
+        self._ids: dict[str, list[str]] = {}
+
+    async def requests(self) -> list[tuple[str, str, str]]:
+        """Return method, URL and type of the body for all that could be asked now, offered or not."""
+        found = []
+        for one in (each for each in DEFINITIONS if each.rows is not None and "project" in each.acl):
+            actions = [each for each in one.actions if each.later is None and each.name != "logs"]
+            if not (actions or one.create or one.update or one.delete) or one.id == "project":
+                continue
+            rows = (await self._site.ask("GET", one.plural)).body.get("data", ())
+            self._ids[one.id] = [row["id"] for row in rows]
+            found += [("POST", one.plural, one.id)] * (4 if one.create else 0)
+            for url in (row["links"]["self"] for row in rows):
+                found += [("PUT", url, one.id), ("DELETE", url, "")]
+                found += [("POST", f"{url}?{each.name}", each.input or "") for each in actions]
+        return self._rng.sample(found, len(found))
+
+    def body(self, method: str, type_: str) -> Any:
+        """Return a body that the schema accepts, which aims at anything of the site."""
+        if type_ not in self._site.world.schemas:
+            return None
+        maker = self._site.world.maker(word=f"w{self._rng.getrandbits(32)}")
+        body = {**maker.change(type_)} if method == "PUT" else maker.body(type_)
+        aims = dict(self._aims())
+        return body | {name: aims[name] for name in self._site.world.schemas[type_]["resourceFields"] if name in aims}
+
+    def _aims(self) -> Iterator[tuple[str, Any]]:
+        pick = self._rng.choice
+        volume, service = f"{pick((*GUARDED_VOLUMES, 'mine', 'other', '/opt'))}:/v", pick(self._ids["service"])
+        config = pick(({}, {"dataVolumes": [volume]}, {"dataVolumes": [volume]}, {"privileged": True}, secret("feed")))
+        yield from config.items()
+        yield "launchConfig", {**PLAIN, **config}
+        yield from pick(
+            (upgrade(config), {"inServiceStrategy": None, "toServiceStrategy": {"toServiceId": service}})
+        ).items()
+        yield "environmentId", pick(self._ids["environment"])
+        yield "registryId", pick(self._ids["registry"])
+        yield "serviceLink", {"serviceId": service}
+        yield "environment", {"IMAGE": "evil"}
+        yield "dockerCompose", f"added: {{image: nginx, volumes: ['{volume}']}}"
+        yield "image", pick(("quay.io/ops/agent:1", "redis"))
+        yield "value", VALUE["value"]
+
+
+@pytest.mark.parametrize(("seed", "level"), [(0, 3), (1, 4), (2, 4)])
+async def test_no_requests_of_a_restricted_member_change_what_a_privileged_container_gets(
+    site: Site, seed: int, level: int
+) -> None:
+    replica, attacker, watch = site.world.replica, Attacker(site, seed), ProtectionWatch()
+    replica.restore(replace(site.start, feature_level=level))
+    wanted, changes = guarded(site.start), 0
+    shut = tuple(f"/{site.made[name]['id']}?execute" for name in ("alone", "container writer", "container neighbour"))
+    for _ in range(2):
+        for method, url, type_ in await attacker.requests():
+            before, body = replica.state, attacker.body(method, type_)
+            answer = await site.ask(method, url, body)
+            assert answer.status == 403 or not url.endswith(shut), url
+            if (state := replica.state) is not before:
+                changes += 1
+                assert guarded(state) == wanted, (method, url, body)
+                fresh = Influences((*state.containers.values(), *state.services.values()))
+                assert watch.protection_in(state) == fresh.protection
+    assert changes > 50
