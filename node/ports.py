@@ -85,6 +85,8 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     """The contents of the container's own /etc/resolv.conf; None keeps Docker's."""
     ignores_health: bool = False
     """Whether the engine leaves out the HEALTHCHECK of the image."""
+    is_confined: bool = False
+    """Whether it is refused a volume with options or a driver that `launch` does not declare."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +138,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """That of its launch config, once it has started: it counts also when the cluster has forgotten the container."""
     anonymous_volumes: dict[str, str] = {}
     """Those that hold data, or may: path in the container → name.  Known once it has started."""
+    host_volume: str = ""
+    """One of its volumes with options or another driver than `local`.  Known once it has started."""
 
 
 class EngineVolume(msgspec.Struct, frozen=True, array_like=True):

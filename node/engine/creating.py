@@ -37,7 +37,7 @@ def create_container(
     kept = kept_mounts(client, spec, (*inherited, *mounts))
     if mounts or kept:
         host_config["Mounts"] = [*mounts, *kept]
-    ensure_volumes(client, launch)
+    ensure_volumes(client, launch, is_confined=spec.is_confined)
     networking = None
     if spec.address is not None:
         networking = client.create_networking_config(

@@ -11,6 +11,7 @@ import docker.errors
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.creating import UUID_LABEL
 from node.engine.secret_folder import SecretFolder
+from node.engine.volumes import find_host_volume
 from node.model import EngineHealth
 from node.ports import (
     USES_LABEL,
@@ -83,6 +84,7 @@ def inspect_container(
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
         stop_timeout=found["Config"].get("StopTimeout"),
         anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
+        host_volume=find_host_volume(client, found),
     )
     return container, unwritten
 

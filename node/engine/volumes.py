@@ -18,25 +18,47 @@ OWNER_LABEL = "io.corral.cluster"
 """Has the id of the cluster that made a plain volume, as on its containers.  No others are pruned."""
 OPTIONS_LABEL = "io.corral.volume.options"
 """Marks volumes that were created with options.  They may lead to any folder of the host, so a container gets one only
-if its launch config has these options, too: the API has judged its privileges by that."""
+if its launch config has these options, too: its privileges were judged by that."""
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 
 
-def ensure_volumes(client: docker.APIClient, launch: LaunchConfig) -> None:
+def ensure_volumes(client: docker.APIClient, launch: LaunchConfig, *, is_confined: bool) -> None:
     """Create what is missing; EngineError if a volume is there with other options, which Docker would use silently."""
     for name in launch.named_volumes:
         wanted = launch.volume_options.get(name, VolumeOptions())
+        driver = wanted.driver or launch.volume_driver or "local"
         try:
             found = client.inspect_volume(name)
         except docker.errors.NotFound:
-            driver = wanted.driver or launch.volume_driver or "local"
             labels = {OWNER_LABEL: launch.labels.get(OWNER_LABEL, "")} if driver == "local" else None
             labels = {OPTIONS_LABEL: "true"} if wanted.options else labels
             found = client.create_volume(name, driver, wanted.options, labels)
         if not _fits(found, wanted):
             remedy = f"give the same volumeOptions, use another name, or `docker volume rm {name}` there"
             raise EngineError("invalid", f"its host has the volume {name} with another driver or options: {remedy}")
+        if is_confined and driver == "local" and not wanted.options and _may_lead_to_host(found):
+            raise EngineError(
+                "invalid",
+                f"its host has the volume {name} with a driver or options, and a restricted member has written this "
+                "launch config: use another name, or ask an owner or a member to declare them in volumeOptions",
+            )
+
+
+def find_host_volume(client: docker.APIClient, container: Mapping[str, Any]) -> str:
+    """Return the first named volume of an inspected container that may lead to a folder of the host, or ""."""
+    bound = {each.partition(":")[0] for each in container["HostConfig"].get("Binds") or ()}
+    drivers = {each["Name"]: each.get("Driver") for each in container["Mounts"] if each.get("Name") in bound}
+    for name in sorted(drivers):
+        # A plugin is not asked: it may hang.
+        with suppress(docker.errors.NotFound):
+            if drivers[name] != "local" or _may_lead_to_host(client.inspect_volume(name)):
+                return str(name)
+    return ""
+
+
+def _may_lead_to_host(found: Mapping[str, Any]) -> bool:
+    return found["Driver"] != "local" or bool(found.get("Options"))
 
 
 def list_volumes(client: docker.APIClient, cluster_id: str, kept: Mapping[str, str]) -> tuple[EngineVolume, ...]:

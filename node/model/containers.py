@@ -54,6 +54,8 @@ class ContainerStatus(
     """What its host has for its image: told only while the container has no build, or if it has got another."""
     anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
     """Those with data: path in the container → name."""
+    host_volume: Annotated[str, Since(4)] = ""
+    """One of its volumes that has options or another driver than `local`, and so may lead to any folder of the host."""
 
     @property
     def has_only_exited(self) -> bool:
@@ -119,6 +121,11 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """When it first ran, in milliseconds since the epoch; None while `seen.started` says that."""
     version_stamp: Annotated[int, Since(4)] = 0
     """That of its service when it was made."""
+    is_confined: Annotated[bool, Since(4)] = False
+    """Whether a restricted member has written its launch config: then it gets no volume that may lead to
+    the host, unless it declares that."""
+    host_volume: Annotated[str, Since(4)] = ""
+    """The last one that its host has reported."""
 
     @property
     def starts_by_itself(self) -> bool:

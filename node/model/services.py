@@ -146,3 +146,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """The same for an upgrade to another service."""
     restart: RollingRestart | None = None
     """The restart in progress."""
+    is_confined: Annotated[bool, Since(4)] = False
+    """Whether a restricted member has written one of its launch configs: then it gets no volume that may lead to
+    the host, unless it declares that."""
+    host_volume: Annotated[str, Since(4)] = ""
+    """The last one that a host has reported of its containers."""

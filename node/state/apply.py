@@ -19,6 +19,7 @@ from node.state.clock import next_time
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
 from node.state.indexes import Indexes
+from node.state.protection import newly_confined
 from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
 from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
@@ -135,6 +136,8 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
             check_bounds(command, txn.changed_since(before))
         if protection is not None:
             protection.check(txn.view(), txn.changed_since(before))
+            for row in newly_confined(txn.changed_since(before)):
+                txn.put(row)
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:

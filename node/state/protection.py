@@ -6,7 +6,7 @@ a type that it does not know.  Pure.  docs/security.md, "Restricted members", sa
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain, compress
+from itertools import compress
 from operator import attrgetter, is_not
 from typing import Any, Literal
 
@@ -27,8 +27,8 @@ _HARMLESS = (m.Account, m.Certificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
 _JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
 _BASIS: Mapping[type, Any] = {
-    Service: attrgetter("removed", "launch", "sidekicks", "upgrade", "succession", "links"),
-    Container: attrgetter("removed", "launch"),
+    Service: attrgetter("removed", "launch", "sidekicks", "upgrade", "succession", "links", "host_volume"),
+    Container: attrgetter("removed", "launch", "host_volume"),
 }
 """The fields that can change the edges of a row."""
 _HOST: Asset = ("service", 0, "")
@@ -48,8 +48,25 @@ def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
                 yield from launches_of(version.launch, version.sidekicks)
 
 
-def _privilege_of(row: Service | Container) -> tuple[str, str] | None:
-    return next(chain.from_iterable(map(host_privileges, launches_in(row))), None)
+def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
+    """Yield the fields that give a row privileges on its host, with their values."""
+    for launch in launches_in(row):
+        yield from host_privileges(launch)
+        if row.host_volume and row.host_volume in launch.named_volumes:
+            yield "dataVolumes", row.host_volume
+
+
+def newly_confined(written: Iterable[tuple[Any, Any]]) -> list[Service | Container]:
+    """Return the rows to which a restricted member's command has given a new launch config, marked for their hosts.
+
+    Only a host knows whether a volume's name stands for one of its folders.
+    """
+    return [
+        msgspec.structs.replace(new, is_confined=True)
+        for old, new in written
+        if isinstance(new, Service | Container)
+        if old is None or any(each not in launches_in(old) for each in launches_in(new))
+    ]
 
 
 def _owner(row: Service | Container) -> Asset:
@@ -88,7 +105,7 @@ def _edges(row: Service | Container | None) -> set[tuple[Asset, Asset]]:
         return set()
     owner, shared = _owner(row), list(_shared(row))
     edges = {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
-    return edges if _privilege_of(row) is None else {*edges, (_HOST, owner)}
+    return {*edges, (_HOST, owner)} if any(privileges_of(row)) else edges
 
 
 def _touched(state: State, row: object) -> Iterator[Asset]:
@@ -146,7 +163,7 @@ class Protection(msgspec.Struct, frozen=True):
             if (why := self.why_read_only(state, row)) is not None:
                 raise RefusedError("Forbidden", why)
         for row in rows:
-            if isinstance(row, Service | Container) and (found := _privilege_of(row)) is not None:
+            if isinstance(row, Service | Container) and (found := next(privileges_of(row), None)):
                 detail = f"{found[0]} {found[1][:60]!a} gives privileges on the host that your role restricted lacks"
                 raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
 

@@ -16,7 +16,7 @@ from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import DockerEngine
 from node.model import HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
-from node.ports import Engine, EngineError, NetworkSpec
+from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
 from node.state.resources.addresses import gateway_of
 from node.untrusted_files import HEAD_BYTES
 from scripts.lablib import Lab
@@ -286,6 +286,24 @@ async def test_volume_that_was_made_with_docker_is_not_the_clusters(engine: Dock
     with pytest.raises(EngineError, match="no name of a volume"):
         await engine.remove_volume("../images/busybox")
     await engine.remove_volume("by-hand")
+
+
+async def test_folder_behind_a_volume_is_reported_and_kept_from_restricted_members(
+    engine: DockerEngine, lab: Lab
+) -> None:
+    docker(lab, "volume", "create", "-o", "type=none", "-o", "o=bind", "-o", "device=/etc", "etc")
+    for name, reported in (("etc", "etc"), ("plain", "")):
+        async with running(engine, {"data_volumes": (f"{name}:/data",)}) as made:
+            listed = await engine.list_containers()
+            assert [each.host_volume for each in listed if each.external_id == made] == [reported]
+
+    def confined(said: dict[str, Any]) -> ContainerSpec:
+        return replace(spec_of("busybox:latest", "r-confined", CLUSTER, said=said), is_confined=True)
+
+    with pytest.raises(EngineError, match="a restricted member"):
+        await engine.create(confined({"data_volumes": ("etc:/data",)}))
+    for said in ({"data_volumes": ("plain:/data",)}, with_volume("etc", type="none", o="bind", device="/etc")):
+        await engine.remove(await engine.create(confined(said)))
 
 
 async def test_volume_that_cannot_be_mounted_keeps_its_password_secret(engine: DockerEngine) -> None:

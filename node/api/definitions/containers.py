@@ -37,7 +37,7 @@ from node.model import Container, Host, Service
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.spec import render_labels
 from node.state.builds import build_in_use
-from node.state.rules.privileges import host_privileges
+from node.state.protection import privileges_of
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import as_its_host_runs_it, runs_nothing
 from node.state.tables.health import container_health
@@ -72,7 +72,7 @@ def _values(call: Call, row: Container) -> Values:
         "firstRunning": row.first_started or row.seen.started,
         "healthState": None if condition == "unknown" else container_health(row),
         "hostId": format_id("host", row.host_id),
-        "hostPrivileges": [f"{field} {text}" for field, text in host_privileges(row.launch)],
+        "hostPrivileges": [f"{field} {text}" for field, text in privileges_of(row)],
         "imageDigest": build.text if (build := build_in_use(row)) else None,
         "movesToHostId": format_id("host", row.moves_to),
         "labels": {**row.launch.labels, **render_labels(row, call.state)},

@@ -601,6 +601,7 @@ def observe(
         secrets_version=there.secrets_version,
         step_failed=attempt.error is not None,
         anonymous_volumes=bounded(there.anonymous_volumes),
+        host_volume=there.host_volume,
     )
 
 

@@ -37,6 +37,7 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
         anonymous_volumes=container.anonymous_volumes,
         resolv_conf=resolv_conf_of(container, state) if uses_names(container.launch) else None,
         ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
+        is_confined=state.services.get(container.service_id or 0, container).is_confined,
     )
 
 

@@ -400,6 +400,7 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             row, seen = _readdressed(txn, row, host, seen)
         if txn.feature_level >= 4 and _has_completed(host, row, seen):
             row = msgspec.structs.replace(row, completions=row.completions + 1)
+        row = _note_host_volume(txn, row, seen.host_volume)
         observed = _observed(_with_first_start(txn, row, seen), seen, txn.at)
         txn.put(observed)
         pin_build(txn, observed)
@@ -419,6 +420,15 @@ def _with_first_start(txn: Txn, row: Container, seen: ContainerStatus) -> Contai
     if txn.feature_level >= 4 and row.first_started is None and seen.started != row.seen.started:
         return msgspec.structs.replace(row, first_started=row.seen.started)
     return row
+
+
+def _note_host_volume(txn: Txn, row: Container, name: str) -> Container:
+    """Return the row with a volume that gives it privileges; its service keeps that for the next containers."""
+    if not name or name == row.host_volume or name not in row.launch.named_volumes:
+        return row
+    if row.service_id is not None:
+        txn.put(msgspec.structs.replace(txn.table(Service)[row.service_id], host_volume=name))
+    return msgspec.structs.replace(row, host_volume=name)
 
 
 def _has_completed(host: Host, row: Container, seen: ContainerStatus) -> bool:

@@ -12,6 +12,7 @@ from node import commands as c
 from node.api.definitions import DEFINITIONS
 from node.model import RefusedError, State
 from node.model.features import needed_level
+from node.plan.host.spec import render_spec
 from node.state.protection import Influences, ProtectionWatch
 from node.state.rules.privileges import host_privileges
 from tests.fakes.states import launch
@@ -189,6 +190,29 @@ async def test_command_is_judged_by_the_state_that_it_meets(site: Site) -> None:
     replica.apply(c.RemoveService(id=made.id))
     replica.apply(c.SetServiceState(id=made.id, state="removed"))
     replica.apply(late)
+
+
+async def test_volume_that_a_host_reports_as_its_folder_gives_privileges(site: Site) -> None:
+    number = site.number("container mine")
+    report(site.world.replica, number, status="running", starts=1, external_id="mine", host_volume="mine")
+    assert (await site.ask("GET", "container mine")).body["hostPrivileges"] == ["dataVolumes mine"]
+    assert (await site.ask("POST", "container mine?execute", SHELL)).status == 403
+    site.world.replica.apply(c.SetContainerDesired(id=number, desired="removed", why=""))
+    report(site.world.replica, number, status="gone")
+    assert (await site.ask("POST", "containers", {**PLAIN, "dataVolumes": ["mine:/mine"]})).status == 403
+
+
+async def test_host_learns_which_launch_configs_a_restricted_member_has_written(site: Site) -> None:
+    def is_confined(number: int) -> bool:
+        return render_spec(site.world.replica.state.containers[number], site.world.replica.state).is_confined
+
+    assert (await site.ask("PUT", "mine", {"scale": 2})).status == 200
+    assert not is_confined(site.number("container mine"))
+    assert (await site.ask("POST", "mine?upgrade", upgrade({"dataVolumes": ["mine:/mine", "etc:/etc"]}))).status == 202
+    assert is_confined(site.number("container mine"))
+    number = int((await site.ask("POST", "containers", {**PLAIN, "networkMode": "bridge"})).body["id"][2:])
+    run(site.world, number)
+    assert is_confined(number)
 
 
 def test_rows_that_the_rule_does_not_know_are_refused(site: Site) -> None:
