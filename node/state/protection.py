@@ -99,13 +99,13 @@ def _read(row: Service | Container) -> Iterator[Asset]:
         yield from (("secret", row.environment_id, each.name) for each in launch.secrets)
 
 
-def _edges(row: Service | Container | None) -> set[tuple[Asset, Asset]]:
+def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     """Return pairs of which the second can influence the first."""
-    if row is None or row.removed is not None:
-        return set()
-    owner, shared = _owner(row), list(_shared(row))
+    owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row))
+    if not shared and not is_privileged:
+        return set()  # A stand-alone container that nothing leads to.
     edges = {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
-    return {*edges, (_HOST, owner)} if any(privileges_of(row)) else edges
+    return {*edges, (_HOST, owner)} if is_privileged else edges
 
 
 def _touched(state: State, row: object) -> Iterator[Asset]:
@@ -170,7 +170,7 @@ class Protection(msgspec.Struct, frozen=True):
 
 def _is_harmless(old: Any, new: Any) -> bool:
     if isinstance(old, m.Host) and new is not None:  # It remembers the volumes of removed containers.
-        return msgspec.structs.replace(new, volumes=old.volumes, anonymous_volumes=old.anonymous_volumes) == old
+        return bool(old == msgspec.structs.replace(new, volumes=old.volumes, anonymous_volumes=old.anonymous_volumes))
     return isinstance(old or new, _HARMLESS)
 
 
@@ -191,29 +191,46 @@ class Influences:
     def __init__(self, rows: Iterable[Service | Container] = ()) -> None:
         self._edges: dict[Asset, dict[Asset, int]] = {}
         """Asset → what can influence it → how many rows say so."""
+        self._waiting: dict[tuple[type, int], tuple[Any, Any]] = {}
+        """Written rows: as the edges have them, and as they are."""
         self._protection: Protection | None = None
         for row in rows:
             self.replace(None, row)
+        self._catch_up()
 
     def replace(self, old: Service | Container | None, new: Service | Container | None) -> None:
-        """Update for a written row; None means no row."""
-        if old is not None and new is not None and _BASIS[type(old)](old) == _BASIS[type(new)](new):
-            return
-        for row, change in ((new, 1), (old, -1)):
-            for source, target in _edges(row):
-                targets = self._edges.setdefault(source, {})
-                known = targets.pop(target, 0)
-                if known + change:
-                    targets[target] = known + change
-                elif not targets:
-                    del self._edges[source]
-                is_other = not (known and known + change)
-                if is_other and self._protection and (source == _HOST or source in self._protection.reasons):
-                    self._protection = None
+        """Note a written row; None means no row.  The work waits for the next question: most writes are undone or
+        written over by then, or change no edge."""
+        row = old if new is None else new
+        assert row is not None
+        key = type(row), row.id
+        counted = self._waiting.pop(key)[0] if key in self._waiting else old
+        if counted is not new:
+            self._waiting[key] = counted, new
+
+    def _catch_up(self) -> None:
+        waiting, self._waiting = self._waiting, {}
+        for (kind, _), (old, new) in waiting.items():
+            if old is None or new is None or _BASIS[kind](old) != _BASIS[kind](new):
+                for row, change in ((new, 1), (old, -1)):
+                    for source, target in () if row is None or row.removed is not None else _edges(row):
+                        self._count(source, target, change)
+
+    def _count(self, source: Asset, target: Asset, change: int) -> None:
+        targets = self._edges.setdefault(source, {})
+        known = targets.pop(target, 0)
+        if known + change:
+            targets[target] = known + change
+        elif not targets:
+            del self._edges[source]
+        is_other = not (known and known + change)
+        if is_other and self._protection and (source == _HOST or source in self._protection.reasons):
+            self._protection = None
 
     @property
     def protection(self) -> Protection:
         """All that privileged services and containers can be influenced by; it costs as much as there is of that."""
+        self._catch_up()
         if self._protection is None:
             reasons = {root: root for root in sorted(self._edges.get(_HOST, ()))}
             for root in list(reasons):

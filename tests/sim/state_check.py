@@ -276,7 +276,7 @@ def _why_not_at_scale(service: Service, state: State) -> str | None:
 
 def _privileged(state: State) -> list[object]:
     """Return the services and containers with privileges on their hosts, and their stacks."""
-    rows = [
+    rows: list[Service | Container] = [
         *(row for row in state.services.values() if row.removed is None and any(host_privileges(row.launch))),
         *(row for row in state.containers.values() if row.removed is None and any(host_privileges(row.launch))),
     ]

@@ -225,8 +225,9 @@ def guarded(state: State) -> list[Any]:
     """All that the privileged containers of the site run, read or mount, found without the rule."""
     stacks = {row.id: row for row in state.stacks.values() if row.name in GUARDED_STACKS and row.id < 8}
     services = [row for row in state.services.values() if row.stack_id in stacks]
-    configs = [
-        *((row, row.launch) for row in (*state.services.values(), *state.containers.values())),
+    configs: list[tuple[Any, Any]] = [
+        *((row, row.launch) for row in state.services.values()),
+        *((row, row.launch) for row in state.containers.values()),
         *((row, each.launch) for row in state.services.values() for each in row.sidekicks),
     ]
     registries = {row.id: row for row in state.registries.values() if row.address == "quay.io"}
