@@ -4,7 +4,6 @@ Rules: "Merge and override", "extends" and "Include" of the Compose specificatio
 """
 
 import posixpath
-from collections import ChainMap
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
@@ -12,6 +11,7 @@ from node.compose.document import Source, Value, suggest
 from node.compose.keys import KEYS, known, required
 from node.compose.syntax import MAX_DEPTH, OVERRIDE, RESET, parse_yaml
 from node.compose.values import pairs
+from node.compose.variables import layered
 
 MAX_FILES = 1000
 MAX_CHAIN = 128
@@ -160,7 +160,7 @@ class Merger:
         key = (folder, *(each.path() for each in (*paths, *env_files)))
         if key not in self._included:
             defaults = [each.read_variables(is_required="env_file" in said) for each in reversed(env_files)]
-            variables = ChainMap(dict(value.source.variables), *defaults)
+            variables = layered(value.source.variables, *defaults)
             self._included[key] = self.tree(
                 [top for each in paths for top in self._open(each, folder, variables)], chain
             )

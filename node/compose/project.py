@@ -8,6 +8,7 @@ from typing import NamedTuple
 import msgspec
 
 from node.model import Service, ServiceConfig, State
+from node.state.rules.privileges import host_privileges
 from node.state.units import launches_of
 
 DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
@@ -71,6 +72,8 @@ class Project:
     secrets: Mapping[str, bytes | None] = field(default_factory=dict, repr=False)
     """The secrets and configs that the services use, by their name in the environment; None: it must exist."""
     warnings: tuple[str, ...] = ()
+    from_stack: tuple[str, ...] = ()
+    """The names of the variables that came from the stack in the cluster."""
 
 
 def described(state: State, service: Service) -> ComposeService:
@@ -88,6 +91,15 @@ def named_volumes(services: Iterable[ServiceConfig]) -> set[str]:
     """Return the named volumes of services and their sidekicks."""
     launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
     return {name for launch in launches for name in launch.named_volumes}
+
+
+def privileged_services(services: Iterable[ServiceConfig]) -> list[str]:
+    """Return the names of the services that have privileges on their hosts, also through a sidekick."""
+    return [
+        each.name
+        for each in services
+        if any(any(host_privileges(one)) for one in launches_of(each.launch, each.sidekicks))
+    ]
 
 
 def service_name(name: str) -> str:

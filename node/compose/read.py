@@ -7,6 +7,7 @@ import posixpath
 import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from itertools import combinations, islice
 
 import msgspec
@@ -59,6 +60,22 @@ class ComposeInput(msgspec.Struct, frozen=True, kw_only=True):
     max_services: int = MAX_SERVICES
 
 
+class _Watched(dict[str, str]):
+    """Variables that note which of them a ChainMap has looked up, also if only to see whether they are set."""
+
+    def __init__(self, variables: Mapping[str, str]) -> None:
+        super().__init__(variables)
+        self.asked: set[object] = set()
+
+    def __contains__(self, name: object) -> bool:
+        self.asked.add(name)
+        return super().__contains__(name)
+
+    def __getitem__(self, name: str) -> str:
+        self.asked.add(name)
+        return super().__getitem__(name)
+
+
 def read_project(given: ComposeInput) -> Project:
     """Return what the files ask for.  Raises ComposeError."""
     reading = Reading(given.read_file, given.max_values)
@@ -75,7 +92,8 @@ def read_project(given: ComposeInput) -> Project:
     documents = [top for file in given.files for top in parse(file)]
     of_rancher = [] if given.rancher_file is None else parse(given.rancher_file)
     name = _project_name(given, variables, documents)
-    variables.maps += [dict(given.stack_variables(name)), _answers([*documents, *of_rancher])]
+    of_stack = _Watched(given.stack_variables(name))
+    variables.maps += [of_stack, _answers([*documents, *of_rancher])]
     variables["COMPOSE_PROJECT_NAME"] = name
     merger = Merger(given.folder)
     tree = merger.tree(documents)
@@ -84,7 +102,8 @@ def read_project(given: ComposeInput) -> Project:
         raise ComposeError(given.files[0].name, 1, 1, message)
     profiles = given.profiles or [each.strip() for each in variables.get("COMPOSE_PROFILES", "").split(",")]
     rancher, active = merger.tree(of_rancher), _active(tree["services"], profiles, given.named)
-    return _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
+    project = _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
+    return replace(project, from_stack=tuple(sorted(each for each in of_stack if each in of_stack.asked)))
 
 
 def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: Sequence[Mapping[str, Value]]) -> str:

@@ -6,6 +6,7 @@ Rules: "Interpolation" and "Env_file format" of the Compose specification.
 import re
 from collections import ChainMap
 from collections.abc import Callable, Mapping
+from typing import cast
 
 MAX_NESTING = 16
 MAX_EXPANDED = 1 << 20
@@ -80,6 +81,11 @@ def _closing_brace(text: str, at: int) -> int:
     raise VariableError("expected } at the end of the variable")
 
 
+def layered(*maps: Mapping[str, str]) -> Mapping[str, str]:
+    """Return a view in which earlier maps count more.  It copies none: a map may note which names are looked up."""
+    return ChainMap(*cast("tuple[dict[str, str], ...]", maps))
+
+
 def parse_env_file(text: str, outer: Mapping[str, str], missing: Missing, *, is_raw: bool = False) -> dict[str, str]:
     """Return the variables of an env file.  Raises VariableError, whose text never quotes a value.
 
@@ -87,7 +93,7 @@ def parse_env_file(text: str, outer: Mapping[str, str], missing: Missing, *, is_
     and dollar signs have no meaning, as for `docker run --env-file`.
     """
     found: dict[str, str] = {}
-    known = ChainMap(dict(outer), found)
+    known = layered(outer, found)
     text, at, size = text.replace("\r\n", "\n") + "\n", 0, 0
     while at < len(text):
         end = text.index("\n", at)

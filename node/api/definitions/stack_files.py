@@ -17,7 +17,15 @@ from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import off_loop
 from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
-from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeService, Project, described, named_volumes
+from node.compose.project import (
+    DOCKER_FILE,
+    RANCHER_FILE,
+    ComposeService,
+    Project,
+    described,
+    named_volumes,
+    privileged_services,
+)
 from node.model import Container, Service, Stack, StackFiles, State
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.published import wanted_ports
@@ -127,6 +135,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
     )
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
     plan, warnings = await off_loop(lambda: _plan(row.name, files, call.state, rows, start=True))
+    _check_kept(row, data, rows, plan)
     return UpgradeStack(
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
@@ -134,6 +143,20 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, abandons_data(call, data))),
         links=_links(plan),
     )
+
+
+def _check_kept(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["Planned"]) -> None:
+    """Refuse a stack's first privileges on hosts if it keeps anything: restricted members may have written that."""
+    privileged = privileged_services(each.wanted.config for each in plan if each.wanted)
+    if not privileged or privileged_services(rows):
+        return
+    texts = {"dockerCompose": row.docker_compose, "rancherCompose": row.rancher_compose}
+    kept = [(field, field) for field, text in texts.items() if text and field not in data]
+    kept += [("environment", name) for name in sorted(row.variables.keys() - (data.get("environment") or {}).keys())]
+    if kept:
+        names = ", ".join(name for _, name in kept)[:500]
+        detail = f"service {privileged[0]} gets privileges on its host, and other members can have set {names}"
+        raise ApiError("MissingRequired", f"{detail}: send these too, with the values that you want", field=kept[0][0])
 
 
 def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:

@@ -12,7 +12,7 @@ import msgspec
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.compose.deployment import Deployment, choose_services, interval
-from node.cli.compose.files import FileOptions, load_project
+from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.jobs import STEADY
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
@@ -103,6 +103,7 @@ _detach = click.option(
 @click.option("--project-name", "-p", metavar="STACK", help="Default: `name` in the file, or the name of its folder.")
 @click.option("--rancher-file", "-r", metavar="FILE", help="Default: rancher-compose.yml beside the compose file.")
 @click.option("--env-file", "-e", "env_files", multiple=True, metavar="FILE", help="Variables; default: .env.")
+@click.option("--trust-stack-variables", is_flag=True, help="Use variables from the cluster despite host privileges.")
 @click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Also the services of this profile.")
 @click.option("--verbose", "--debug", is_flag=True, help="Say what is looked up and found.")
 @click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
@@ -117,8 +118,11 @@ def command(ctx: click.Context, /, **options: Any) -> None:
     ctx.obj = FileOptions(**options)
 
 
-def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False) -> Deployment:
-    """Read the files and look the stack up; only commands that use the settings of services print warnings."""
+def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False, deploys: bool = False) -> Deployment:
+    """Read the files and look the stack up; only commands that use the settings of services print warnings.
+
+    A command `deploys` if it sends those settings to the cluster.
+    """
     options: FileOptions = click.get_current_context().obj
     report = Report(session, verbose=options.verbose)
     stacks = []
@@ -128,6 +132,10 @@ def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False) -> 
         return (stacks[0].row or {}).get("environment") or {}
 
     project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
+    if project.from_stack:
+        report.info(f"Variables from stack {project.name} in the cluster: {', '.join(project.from_stack)}")
+    if deploys:
+        check_stack_variables(options, project)
     for name in project.services:
         report.debug(f"[0/0] [{name}]: Adding")
     for warning in project.warnings if warns else ():
@@ -220,7 +228,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     options = PlanOptions(interval_ms=given.pop("interval"), **given)
     if options.rollback and (options.confirm_upgrade or options.prune):
         raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune")
-    work = _open(session, services, warns=True)
+    work = _open(session, services, warns=True, deploys=not (only_plan or options.rollback))
     plan = work.plan(services, options)
     if only_plan:
         _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
@@ -239,7 +247,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 @pass_session
 def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
-    work = _open(session, services, warns=True)
+    work = _open(session, services, warns=True, deploys=True)
     work.up(plan := work.plan(services, PlanOptions("create")), starts=False)
     _warn_of_unapplied(work, plan)
     _finish(work, choose_services(work.project, services))
@@ -360,7 +368,7 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
 
     Of OLD the files need only the name.  To give a service itself new containers, use `up --upgrade`.
     """
-    work = _open(session, [new], warns=True)
+    work = _open(session, [new], warns=True, deploys=True)
     old, new = work.project.names.get(old, old), choose_services(work.project, [new])[0]
     if given["pull"]:
         work.pull([new], cached=False)

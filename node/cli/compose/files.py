@@ -11,7 +11,7 @@ from node.cli.compose.report import Report
 from node.cli.errors import CliError
 from node.cli.output import clean
 from node.compose.document import MAX_FILE_BYTES, ComposeError, decode
-from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project, privileged_services
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
 
@@ -28,6 +28,7 @@ class FileOptions:
     project_name: str | None
     profiles: Sequence[str]
     verbose: bool
+    trust_stack_variables: bool
 
     def command(self, *words: str) -> str:
         """Return a command for the same files and stack, quoted for a shell."""
@@ -39,7 +40,8 @@ class FileOptions:
             "--profile": self.profiles,
         }
         options = (word for flag, values in given.items() for value in values if value for word in (flag, value))
-        return shlex.join(["node", "compose", *options, *words])
+        flags = ["--trust-stack-variables"] if self.trust_stack_variables else []
+        return shlex.join(["node", "compose", *options, *flags, *words])
 
 
 def load_project(
@@ -73,6 +75,21 @@ def load_project(
         return read_project(given)
     except ComposeError as error:
         raise CliError(clean(str(error))) from None
+
+
+def check_stack_variables(options: FileOptions, project: Project) -> None:
+    """Raise CliError if variables from the cluster would shape a stack with privileges on hosts.
+
+    A restricted member may have set them while the stack had no privileges.
+    """
+    privileged = privileged_services(each.config for each in project.services.values())
+    if project.from_stack and privileged and not options.trust_stack_variables:
+        raise CliError(
+            f"service {privileged[0]} has privileges on its host, and the files take variables from the cluster",
+            f"other members can have set {clean(', '.join(project.from_stack))} in stack {project.name}",
+            f"set them in the shell or in .env; or check them with `node stack inspect {project.name}`, "
+            "and write `node compose --trust-stack-variables`",
+        )
 
 
 def _choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], Sequence[str]]:

@@ -538,3 +538,33 @@ def test_name_with_two_hyphens_is_refused_before_anything_is_made(compose: Compo
     result = compose("up -d")
     assert (result.code, services(served)) == (1, {})
     assert "my--db cannot be the name of a new service" in result.err
+
+
+def plant(typed: Typed, **variables: str) -> None:
+    body = json.dumps({"name": "shop", "environment": variables})
+    assert typed("api", "POST", "/v1/projects/1a5/environments", "-d", body).code == 0
+
+
+def test_variables_from_the_cluster_are_named_without_their_values(compose: Compose, typed: Typed) -> None:
+    plant(typed, WORD="planted", OWN="planted", UNUSED="planted")
+    write("a: {image: a, environment: [WORD, OWN]}\n# file: .env\nOWN=mine")
+    said = lines(compose("up -d"))
+    assert "INFO Variables from stack shop in the cluster: WORD" in said
+    assert "planted" not in "".join(said)
+
+
+@pytest.mark.parametrize(
+    "text", ["a: {image: '${X:-a}', privileged: true}", "a: {image: a, network_mode: '${X:-bridge}'}"]
+)
+def test_stack_with_privileges_takes_variables_from_the_cluster_only_if_told_to(
+    compose: Compose, typed: Typed, served: Served, text: str
+) -> None:
+    plant(typed, X="host")
+    write(text)
+    for line in ("up -d", "create", "upgrade old a"):
+        result = compose(line)
+        assert (result.code, services(served)) == (1, {})
+        assert "other members can have set X in stack shop" in result.err
+    assert compose("up --plan").code == 0
+    assert compose("--trust-stack-variables up -d").code == 0
+    assert list(services(served)) == ["a"]

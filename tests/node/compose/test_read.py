@@ -225,3 +225,18 @@ def test_what_can_never_work_is_refused_with_its_place(keys: str, message: str |
     found = outcome(f"services:\n  b: {{image: b, ports: [82:80]}}\n  a: {{image: a, {keys}}}")
     assert found.startswith("stack" if message is None else "error compose.yaml:")
     assert (message or "") in found
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a: {image: $A$B}",
+        "a: {image: 'a${A+1}'}",
+        "a: {image: a, environment: [A, B]}",
+        "services: {a: {image: a, env_file: more}}\n# file: more\nX=$A",
+        "include: [more.yml]\n# file: more.yml\nservices: {a: {image: '${A:-a}${UNSET:-a}'}}",
+    ],
+)
+def test_project_names_the_variables_that_came_from_the_stack(text: str) -> None:
+    project = read(text, variables={"B": "shell"}, stack_variables=lambda name: dict.fromkeys("ABC", name))
+    assert project.from_stack == ("A",)

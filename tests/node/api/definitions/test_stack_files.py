@@ -223,3 +223,14 @@ async def test_dry_run_says_that_a_service_with_data_stops_first() -> None:
     files = {"dockerCompose": text.replace("image: a", "image: b")}
     plan = (await client.post(f"{STACKS}/{stack['id']}?action=upgrade&dryRun=true", files)).body
     assert "db: each old container stops first" in plan["warnings"][-1]
+
+
+async def test_first_privileges_of_a_stack_rest_on_nothing_that_it_keeps() -> None:
+    replica, client, stack = await shop()
+    url, text = f"{STACKS}/{stack['id']}?action=upgrade", SHOP + "agent: {image: 'agent:$TAG', privileged: true}"
+    answer = await client.post(url, {"dockerCompose": text})
+    assert (answer.status, "agent" in services(replica)) == (422, False)
+    assert "other members can have set rancherCompose, TAG" in answer.body["detail"]
+    whole = {"dockerCompose": text, "rancherCompose": "", "environment": {"TAG": "1"}}
+    assert (await client.post(url, whole)).status == 202
+    assert (await client.post(f"{url}&dryRun=true", {"dockerCompose": text})).status < 300
