@@ -1,5 +1,6 @@
 """The pages of services and stacks: scaling, upgrades and their ways on, placement, and names."""
 
+import re
 from typing import Any
 
 import pytest
@@ -325,3 +326,16 @@ def test_back_forward_and_reload_keep_tab_and_filter(page: Page, shop: Shop) -> 
         step()
         expect(page.get_by_label("Filter: Containers")).to_have_value("kept_2")
         expect(page.get_by_role("table")).to_have_attribute("aria-rowcount", "2")
+
+
+def test_service_with_a_privileged_sidekick_is_marked_wherever_it_is_listed(page: Page, shop: Shop) -> None:
+    shop.add_service("web")
+    launch = {"imageUuid": "docker:agent"}
+    sidekicks = [{"name": "probe", "pidMode": "host", **launch}]
+    wish = {"name": "monitor", "environmentId": shop.id, "launchConfig": launch, "secondaryLaunchConfigs": sidekicks}
+    service = shop.make("services", wish)["id"]
+    for path in ("", f"/{shop.id}", f"/{shop.id}/services/{service}"):
+        page.goto(address_of(shop.nodes[0], f"/env/1a5/apps/stacks{path}"))
+        mark = page.get_by_text("host access")
+        expect(mark).to_have_attribute("title", re.compile("pidMode host$"))
+        expect(mark.locator("..")).to_contain_text("monitor")

@@ -26,7 +26,13 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
-from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of, version_of
+from node.api.definitions.launch import (
+    launch_config_values,
+    launch_of,
+    sidekick_values,
+    sidekicks_of,
+    version_of,
+)
 from node.api.definitions.links import add_link, consumed_services, consuming_services, remove_link, set_links
 from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
 from node.api.definitions.placements import PLACEMENT_LINK
@@ -40,6 +46,7 @@ from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
 from node.model import Container, DependencyCondition, Service, ServiceConfig, ServiceKind
 from node.state.launch_history import versions_of
+from node.state.protection import privileges_of
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.service_kinds import KINDS, NO_LAUNCH
@@ -98,6 +105,7 @@ def _values(call: Call, row: Service) -> Values:
         "environmentId": format_id("environment", row.stack_id),
         "imageDigests": digest_values(row.builds),
         "healthState": health_of(row, condition),
+        "hostPrivileges": list(dict.fromkeys(f"{field} {text}" for field, text in privileges_of(row))),
         "launchConfig": launch_config_values(row.launch, version) if KINDS[row.kind].has_containers else None,
         "launchVersion": row.launch_number,
         "metadata": row.metadata or None,
@@ -176,6 +184,9 @@ SERVICE = Definition(
         "externalId": define("string", "N", max_length=255),
         "fqdn": define("string", "N", is_filter=False),
         "healthState": define("string", "N", max_length=128),
+        "hostPrivileges": define(
+            "array[string]", description="as of a container; also of sidekicks, and of what a rollback restores"
+        ),
         "imageDigests": IMAGE_DIGESTS,
         "launchConfig": define("launchConfig", "cN"),
         "launchVersion": define("int", "N", description="the number of its present version", is_filter=False),
@@ -254,7 +265,7 @@ def _find_alias(call: Call, text: str) -> Service | None:
 
 _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    *("dependsOn", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
+    *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
 )
 
 DNS_SERVICE = replace(

@@ -68,7 +68,7 @@ DIFFERENCES = (
         r"type containerMigration|\w+ actions migrate input or output|\w+ field extra movesToHostId",
         "a container moves to the host that the client names",
     ),
-    (r"container field extra hostPrivileges", "which containers have power over their host"),
+    (r"(container|service) field extra hostPrivileges", "which containers have power over their host"),
     (r"subscribe field missing agentId", "there are no agents apart from nodes"),
     (r"auditLog field extra previousObject", "what a change replaced"),
     (r"auditLog field extra hostId", "any host can be asked, and none can speak for another"),

@@ -1467,6 +1467,7 @@ export interface Service extends Resource {
   readonly externalId: string | null;
   readonly fqdn: string | null;
   readonly healthState: string | null;
+  readonly hostPrivileges: readonly string[];
   readonly imageDigests: Readonly<Record<string, string>>;
   readonly kind: string | null;
   readonly launchConfig: LaunchConfig | null;

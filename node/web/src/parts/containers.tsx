@@ -1,4 +1,5 @@
 /** A list of containers, of an environment, a host or a service, with what can be done to each. */
+
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { get, post, remove } from "../api/client.ts";
@@ -10,6 +11,7 @@ import { language, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { Menu, type MenuItem } from "./menu.tsx";
+import { Power } from "./power.tsx";
 import { State, wordOf } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
 
@@ -22,8 +24,6 @@ export const containerWords = speak(
     deleteOfService: "Its service replaces it with a new one.",
     deleteTitle: (name: string) => `Delete the container ${name}?`,
     nothing: "Nothing can be done now",
-    power: "host access",
-    powerSays: (why: string) => `Who has a shell in it has power over its host: ${why}`,
     restart: "Restart",
     shell: "Shell",
     stopSays: "What it serves is not available until it is started again.",
@@ -35,8 +35,6 @@ export const containerWords = speak(
     deleteOfService: "所属服务会用新容器替换它。",
     deleteTitle: (name: string) => `删除容器 ${name}？`,
     nothing: "当前没有可用操作",
-    power: "可控制主机",
-    powerSays: (why: string) => `能进入其命令行的人可以控制主机：${why}`,
     restart: "重启",
     shell: "命令行",
     stopSays: "在重新启动之前，它提供的服务不可用。",
@@ -69,16 +67,6 @@ export const hostName = (id: string | null): string => {
   return host?.name ?? host?.hostname ?? id ?? "";
 };
 
-/** A mark for those who have power over their host. */
-export function Power({ container }: { container: Pick<Container, "hostPrivileges"> }) {
-  if (!container.hostPrivileges?.length) return null;
-  return (
-    <span class="power" title={containerWords.powerSays(container.hostPrivileges.join(", "))}>
-      {containerWords.power}
-    </span>
-  );
-}
-
 const Clip = ({ text, keepsEnd = false }: { text: string; keepsEnd?: boolean }) =>
   text ? (
     <span class={`clip ${keepsEnd ? "is-end" : ""}`} title={text}>
@@ -101,7 +89,7 @@ function columnsOf(without: readonly ColumnName[], mark: Props["mark"]): readonl
           <a class="clip is-end" title={nameOf(row)} href={inEnvironment(`infra/containers/${row.id}`)}>
             <bdi dir="ltr">{nameOf(row)}</bdi>
           </a>
-          <Power container={row} />
+          <Power row={row} />
           {mark?.(row)}
         </>
       ),

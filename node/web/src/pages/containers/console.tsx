@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { type Ending, Shell } from "../../api/shell.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
-import { Power } from "../../parts/containers.tsx";
+import { Power } from "../../parts/power.tsx";
 import { useRest } from "../../parts/rest.ts";
 import { State } from "../../parts/state.tsx";
 import { type OpenTerminal, openTerminal } from "../../parts/terminal.ts";
@@ -58,7 +58,7 @@ export default function Console() {
           <a href={inEnvironment(`infra/containers/${id}`)}>{name}</a>
         </h1>
         {(row || name !== id) && <State row={row ?? { state: "removed" }} />}
-        {row && <Power container={row} />}
+        {row && <Power row={row} />}
         <div class="push">
           <a class="button" href={inEnvironment(`infra/container-log?instanceId=${id}`)}>
             {common.logs}

@@ -1,4 +1,5 @@
 /** One container: how it is and why, what it uses, how it was made, and what can be done to it. */
+
 import { useState } from "preact/hooks";
 import { localPath, post } from "../../api/client.ts";
 import type { LogFrame } from "../../api/loglines.ts";
@@ -15,7 +16,6 @@ import {
   menuItems,
   nameOf,
   ownerOf,
-  Power,
   portText,
   type Question,
 } from "../../parts/containers.tsx";
@@ -24,6 +24,7 @@ import { Facts, Pairs } from "../../parts/facts.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Logs } from "../../parts/logs.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Power } from "../../parts/power.tsx";
 import { State, stateWord, toneOf } from "../../parts/state.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle, When } from "../../parts/timeline.tsx";
@@ -139,7 +140,7 @@ function Head({ container }: { container: Container }) {
       <div class="page-head">
         <h1>{name}</h1>
         <State row={container} says={!container.exitReason || container.condition === "unknown"} />
-        <Power container={container} />
+        <Power row={container} />
         <div class="push">
           {execute && (
             <a class="button" href={inEnvironment(`infra/console?instanceId=${container.id}`)}>

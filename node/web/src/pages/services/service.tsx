@@ -1,10 +1,12 @@
 /** One service: how it is, how many containers it has, and all that can be done with it. */
+
 import { post } from "../../api/client.ts";
 import { digestOf, endpointUrls, imageOf, isGlobal } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, mayUse, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
 import { Logs } from "../../parts/logs.tsx";
+import { Power } from "../../parts/power.tsx";
 import { Scale } from "../../parts/scale.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State, toneOf } from "../../parts/state.tsx";
@@ -121,6 +123,7 @@ function Head({ service }: { service: Service }) {
       </nav>
       <h1>{service.name}</h1>
       <State row={service} says={toneOf(service) !== "bad" && !service.upgrade} />
+      <Power row={service} />
       <Waiting service={service} />
       <div class="push">
         {activate && <ActionButton act={() => post(activate)}>{common.start}</ActionButton>}

@@ -1,4 +1,5 @@
 /** One stack: its services as a list, as a graph and as compose files, and what happened to it. */
+
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { endpointUrls, imageOf, keptOf } from "../../api/services.ts";
@@ -9,6 +10,7 @@ import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
 import { ServiceGraph } from "../../parts/graph.tsx";
 import { Logs } from "../../parts/logs.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Power } from "../../parts/power.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State, wordOf } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
@@ -235,7 +237,12 @@ const columns = (): readonly Column<Service>[] => [
     head: common.name,
     class: "main",
     by: (row) => row.name ?? "",
-    cell: (row) => <a href={servicePath(row)}>{row.name}</a>,
+    cell: (row) => (
+      <>
+        <a href={servicePath(row)}>{row.name}</a>
+        <Power row={row} />
+      </>
+    ),
   },
   { id: "state", head: common.state, by: wordOf, cell: (row) => <State row={row} says /> },
   {

@@ -1,4 +1,5 @@
 /** All stacks of the environment with their services: what runs, and what does not. */
+
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { endpointUrl, imageOf } from "../../api/services.ts";
@@ -7,6 +8,7 @@ import { inEnvironment, mayCreate, mayUse, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
 import { Fence } from "../../parts/fence.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Power } from "../../parts/power.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State } from "../../parts/state.tsx";
 import { queryOf, setQuery } from "../../router.ts";
@@ -282,9 +284,12 @@ function ServiceLine({ service }: { service: Service }) {
   const message = localTimes(service.transitioningMessage ?? "", Date.now());
   return (
     <li class="service-line">
-      <a class="service-name" href={servicePath(service)}>
-        {service.name}
-      </a>
+      <span class="service-title">
+        <a class="service-name" href={servicePath(service)}>
+          {service.name}
+        </a>
+        <Power row={service} />
+      </span>
       <State row={service} />
       <span class="service-posts">
         <ServiceFence service={service} />
