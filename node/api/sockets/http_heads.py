@@ -52,7 +52,7 @@ class InvalidAnswer(Exception):
 
 
 @dataclass(slots=True)
-class Body:
+class AnswerBody:
     """Finds the end of a body in a container's data; what follows it is dropped."""
 
     left: int | None
@@ -102,7 +102,7 @@ class AnswerHead(msgspec.Struct, frozen=True):
 
     status: int
     head: bytes
-    body: Body
+    body: AnswerBody
     rest: bytes
 
 
@@ -141,7 +141,9 @@ def take_answer(data: bytes, request: Request) -> AnswerHead | None:
             raise InvalidAnswer("it does not speak HTTP there")
         number = int(status[1])
         if number == 101:
-            return AnswerHead(number, render_head(number, _of_websocket(_parse(lines), request)), Body(None), rest)
+            return AnswerHead(
+                number, render_head(number, _of_websocket(_parse(lines), request)), AnswerBody(None), rest
+            )
         if number >= 200:  # Interim answers are not passed on.
             headers = _parse(lines)
             framing, body = _frame(number, headers, request)
@@ -177,18 +179,18 @@ def _of_websocket(headers: Headers, request: Request) -> Headers:
     return [*own, *((name, value) for name, value in headers if name in _OF_WEBSOCKETS)]
 
 
-def _frame(status: int, headers: Headers, request: Request) -> tuple[Headers, Body]:
+def _frame(status: int, headers: Headers, request: Request) -> tuple[Headers, AnswerBody]:
     """Return the header that delimits the body, and the body's reader (RFC 9112, 6.3)."""
     if status in (204, 304):
-        return [], Body(0)
+        return [], AnswerBody(0)
     is_head = request.method == "HEAD"
     match _values(headers, "content-length"), _values(headers, "transfer-encoding"):
         case [], []:
-            return [], Body(0 if is_head else None)
+            return [], AnswerBody(0 if is_head else None)
         case [length], [] if _LENGTH.match(length):
-            return [("Content-Length", str(int(length)))], Body(0 if is_head else int(length))
+            return [("Content-Length", str(int(length)))], AnswerBody(0 if is_head else int(length))
         case [], [coding] if coding.lower() == "chunked":
-            return [("Transfer-Encoding", "chunked")], Body(0, has_more_chunks=not is_head)
+            return [("Transfer-Encoding", "chunked")], AnswerBody(0, has_more_chunks=not is_head)
     raise InvalidAnswer("the length of its answer can be read in two ways")
 
 
