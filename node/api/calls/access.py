@@ -14,7 +14,8 @@ import trio
 
 from node.api.http_server.errors import ApiError
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
-from node.auth.passwords import Lane, Passwords, TooManyWaiting
+from node.auth.password_rule import why_weak
+from node.auth.passwords import MAX_PASSWORD_CHARS, Lane, Passwords, TooManyWaiting
 from node.auth.sessions import Session, issue_session
 from node.auth.throttle import LoginAttempt, Throttle
 from node.commands import CreateOwnEnvironment, EndSession, SetPassword
@@ -25,8 +26,6 @@ from node.state.secrets import keys_of
 from node.state.tables.accounts import MAX_LOGIN, PROVIDER
 from node.state.tables.members import find_account, is_member
 
-MIN_PASSWORD_CHARS = 1
-MAX_PASSWORD_CHARS = 1024
 KEY_TIMEOUT = 5.0
 SIGNED_IN = "signed in"
 """The device of callers who are logged in, but must confirm their password."""
@@ -64,12 +63,12 @@ class Access:
         self._passwords = Passwords()
         self._throttle = Throttle(rng.randbytes(32))
 
-    async def hash(self, password: str, field: str) -> str:
-        """Return the hash of a new password, for the state."""
-        if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
-            code = "MinLengthExceeded" if not password else "MaxLengthExceeded"
-            detail = f"{field} has {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters"
-            raise ApiError(code, detail, field=field)
+    async def hash(self, login: str, password: str, field: str) -> str:
+        """Return the hash of a new password, for the state; ApiError if it is too weak.  All new ones pass here."""
+        if len(password) > MAX_PASSWORD_CHARS:
+            raise ApiError("MaxLengthExceeded", f"a password has at most {MAX_PASSWORD_CHARS} characters", field=field)
+        if (weak := why_weak(password, login, self._replica.state.settings)) is not None:
+            raise ApiError(*weak, field=field)
         try:
             return await self._passwords.hash(password)
         except TooManyWaiting as busy:
@@ -80,7 +79,7 @@ class Access:
         row = _password_of(self._replica.state, login)
         if row is not None and row.account_id == account_id and await self.is_right(row, password, address):
             return row.secret_hash
-        return await self.hash(password, "password")
+        return await self.hash(login, password, "password")
 
     async def seal(
         self, environment_id: int, text: str | bytes, purpose: str, *, timeout: float = KEY_TIMEOUT

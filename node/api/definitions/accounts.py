@@ -184,7 +184,7 @@ def _create_password(call: Call, data: Input) -> Creation:
             uuid=uuid,
             account_id=account_id,
             login=data["publicValue"],
-            secret_hash=await access.hash(data["secretValue"], "secretValue"),
+            secret_hash=await access.hash(data["publicValue"], data["secretValue"], "secretValue"),
             name=data.get("name"),
             description=data.get("description"),
         )
@@ -199,7 +199,7 @@ def _change_secret(call: Call, row: Password, data: Input) -> Any:
     async def command(access: Access) -> AnyCommand:
         if not is_others and not await access.is_right(row, data["oldSecret"], call.client):
             raise ApiError("InvalidFormat", "oldSecret is not the password", field="oldSecret", status=400)
-        hashed = await access.hash(data["newSecret"], "newSecret")
+        hashed = await access.hash(row.login, data["newSecret"], "newSecret")
         return SetPassword(id=row.id, old_hash=row.secret_hash, secret_hash=hashed)
 
     return command

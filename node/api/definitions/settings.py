@@ -8,6 +8,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
+from node.auth import password_rule
 from node.commands import SetSetting
 from node.plan import docker_access
 from node.plan.leader import move_delay
@@ -32,6 +33,7 @@ DEFAULTS = {
     "help.enabled": "true",
     docker_access.SETTING: docker_access.DEFAULT,
     move_delay.SETTING: str(move_delay.DEFAULT),
+    password_rule.SETTING: str(password_rule.DEFAULT),
     quotas.SETTING: str(quotas.DEFAULT_MIB),
     **{f"rancher.compose.{platform}.url": "" for platform in PLATFORMS},
     "rancher.compose.version": "v0.7.3",
@@ -95,6 +97,8 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is a whole number of MiB, such as {quotas.DEFAULT_MIB}", field="value")
     if value and name == move_delay.SETTING and move_delay.read_seconds(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a whole number from 0 to {move_delay.MOST}", field="value")
+    if value and name == password_rule.SETTING and password_rule.read_length(value) is None:
+        raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {password_rule.MOST}", field="value")
     if value and name == "api.host" and read_api_host(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):

@@ -130,8 +130,8 @@ def test_own_password_is_changed_with_the_old_one_and_anothers_by_root(
     people("account", "passwd", "alice", "--password-stdin", password=f"{SECRET}\nnew of alice")
     people("host", "ls", code=1)
     log_in(people, "alice", config, "new of alice")
-    people("account", "passwd", "alice", "--password-stdin", "--socket", str(served.socket), password="by root")
-    log_in(people, "alice", config, "by root")
+    people("account", "passwd", "alice", "--password-stdin", "--socket", str(served.socket), password="set by root")
+    log_in(people, "alice", config, "set by root")
 
 
 def test_membership_is_given_changed_and_taken(people: People, served: Served) -> None:

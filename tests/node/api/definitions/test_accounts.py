@@ -7,6 +7,7 @@ import pytest
 
 from node.api.http_server.messages import Request, Response
 from node.api.v1 import Api
+from node.auth.password_rule import SETTING as MIN_LENGTH
 from node.plan.leader.quotas.limits import SETTING as QUOTA
 from node.state.tables.accounts import PROVIDER
 from tests.fakes.replica import FakeReplica
@@ -226,10 +227,10 @@ async def test_changing_a_password_needs_the_old_one_and_ends_sessions() -> None
     alice = await logged_in(replica, "alice", "pw of alice")
     [password] = (await alice.get("/v1/passwords")).data
     url = f"/v1/passwords/{password['id']}/?action=changesecret"
-    assert (await alice.post(url, {"oldSecret": "wrong", "newSecret": "n"})).status == 400
-    assert (await alice.post(url, {"oldSecret": "pw of alice", "newSecret": "n"})).status in (200, 202)
+    assert (await alice.post(url, {"oldSecret": "wrong", "newSecret": "new of alice"})).status == 400
+    assert (await alice.post(url, {"oldSecret": "pw of alice", "newSecret": "new of alice"})).status in (200, 202)
     assert (await alice.get("/v1")).status == 401
-    assert (await logged_in(replica, "alice", "n")).token is not None
+    assert (await logged_in(replica, "alice", "new of alice")).token is not None
 
 
 async def test_deactivated_account_is_out_with_its_session_and_keys() -> None:
@@ -360,3 +361,39 @@ async def test_administrators_key_lists_all_projects_while_access_control_is_off
         made = await admin.make("/v1/apikeys", body)
         client = Client(replica, key=(made["publicValue"], made["secretValue"]))
         assert [row["id"] for row in (await client.get("/v1/projects")).data] == ["1a5"]
+
+
+@pytest.mark.parametrize(
+    ("weak", "code"), [("x", "MinLengthExceeded"), ("7 chars", "MinLengthExceeded"), ("Margaret", "InvalidOption")]
+)
+async def test_weak_password_is_refused_on_every_way_in(weak: str, code: str) -> None:
+    replica = FakeReplica(open_access=True)
+    root = Client(replica, is_local=True)
+
+    async def check_refused(client: Client, url: str, field: str, **more: Any) -> None:
+        before = replica.state
+        answer = await client.post(url, {**more, field: weak})
+        assert (answer.status, answer.body["code"], answer.body["fieldName"]) == (422, code, field)
+        assert replica.state is before
+
+    for enabled in (True, None):
+        await check_refused(root, "/v1/localauthconfig", "password", username="margaret", enabled=enabled)
+    await root.make("/v1/localauthconfig", ENABLE)
+    login = {"accountId": (await root.make("/v1/accounts", {}))["id"], "publicValue": "margaret"}
+    await check_refused(root, "/v1/passwords", "secretValue", **login)
+    change = (await root.make("/v1/passwords", {**login, "secretValue": "8 chars!"}))["actions"]["changesecret"]
+    await check_refused(root, change, "newSecret", oldSecret="-")
+    await check_refused(await logged_in(replica, "margaret", "8 chars!"), change, "newSecret", oldSecret="8 chars!")
+
+
+async def test_setting_allows_weak_passwords_and_they_outlast_it() -> None:
+    replica = FakeReplica(open_access=True)
+    root, weak = Client(replica, is_local=True), {**ENABLE, "password": "root"}
+    for senseless in ("0", "-1", "few", "129"):
+        assert (await root.put(f"/v1/settings/{MIN_LENGTH}", {"value": senseless})).status == 422
+    await root.put(f"/v1/settings/{MIN_LENGTH}", {"value": "1"})
+    await root.make("/v1/localauthconfig", weak)
+    await root.delete(f"/v1/settings/{MIN_LENGTH}")
+    await logged_in(replica, "root", "root")
+    await root.make("/v1/localauthconfig", weak)
+    assert (await root.post("/v1/localauthconfig", {**weak, "password": "other"})).status == 422

@@ -24,6 +24,8 @@ const words = speak(
     "host.move.delay.seconds": "Wait for a dead host, in seconds",
     "host.move.delay.secondsSays":
       "Then its containers start on other hosts. A service that has lost half or more of its containers does not wait.",
+    "password.min.length": "Shortest password, in characters",
+    "password.min.lengthSays": "For new passwords. Below 8, a password may also be the login.",
     "quota.environment.mib": "Size of an environment, in MiB",
     "quota.environment.mibSays": "How much of the cluster's state one environment may use.",
     more: "More",
@@ -42,6 +44,8 @@ const words = speak(
     false: "任何人都不可以",
     "host.move.delay.seconds": "等待失联主机的时间（秒）",
     "host.move.delay.secondsSays": "此后其容器会在其他主机上启动。失去一半或更多容器的服务不会等待。",
+    "password.min.length": "密码最短长度（字符）",
+    "password.min.lengthSays": "仅适用于新密码。小于 8 时，密码也可以与登录名相同。",
     "quota.environment.mib": "环境大小上限（MiB）",
     "quota.environment.mibSays": "一个环境最多可以占用的集群状态空间。",
     more: "更多",
@@ -52,7 +56,13 @@ const words = speak(
   },
 );
 
-const OWN = ["api.host", "host.dockersocket", "host.move.delay.seconds", "quota.environment.mib"] as const;
+const OWN = [
+  "api.host",
+  "host.dockersocket",
+  "host.move.delay.seconds",
+  "password.min.length",
+  "quota.environment.mib",
+] as const;
 /** Access control has a page of its own. */
 const ELSEWHERE = /^api\.(auth|security)\./;
 
