@@ -30,8 +30,8 @@ from node.state.tables.members import find_account
 UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
 UNTOLD = ("publish", "scripts", "userPreference")
-READING = ("logs",)
-"""Actions that change nothing and give no access."""
+READING = ("exportconfig", "logs", "lookup")
+"""Actions that change nothing, give no access and test no secret.  All others are logged."""
 
 _VERBS = {"POST": "create", "PUT": "update", "DELETE": "delete"}
 _ID = re.compile(r"[\w.:!-]{1,100}\Z")
@@ -109,7 +109,7 @@ def _subject(audited: AuditedRequest) -> tuple[Definition, str, Definition | Non
     if audited.method != "POST" or path.id is None or wanted is None:
         return definition, _VERBS[audited.method], definition
     action = next((each for each in definition.actions if each.name == wanted.lower()), None)
-    if action is None or action.answer is not None or action.name in READING:
+    if action is None or action.name in READING:
         return None
     return definition, action.name, definition if action.name == "update" else BY_ID.get(action.input or "")
 

@@ -37,6 +37,16 @@ async def test_only_another_value_raises_the_version(data: bytes) -> None:
     assert (await client.post(made["actions"]["compare"], value(data))).body["equal"] is False
 
 
+async def test_comparing_is_audited_without_the_guess() -> None:
+    _, client = with_key()
+    made = await make_secret(client, b"the value")
+    guess = value(b"a guess")
+    await client.post(made["actions"]["compare"], guess)
+    entry = client.audited[-1]
+    assert (entry.event, entry.resource_id, entry.environment_id) == ("api.secret.compare", made["id"], 5)
+    assert guess["value"] not in repr(client.audited)
+
+
 async def test_value_that_was_compared_with_an_outdated_version_is_new() -> None:
     replica, client = with_key()
     made = await make_secret(client)
