@@ -19,7 +19,8 @@ from node.api.calls.call import (
     NodeContext,
     Urls,
 )
-from node.api.calls.context import Scope, caller_of, role_of, scope_of, unauthorized, urls_of
+from node.api.calls.catching_up import CatchUp
+from node.api.calls.context import Scope, caller_of, role_of, scope_of, session_cookie, unauthorized, urls_of
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.calls.times import format_time
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
@@ -90,21 +91,23 @@ class Api:
         self._node, self._replica, self._sockets = context, context.replica, sockets or {}
         self._index = Index(context.replica.state)
         self._compressor = Compressor(context.offload)
+        self._catch_up = None if context.linearizable_read is None else CatchUp(context.linearizable_read)
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
         """Check the handshake of a websocket."""
         try:
-            return self._open_socket(request)
+            return await self._open_socket(request)
         except ApiError as error:
             return error.response()
 
-    def _open_socket(self, request: Request) -> SocketServer:
+    async def _open_socket(self, request: Request) -> SocketServer:
         found, params = find_socket(self._sockets, request.path), parse_params(request.query)
         if found.route.claim is not None:
             call = self._ticketed(request, found.route.claim, dict(params).get("token", ""))
         else:
             check_origin(request, urls_of(request, Scope()))
             query = dict(params)
+            await self._latest_caller(request, query)
 
             def again() -> Call:
                 return self._scoped(request, self._caller(request, query), found.scope, query)
@@ -192,7 +195,7 @@ class Api:
         if answer_stranger is not None and (answer := await answer_stranger(self, audited, urls)) is not None:
             exchange.is_html = exchange.is_html and ("Content-Type", JSON) in answer.headers
             return answer
-        caller = audited.caller = self._caller(request, query)
+        caller = audited.caller = await self._latest_caller(request, query)
         if await self._waits_for_latest(request, query):
             caller = self._caller(request, query)
         is_project = _is_project(path)
@@ -252,6 +255,17 @@ class Api:
         if caller.is_unproven:
             browser.check_name(request, self._replica.state)
         return caller
+
+    async def _latest_caller(self, request: Request, query: Mapping[str, str]) -> Caller:
+        """Return the caller; credentials are refused only by the latest state, as long as there is a leader."""
+        try:
+            return self._caller(request, query)
+        except ApiError:
+            has_credentials = request.header("authorization") or session_cookie(request) or query.get("token")
+            if not has_credentials or self._catch_up is None or self._replica.stale_since is not None:
+                raise
+        await self._catch_up.wait()
+        return self._caller(request, query)
 
     def _scoped(
         self,
