@@ -230,14 +230,18 @@ class Api:
     async def _answer_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the join script or its package; the join token replaces other credentials."""
         path = audited.path
-        if audited.method != "GET" or path.link not in (None, wheel.NAME):
+        if audited.method != "GET" or path.link not in (None, script.PINNED, wheel.NAME):
             return None
         token = path.id or ""
         if not script.is_welcome(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
-        if path.link is not None:
+        if path.link == wheel.NAME:
             return await send_package()
-        text = script.render_script(urls.base, token, audited.request.client)
+        package = await self._node.offload(wheel.package_digest)
+        if path.link == script.PINNED:
+            text = script.render_pinned(token, package)
+        else:
+            text = script.render_script(urls.base, token, audited.request.client, package)
         headers = (("Content-Type", "text/x-sh; charset=utf-8"), ("Cache-Control", "no-store"))
         return Response(200, text.encode(), headers)
 

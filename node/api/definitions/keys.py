@@ -25,6 +25,7 @@ from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.api.join_script.script import pasted_line
+from node.api.join_script.wheel import package_digest
 from node.auth.access import Caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
@@ -102,9 +103,10 @@ def ca_digest(call: Call) -> bytes:
 
 
 def _shown(call: Call, token: ParsedToken) -> Values:
-    """Return what a new host is given."""
+    """Return what a new host is given; `package_digest` must have been called in a thread."""
     text, url = render_token(token), url_for_hosts(call)
-    return {"token": text, "command": pasted_line(url, text), "registrationUrl": f"{url}/v1/scripts/{text}"}
+    command = pasted_line(url, text, package_digest())
+    return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}"}
 
 
 async def _open_tokens(call: Call, text: str | None) -> None:
@@ -113,6 +115,8 @@ async def _open_tokens(call: Call, text: str | None) -> None:
         return
     rows = rows_of("tokens")(call) if text is None else [find_in("tokens")(call, text)]
     shown = [row for row in rows if row and row.state == "active" and may_see_owned(call, row)]
+    if shown:
+        await call.node.offload(package_digest)
     await call.node.join_secrets.refresh(shown)
 
 
@@ -126,8 +130,11 @@ def _create_token(call: Call, data: Input) -> Creation:
         secret_hash=token_secret_hash(token.secret),
         expires=_future(call, data.get("expires")),
     )
+    shown: dict[str, object] = {}
 
     async def seal(access: Access) -> AnyCommand:
+        await call.node.offload(package_digest)
+        shown.update(_shown(call, token))
         try:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)
         except Unavailable:
@@ -136,7 +143,7 @@ def _create_token(call: Call, data: Input) -> Creation:
             call.node.join_secrets.note(command.secret_hash, token.secret)
         return msgspec.structs.replace(command, secret=secret)
 
-    return Creation(seal, _shown(call, token))
+    return Creation(seal, shown)
 
 
 def _maker(caller: Caller) -> Maker:

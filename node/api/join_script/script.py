@@ -1,10 +1,13 @@
 """`GET scripts/TOKEN`: the shell script with which a host joins; it needs a valid join token.
 
 The script is POSIX sh, and changes nothing before it knows that the host can join.  It never passes the token as an
-argument, which other users could see in the process list.  See docs/api.md, "Adding hosts with a script".
+argument, which other users could see in the process list.  The pasted line has the digest of the script, and the script
+that of the package, so plain HTTP is enough.  See docs/api.md, "Adding hosts with a script".
 """
 
+import hashlib
 import re
+import shlex
 
 from node.api.join_script import wheel
 from node.model import State
@@ -13,6 +16,8 @@ from protocol.admission import proof_of
 from protocol.errors import DecodeError
 from protocol.tokens import parse_token
 
+PINNED = "join.sh"
+"""The script that the pasted line fetches: the same bytes for every client, from every node of a release."""
 _SAFE = re.compile(r"[A-Za-z0-9_.:/\[\]-]*\Z")
 
 
@@ -25,22 +30,31 @@ def is_welcome(state: State, text: str, now: int) -> bool:
     return refuse_token(state, proof_of(token), now / 1000) is None
 
 
-def pasted_line(url: str, token: str) -> str:
-    """Return the command that adds a host, as in Rancher."""
-    return f"curl -fsSL {url}/v1/scripts/{token} | sudo sh"
+def pasted_line(url: str, token: str, package: str) -> str:
+    """Return the command that adds a host; it runs nothing but the script for the package with this digest."""
+    digest = hashlib.sha256(render_pinned(token, package).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
+    fetch = f"s=$(curl -fsSL {shlex.quote(f'{url}/v1/scripts/{token}/{PINNED}')}) || exit"
+    complaint = "corral: the script was altered, or is of another release: get a new line from that node"
+    verify = f"""printf %s "$s" | sha256sum | grep -q {digest} || {{ echo '{complaint}' >&2; exit 1; }}"""
+    return f"""({fetch}; {verify}; printf %s "$s" | sudo sh -s {shlex.quote(url)})"""
 
 
-def render_script(base: str, token: str, client: str) -> str:
-    """Return the script; `base` is the node's URL as the host sees it."""
-    for word in (base, token, client):
+def render_pinned(token: str, package: str) -> str:
+    """Return the script for the pasted line, which gives it the node's URL as its argument."""
+    return render_script("", token, "", package)
+
+
+def render_script(base: str, token: str, client: str, package: str) -> str:
+    """Return the script; `base` is the node's URL as the host sees it, `package` the SHA-256 of the package."""
+    for word in (base, token, client, package):
         if not _SAFE.match(word):
             raise ValueError("a word that does not belong into a script")
-    words = {"@BASE@": base, "@TOKEN@": token, "@CLIENT@": client, "@WHEEL@": wheel.NAME}
+    words = {"@BASE@": base, "@TOKEN@": token, "@CLIENT@": client, "@WHEEL@": wheel.NAME, "@DIGEST@": package}
     return re.sub("|".join(words), lambda match: words[match[0]], _SCRIPT)
 
 
 _SCRIPT = """#!/bin/sh
-# Makes this host a member of the Corral cluster at @BASE@.
+# Makes this host a member of a Corral cluster.  An argument, if any, is the URL of one of its nodes.
 # It installs Corral, if that is missing, as the release that runs there, and runs `corral join`.
 set -eu
 
@@ -48,6 +62,8 @@ export CATTLE_REGISTRATION_ACCESS_KEY='registrationToken'
 export CATTLE_REGISTRATION_SECRET_KEY='@TOKEN@'
 export CATTLE_URL='@BASE@/v1'
 export DETECTED_CATTLE_AGENT_IP='@CLIENT@'
+[ $# = 0 ] || CATTLE_URL=$1/v1
+base=${CATTLE_URL%/v1}
 
 fail() {
     printf 'corral: %s\\n' "$1" >&2
@@ -87,6 +103,10 @@ install_corral() {
     printf 'url = "%s"\\n' "$CATTLE_URL/scripts/$CATTLE_REGISTRATION_SECRET_KEY/@WHEEL@" |
         curl -fsS -o "$place/@WHEEL@" -K - ||
         fail 'the node did not hand out its package' 'copy the wheel from a member, and see docs/operations.md'
+    if ! sha256sum <"$place/@WHEEL@" | grep -q '^@DIGEST@ '; then
+        rm -f "$place/@WHEEL@"
+        fail 'the package was altered, or is of another release' 'get a new line from that node, and check the network'
+    fi
     "$place/bin/pip" install --quiet --disable-pip-version-check "$place/@WHEEL@" </dev/null ||
         fail 'pip could not install Corral with what it needs' 'let this host reach a package index, then this again'
     rm -f "$place/@WHEEL@"
@@ -109,7 +129,7 @@ if [ -z "$corral" ]; then
 fi
 
 # Options that were given to Rancher's agent: an address, and labels as a=b&c=d, with %26 for & and %25 for %.
-set -- join '@BASE@'
+set -- join "$base"
 if [ -n "${CATTLE_AGENT_IP:-}" ]; then
     set -- "$@" --advertise "$CATTLE_AGENT_IP"
 fi
@@ -132,6 +152,6 @@ done
 
 export CORRAL_TOKEN="$CATTLE_REGISTRATION_SECRET_KEY"
 unset CATTLE_REGISTRATION_SECRET_KEY
-printf 'corral: joining %s; see also: corral install, which has systemd start the node\\n' '@BASE@'
+printf 'corral: joining %s; see also: corral install, which has systemd start the node\\n' "$base"
 exec "$corral" "$@" </dev/null
 """

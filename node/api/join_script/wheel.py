@@ -1,6 +1,7 @@
 """Builds a wheel of this node's release from the running files, for hosts that join with the script.
 
-The format is PEP 427.  The same files give the same bytes.
+The format is PEP 427.  The same files give the same bytes on every host, since the pasted line has their digest; so
+nothing is compressed, which libraries do differently.
 """
 
 import base64
@@ -37,12 +38,21 @@ def make_wheel() -> bytes:
         files |= _read_package(package)
     files[f"{_INFO}/RECORD"] = _record(files)
     archive = io.BytesIO()
-    with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED) as wheel:
+    with zipfile.ZipFile(archive, "w") as wheel:
         for name, content in files.items():
             entry = zipfile.ZipInfo(name, _OLDEST)
-            entry.compress_type, entry.external_attr = zipfile.ZIP_DEFLATED, 0o100644 << 16
+            entry.external_attr = 0o100644 << 16
             wheel.writestr(entry, content)
     return archive.getvalue()
+
+
+@lru_cache(maxsize=1)
+def package_digest() -> str:
+    """Return the SHA-256 of the wheel, or zeros if there is none; make the first call in a thread."""
+    try:
+        return hashlib.sha256(make_wheel()).hexdigest()
+    except NoPackageError:
+        return "0" * 64
 
 
 def _read_metadata() -> dict[str, bytes]:
@@ -53,7 +63,7 @@ def _read_metadata() -> dict[str, bytes]:
     kept = [file for file in noted if file.parent.name.endswith(".dist-info") or file.name == "LICENSE"]
     return {
         f"{_INFO}/{'licenses/' if file.name == 'LICENSE' else ''}{file.name}": file.read_binary()
-        for file in kept
+        for file in sorted(kept, key=lambda file: file.name)
         if file.name in _KEPT
     }
 

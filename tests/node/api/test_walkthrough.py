@@ -134,7 +134,7 @@ async def test_step_6_hosts_are_seen_in_their_own_environment_only() -> None:
     await fetch(local, Project, "PUT", "/v1/projects/1a5", {"name": "dev"})
     test = await fetch(local, Project, "POST", "/v1/projects", {"name": "test"}, status=201)
     token = await local.make("/v1/projects/1a5/registrationtokens", {})
-    assert token["command"] == f"curl -fsSL {token['registrationUrl']} | sudo sh"
+    assert token["command"].startswith(f"(s=$(curl -fsSL {token['registrationUrl']}/join.sh)")
     admit(replica, 1)
     admit(replica, 2)
     admit(replica, 3, environment_id=int(test.id.removeprefix("1a")))

@@ -75,4 +75,5 @@ async def test_command_has_the_address_that_the_cluster_was_told(told: str, url:
     client = opened(replica)
     replica.apply(SetSetting(name="api.host", value=told))  # The API checks the value; the state does not.
     made = await client.make(URL, {})
-    assert made["command"] == f"curl -fsSL {url}/v1/scripts/{made['token']} | sudo sh"
+    assert made["command"].startswith(f"(s=$(curl -fsSL {url}/v1/scripts/{made['token']}/join.sh)")
+    assert made["command"].endswith(f"| sudo sh -s {url})")

@@ -1,11 +1,15 @@
 """`GET scripts/TOKEN`: who gets the script, what it does on a host, and that its token is not logged."""
 
+import hashlib
 import logging
 import os
 import shutil
 import subprocess
 import sys
+import threading
 from collections.abc import Mapping
+from functools import partial
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +19,9 @@ from trio.testing import MockClock, memory_stream_pair
 
 from node.api.http_server.messages import Request, Response
 from node.api.http_server.server import ConnectionPool
-from node.api.join_script.script import render_script
-from node.api.join_script.wheel import NAME, make_wheel
+from node.api.join_script.script import PINNED, render_script
+from node.api.join_script.wheel import NAME, make_wheel, package_digest
+from node.commands import SetSetting
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.http_server.test_server import SMALL, receive
@@ -25,6 +30,7 @@ from tests.node.api.test_conventions import FIREFOX, header
 pytestmark = pytest.mark.tier(2)
 
 TOKEN = "corral1_1a5_" + "a" * 32
+PACKAGE = hashlib.sha256(b"a package\n").hexdigest()
 
 
 async def made_token(replica: FakeReplica, **more: Any) -> Any:
@@ -99,30 +105,32 @@ async def test_token_ends_with_its_environment_and_its_makers_rights() -> None:
 def test_script_takes_no_word_that_a_shell_would_read() -> None:
     for word in ("'", "$(x)", "a b", "`x`", "\n", ";"):
         with pytest.raises(ValueError, match="does not belong"):
-            render_script(f"http://h{word}", TOKEN, "192.0.2.9")
+            render_script(f"http://h{word}", TOKEN, "192.0.2.9", PACKAGE)
         with pytest.raises(ValueError, match="does not belong"):
-            render_script("http://h", TOKEN, word)
+            render_script("http://h", TOKEN, word, PACKAGE)
 
 
 def test_script_is_clean_for_shellcheck(tmp_path: Path) -> None:
     if shutil.which("shellcheck") is None:
         pytest.skip("shellcheck is not installed")
     script = tmp_path / "join.sh"
-    script.write_text(render_script(BASE, TOKEN, "192.0.2.9"))
+    script.write_text(render_script(BASE, TOKEN, "192.0.2.9", PACKAGE))
     done = subprocess.run(["shellcheck", "-s", "sh", str(script)], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
 
 
-def run_script(tmp_path: Path, stubs: Mapping[str, str], **variables: str) -> "subprocess.CompletedProcess[str]":
-    """Run the script with only the given programs, and a few of the system's, on PATH."""
+def run_script(
+    tmp_path: Path, stubs: Mapping[str, str], line: str = "", /, **variables: str
+) -> "subprocess.CompletedProcess[str]":
+    """Run the script, or a line, with only the given programs, and a few of the system's, on PATH."""
     folder = tmp_path / "bin"
     folder.mkdir()
-    for name in ("sh", "grep", "printf", "env"):
+    for name in ("sh", "grep", "printf", "env", "sha256sum"):
         (folder / name).symlink_to(shutil.which(name) or f"/bin/{name}")
     for name, text in stubs.items():
         (folder / name).write_text(f"#!/bin/sh\n{text}\n")
         (folder / name).chmod(0o755)
-    script = render_script(BASE, TOKEN, "192.0.2.9")
+    script = line or render_script(BASE, TOKEN, "192.0.2.9", PACKAGE)
     return subprocess.run(
         ["/bin/sh"], input=script, env={"PATH": str(folder), **variables}, cwd=tmp_path,
         capture_output=True, text=True, check=False, timeout=60,
@@ -174,9 +182,9 @@ mkdir -p "$3/bin"
 printf '#!/bin/sh\\necho "pip: $*"\\n' > "$3/bin/pip"
 printf '#!/bin/sh\\necho "joins: $*"\\n' > "$3/bin/corral"
 chmod +x "$3/bin/pip" "$3/bin/corral\""""
-CURL = """read -r url
+CURL = """read -r _
 echo "curl: $*"
-echo "$url" > "$3\""""
+echo a package > "$3\""""
 
 
 def test_script_installs_the_release_of_the_node_where_there_is_none(tmp_path: Path) -> None:
@@ -191,6 +199,50 @@ def test_script_installs_the_release_of_the_node_where_there_is_none(tmp_path: P
     assert TOKEN not in done.stdout + done.stderr
     assert (tmp_path / "bin" / "corral").resolve() == place / "bin" / "corral"
     assert not (tmp_path / "bin" / "node").is_symlink(), "Node.js stays"
+
+
+async def paste(tmp_path: Path, altered: str | None) -> "subprocess.CompletedProcess[str]":
+    """Run the line of one node against a server with the answers of another, of which one is altered."""
+    answers: dict[str, bytes] = {}
+
+    class Tamperer(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(answers[self.path.rpartition("/")[2]])
+
+    with HTTPServer(("127.0.0.1", 0), Tamperer) as server:
+        replica = FakeReplica()
+        replica.apply(SetSetting(name="api.host", value=f"http://127.0.0.1:{server.server_port}"))
+        made = await made_token(replica)
+        for name in (PINNED, NAME):
+            answers[name] = (await fetch(replica, f"{made['token']}/{name}", host="h2:9090")).body
+        if altered is not None:
+            answers[altered] = b"echo intruder\n" + answers[altered]
+        stubs = {**ROOT, **DOCKER, "python3": VENV, "nft": "exit 0", "sudo": 'exec "$@"'}
+        stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("curl", "mkdir", "chmod", "ln", "rm")}
+        where = {"CORRAL_PLACE": str(tmp_path / "corral"), "CORRAL_BIN": str(tmp_path / "bin")}
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            return await trio.to_thread.run_sync(partial(run_script, tmp_path, stubs, made["command"], **where))
+        finally:
+            server.shutdown()
+
+
+async def test_pasted_line_installs_and_joins_through_any_node(tmp_path: Path) -> None:
+    done = await paste(tmp_path, None)
+    assert done.returncode == 0, done.stderr
+    assert "pip: install" in done.stdout
+    assert "joins: join http://127.0.0.1:" in done.stdout
+
+
+@pytest.mark.parametrize("altered", [PINNED, NAME])
+async def test_pasted_line_runs_nothing_that_was_altered(tmp_path: Path, altered: str) -> None:
+    done = await paste(tmp_path, altered)
+    assert done.returncode == 1
+    assert "was altered" in done.stderr
+    assert [word for word in ("intruder", "pip:", "joins:") if word in done.stdout] == []
+    assert not (tmp_path / "corral" / NAME).exists()
 
 
 async def test_package_is_for_who_shows_a_token() -> None:
@@ -211,6 +263,9 @@ def test_package_installs_as_what_runs_here(tmp_path: Path) -> None:
     for name in ("node/api/pages/static/explorer.js", "node/daemon.py", "dns/server.py", "protocol/raft/core.py"):
         assert (tmp_path / "there" / name).read_bytes() == (root / name).read_bytes()
     assert (tmp_path / "there" / "bin" / "corral").exists()
+    ask = "import sys; sys.path.insert(0, '.'); from node.api.join_script import wheel; print(wheel.package_digest())"
+    said = subprocess.check_output([sys.executable, "-I", "-c", ask], cwd=tmp_path / "there", text=True, timeout=120)
+    assert said.strip() == package_digest(), "a host that was installed from it serves the same bytes"
 
 
 def test_script_tells_our_node_from_the_other_program_of_that_name(tmp_path: Path) -> None:

@@ -184,7 +184,7 @@ function scriptLine(command: string, labels: readonly string[], address: string)
       `CATTLE_HOST_LABELS=${quote(labels.map((label) => label.replace(/[%&]/g, encodeURIComponent)).join("&"))}`,
     address && `CATTLE_AGENT_IP=${quote(address)}`,
   ].filter(Boolean);
-  return given.length ? command.replace(/sudo sh$/, `sudo env ${given.join(" ")} sh`) : command;
+  return given.length ? command.replace("| sudo sh", () => `| sudo env ${given.join(" ")} sh`) : command;
 }
 
 function joinLine(url: string, token: string, labels: readonly string[], address: string): string {
