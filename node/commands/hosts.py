@@ -27,6 +27,8 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     facts: HostFacts = HostFacts()
     feature_level: int = 1
     """The feature level of its release; refused if the cluster uses a higher one."""
+    counted_token: Annotated[int | None, Since(4)] = None
+    """The join token of which a new host takes a use; refused if it has none left."""
 
 
 class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

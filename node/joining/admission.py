@@ -18,13 +18,13 @@ from node.consensus.driver import Consensus, Transport
 from node.joining.preflight import PairReport, ProbeTarget, probe_pair, target_of
 from node.joining.probes import ProbeService
 from node.logs import describe_error
-from node.model import AuditEntry, HostFacts, RefusedError, State, host_of_node
+from node.model import AuditEntry, HostFacts, JoinToken, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.api_names import api_names
 from node.plan.facts import cluster_facts, join_entry
 from node.plan.leader import seals
-from node.plan.tokens import refuse_token
+from node.plan.tokens import refuse_token, token_of
 from node.ports import Unavailable
 from node.store.identity import Identity
 from protocol.admission import ClusterFacts, check_facts, refusal_of
@@ -236,7 +236,8 @@ class Admission:
         node = parse_node_id(request.facts.node_id)
         environment = state.environments[int(request.token.environment_id.removeprefix("1a"))]
         certificate = self._sign(request.csr, node, environment.id)
-        done = await self.consensus.submit(_admit_command(request, node, environment.id, state.feature_level))
+        command = _admit_command(request, node, token_of(state, request.token), state.feature_level)
+        done = await self.consensus.submit(command)
         log.info("admitted %s (%s) to %s", request.facts.name, node[:8], environment.name)
         self.audit(join_entry(state, request.token, request.facts.advertise, done.id, round(self.now() * 1000)))
         return JoinReply(
@@ -280,12 +281,12 @@ def _no_leader(why: str) -> JoinRefused:
     return JoinRefused("no_leader", why, "see `node status` on a member; a majority of the voters must be up")
 
 
-def _admit_command(request: JoinRequest, node: NodeId, environment_id: int, level: int) -> AdmitHost:
+def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, level: int) -> AdmitHost:
     """Return the command that admits a host; `level` is the cluster's feature level, which the host supports."""
     facts = request.facts
     return AdmitHost(
         uuid=f"{node[:8]}-{node[8:12]}-{node[12:16]}-{node[16:20]}-{node[20:]}",
-        environment_id=environment_id,
+        environment_id=token.environment_id,
         node=node,
         name=facts.name,
         address=facts.advertise,
@@ -297,4 +298,5 @@ def _admit_command(request: JoinRequest, node: NodeId, environment_id: int, leve
         labels=dict(request.labels),
         facts=HostFacts(docker_version=facts.docker_version, docker_api=facts.docker_api, node_version=facts.version),
         feature_level=level,
+        counted_token=None if token.uses_left is None else token.id,
     )

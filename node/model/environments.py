@@ -1,9 +1,10 @@
 """Rows of environments, their members, join tokens and API keys."""
 
-from typing import ClassVar, Literal
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.row import Row
 from node.model.secrets import SealedSecret
 
@@ -62,6 +63,8 @@ class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     expires: int | None = None
     secret: SealedSecret | None = None
     """For administrators, who may see the token again; None: it was shown once."""
+    uses_left: Annotated[int | None, Since(4)] = None
+    """How many more hosts may join with it; None: any number."""
 
 
 class JoinToken(Row, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -72,3 +75,7 @@ class JoinToken(Row, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_
 
     COUNTER: ClassVar[str] = "credentials"
     state: Literal["active", "inactive", "removed"] = "active"
+
+    @property
+    def is_used_up(self) -> bool:
+        return self.uses_left is not None and self.uses_left <= 0

@@ -95,6 +95,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The last start of its node that the cluster has granted: see node.plan.host.claims."""
     place: str = ""
     """Where that was."""
+    counted_token: Annotated[int | None, Since(4)] = None
+    """The join token of which it has taken a use, if that has a limit."""
     drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
     volumes: tuple[tuple[str, int], ...] = ()

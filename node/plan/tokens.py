@@ -1,7 +1,8 @@
 """Join tokens: who made them, and whether they are valid now.  Every check of a token uses `refuse_token`.
 
 Pure.  Root on any host administers the cluster, so a token is worth an administrator's word.  It ends with its time,
-its environment, or its maker's rights.  The row's uuid says who made it (version 8 of RFC 9562 leaves the bits to us).
+its last use, its environment, or its maker's rights.  The row's uuid says who made it (version 8 of RFC 9562 leaves the
+bits to us).
 """
 
 import uuid
@@ -51,13 +52,20 @@ def refuse_token(state: State, proof: TokenProof, now: float) -> JoinRefused | N
     """Return why this token is refused now, None if its holder may join; `now` in seconds."""
     if (refused := check_token(proof, token_states(state), now)) is not None:
         return refused
-    token = next(row for row in state.tokens.values() if row.token_id == proof.token_id)
+    token = token_of(state, proof)
     why = why_over(state, token)
     return None if why is None else JoinRefused("token_expired", f"join token {token.token_id} {why}", NEW_TOKEN)
 
 
+def token_of(state: State, proof: TokenProof) -> JoinToken:
+    """Return the row of a token that is known to exist."""
+    return next(row for row in state.tokens.values() if row.token_id == proof.token_id)
+
+
 def why_over(state: State, token: JoinToken) -> str | None:
     """Return why a token has ended before its time, None if it has not."""
+    if token.is_used_up:
+        return "is used up"
     environment = state.environments.get(token.environment_id)
     if environment is None or environment.state != "active":
         return "is for an environment that is not active"

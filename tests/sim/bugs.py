@@ -380,6 +380,7 @@ BUGS: tuple[Bug, ...] = (
         ENTRY,
     ),
     Bug("token good for ever", "protocol.tokens", "and now >= expires_at", "and now < 0", ENTRY),
+    Bug("use of a token not counted", "node.state.tables.hosts", "token.uses_left - 1", "token.uses_left", ENTRY),
     Bug("ended token taken", "node.plan.facts", 'is_rotated=token.state != "active"', "is_rotated=False", ENTRY),
     Bug(
         "token's secret told to whoever answers",

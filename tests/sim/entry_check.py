@@ -1,6 +1,6 @@
 """What must hold whoever wants to come in, and however: looked at with each handshake, change and word said openly."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 
 from node.commands import AdmitHost, AnyCommand, Batch, SealCaKey, SingleCommand, encode_command
@@ -33,6 +33,9 @@ class IssuedToken:
     until: float = inf
     rests_on: tuple[object, ...] = ()
     """The environment and the maker, without whom it is good for nothing."""
+    uses: int | None = None
+    nodes: set[NodeId] = field(default_factory=set)
+    """Those that have joined with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +81,8 @@ class EntryChecker:
         self._secrets |= dict.fromkeys(secrets, f"a key of {identity.name}")
         self._seal_keys[identity.node] = identity.seal_private
 
-    def keep_token(self, token: ParsedToken, until: float = inf, maker: object = None) -> None:
-        self.tokens[token.token_id] = IssuedToken(token, until, (token.environment_id, maker))
+    def keep_token(self, token: ParsedToken, until: float = inf, maker: object = None, uses: int | None = None) -> None:
+        self.tokens[token.token_id] = IssuedToken(token, until, (token.environment_id, maker), uses)
         self._secrets[token.secret.encode()] = f"the secret of token {token.token_id}"
 
     def keep_ring(self, ring: Keyring) -> None:
@@ -128,7 +131,7 @@ class EntryChecker:
     def _done(self, command: SingleCommand, before: State, now: float) -> None:
         match command:
             case AdmitHost():
-                self._admitted(command, now)
+                self._admitted(command, before, now)
             case SealCaKey(node=node, sealed=bytes(sealed)):
                 self.require(host_of_node(before, node) is not None, "the CA's key is given to a host that was removed")
                 try:
@@ -137,11 +140,13 @@ class EntryChecker:
                     opened = b""
                 self.require(opened == self._ca_key, "a host was given a copy of the CA's key that it cannot open")
 
-    def _admitted(self, command: AdmitHost, now: float) -> None:
+    def _admitted(self, command: AdmitHost, before: State, now: float) -> None:
         attempt = self.attempts[command.name]
         issued = self.tokens.get(attempt.token.token_id) if attempt.token else None
         self.require(issued is not None and issued.token == attempt.token, f"{command.name} is in without a good token")
         assert issued is not None
         self.require(self.is_good(issued, now - GRACE), f"{command.name} is in with a token that had ended")
         self.require(f"1a{command.environment_id}" == issued.token.environment_id, f"{command.name} is in elsewhere")
+        issued.nodes = {command.node, *(node for node in issued.nodes if host_of_node(before, node) is not None)}
+        self.require(len(issued.nodes) <= (issued.uses or inf), f"{command.name} is in with a token that was used up")
         self.require(attempt.holds_key, f"{command.name} has a certificate for a key that it does not hold")

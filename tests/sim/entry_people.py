@@ -80,7 +80,8 @@ class Newcomers:
         """Join with a token and a clock that are good."""
         story = self._story
         for _ in range(PATIENCE):
-            tokens = (story.check.tokens[row.token_id] for row in story.world.council.state.tokens.values())
+            rows = story.world.council.state.tokens.values()
+            tokens = (story.check.tokens[row.token_id] for row in rows if not row.is_used_up)
             good = next((issued for issued in tokens if story.check.is_good(issued, story.wall() + 60)), None)
             if good is None:
                 await story.make_token(3650.0)

@@ -218,14 +218,14 @@ class EntryStory:
     # People.
 
     async def _make_token(self) -> None:
-        await self.make_token(self.rng.choice([0.0001, 1.0, 30.0, 3650.0]))
+        await self.make_token(self.rng.choice([0.0001, 1.0, 30.0, 3650.0]), self.rng.choice([None, 1]))
 
-    async def make_token(self, days: float) -> None:
+    async def make_token(self, days: float, uses: int | None = None) -> None:
         environment = self.rng.choice([DEFAULT_ENVIRONMENT_ID, DEFAULT_ENVIRONMENT_ID, 7])
         maker = self.rng.choice([Maker(), Maker("account", ANN)])
         token = new_join_token(f"1a{environment}", ca_digest(self.ca), self.rng)
         ends = self.wall() + days * DAY
-        self.check.keep_token(token, ends, maker)
+        self.check.keep_token(token, ends, maker, uses)
         await self.ask_for(
             CreateToken(
                 uuid=new_token_uuid(maker, self.rng),
@@ -233,6 +233,7 @@ class EntryStory:
                 token_id=token.token_id,
                 secret_hash=token_secret_hash(token.secret),
                 expires=round(ends * 1000),
+                uses_left=uses,
             )
         )
 

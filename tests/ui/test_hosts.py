@@ -53,6 +53,10 @@ def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -
         expect(page.get_by_text(f"must reach {first.url}.")).to_contain_text("UDP 8090 and 51820")
         page.get_by_label("Name 1").fill("owner")
         page.get_by_label("Value 1").fill("the shop")
+        expect(page.get_by_text("The line is valid until")).to_contain_text("as many hosts as you like")
+        page.get_by_role("button", name="one host").click()
+        expect(page.get_by_text("The line is valid until")).to_contain_text("for 1 host.")
+        expect(page.get_by_text("sha256sum")).to_contain_text("| sudo env CATTLE_HOST_LABELS='owner=the shop' sh -s")
         line = page.get_by_text(f"node join {first.url}").inner_text()
         second = cluster.host()
         cluster.launch(second, [*shlex.split(line)[1:], *second.flags()])
@@ -61,6 +65,7 @@ def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -
         expect(page.get_by_role("heading", name="h2")).to_be_visible()
         [row] = first.ask("GET", "/v1/hosts?name=h2").body["data"]
         assert row["labels"]["owner"] == "the shop"
+        assert first.ask("GET", "/v1/registrationtokens?state=inactive").body["data"][0]["usesLeft"] == 0
 
 
 def test_changes_of_one_environment_never_show_in_a_tab_of_another(page: Page, cluster: LightCluster) -> None:

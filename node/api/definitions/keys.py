@@ -38,6 +38,7 @@ from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_to
 
 KEY_TIMEOUT = 1.0
 """Seconds that a new token waits for the key of a new environment."""
+MAX_USES = 100_000
 _LOOPBACK = ("localhost", "127.", "[::1]")
 
 
@@ -88,14 +89,28 @@ def _remove_key(call: Call, row: ApiKey, data: Input | None = None) -> UpdateApi
 
 
 def _token_values(call: Call, row: JoinToken) -> Values:
-    values = common_values(row, kind="registrationToken", owner=row.environment_id, state=row.state)
-    why = why_over(call.state, row) if row.state == "active" else None
+    """Rancher's clients show the command of any active token, so one that has reached its limit is inactive."""
+    state = "inactive" if row.state == "active" and _is_spent(call, row) else row.state
+    values = common_values(row, kind="registrationToken", owner=row.environment_id, state=state)
+    why = None
+    if row.state == "active":
+        why = why_over(call.state, row) or ("has expired" if _is_spent(call, row) else None)
     secret = None if call.node.join_secrets is None else call.node.join_secrets.latest(row)
     shown = {}
     if secret is not None and row.state == "active" and why is None:
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
         shown = _shown(call, ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret))
-    return {**values, "expires": row.expires, "description": why and f"refused: it {why}", **shown}
+    return {
+        **values,
+        "expires": row.expires,
+        "usesLeft": row.uses_left,
+        "description": why and f"refused: it {why}",
+        **shown,
+    }
+
+
+def _is_spent(call: Call, row: JoinToken) -> bool:
+    return row.is_used_up or (row.expires is not None and call.now >= row.expires)
 
 
 def ca_digest(call: Call) -> bytes:
@@ -114,7 +129,9 @@ async def _open_tokens(call: Call, text: str | None) -> None:
     if call.node.join_secrets is None:
         return
     rows = rows_of("tokens")(call) if text is None else [find_in("tokens")(call, text)]
-    shown = [row for row in rows if row and row.state == "active" and may_see_owned(call, row)]
+    shown = [
+        row for row in rows if row and row.state == "active" and not _is_spent(call, row) and may_see_owned(call, row)
+    ]
     if shown:
         await call.node.offload(package_digest)
     await call.node.join_secrets.refresh(shown)
@@ -129,6 +146,7 @@ def _create_token(call: Call, data: Input) -> Creation:
         token_id=token.token_id,
         secret_hash=token_secret_hash(token.secret),
         expires=_future(call, data.get("expires")),
+        uses_left=data.get("usesLeft"),
     )
     shown: dict[str, object] = {}
 
@@ -226,6 +244,7 @@ REGISTRATION_TOKEN = Definition(
         **common_fields(CREDENTIAL_STATES, writable=""),
         "accountId": _ACCOUNT,
         "expires": define("date", "cN", description="when it expires; null: never"),
+        "usesLeft": define("int", "cN", min=1, max=MAX_USES, description="how many more hosts may join; null: any"),
         "command": define("string", is_private=True, is_filter=False),
         "image": define("string", is_filter=False, description="always null: there is no agent image"),
         "registrationUrl": define("string", is_private=True, is_filter=False),
@@ -233,7 +252,13 @@ REGISTRATION_TOKEN = Definition(
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
-        Action("activate", _INACTIVE, output="credential", command=_set_token("active")),
+        Action(
+            "activate",
+            _INACTIVE,
+            output="credential",
+            command=_set_token("active"),
+            when=lambda call, row: not _is_spent(call, row),
+        ),
         Action("deactivate", _ACTIVE, output="credential", command=_set_token("inactive")),
         Action("remove", _INACTIVE, output="credential", command=_set_token("removed")),
     ),

@@ -19,43 +19,47 @@ def command() -> None:
     """Create, list and rotate join tokens."""
 
 
-def _make(session: ApiSession, expires: str | None) -> Json:
-    body: Json = {}
-    if expires is not None:
-        seconds = parse_span(expires)
-        fields = session.client.get(f"{session.scope}/schemas/registrationtoken").get("resourceFields") or {}
-        if not (fields.get("expires") or {}).get("create"):
-            why = "its API does not know that field, and the token would never expire"
-            raise CliError(
-                "this cluster cannot create tokens that expire",
-                why,
-                "create one without --expires, and run `node token rotate` later",
-            )
-        body["expires"] = int((time.time() + seconds) * 1000)
-    return session.client.post(session.path("token"), body)
+_expires = click.option(
+    "--expires", metavar="DURATION", default="24h", help="How long it is valid, as 30m, 7d or never; default: 24h."
+)
+_uses = click.option("--uses", type=click.IntRange(1), metavar="NUMBER", help="How many hosts may join; default: any.")
+
+
+def _make(session: ApiSession, expires: str, uses: int | None) -> Json:
+    body: Json = {} if expires == "never" else {"expires": int((time.time() + parse_span(expires)) * 1000)}
+    made: Json = session.client.post(session.path("token"), body if uses is None else {**body, "usesLeft": uses})
+    if made.get("usesLeft") != uses:
+        session.act("token", made["id"], "deactivate")
+        raise CliError("this node cannot limit the uses of a token", "it has an earlier release", "leave out --uses")
+    return made
 
 
 def _show(session: ApiSession, made: Json) -> None:
     url, token = str(made.get("registrationUrl") or "").partition("/v1/scripts/")[0], str(made.get("token"))
     command = f"node join {url} --token {token}" if url else str(made.get("command") or token)
     if session.settings.template is None and not session.settings.json and not session.settings.quiet:
-        session.note(f"run this on the host that should join{session.where}:")
+        until = f", before {made['expires']}" if made.get("expires") else ""
+        session.note(f"run this on the host that should join{session.where}{until}:")
     session.printer.one({**made, "id": made["token"] if session.settings.quiet else made["id"]}, command)
 
 
 @command.command(
-    "create", examples=("node token create --env dev", "node token create --expires 24h --format '{{.token}}'")
+    "create",
+    examples=(
+        "node token create --env dev",
+        "node token create --expires 1h --uses 1",
+        "node token create --expires never --format '{{.token}}'",
+    ),
 )
-@click.option(
-    "--expires", metavar="DURATION", help="How long the token is valid, as 30m, 24h or 7d; default: for ever."
-)
+@_expires
+@_uses
 @one_options()
 @click.option("--quiet", "-q", is_flag=True, help="Print the token only.")
 @reach_options()
 @pass_session
-def create(session: ApiSession, expires: str | None, quiet: bool) -> None:
+def create(session: ApiSession, expires: str, uses: int | None, quiet: bool) -> None:
     """Create a join token, and print the command for the new host."""
-    made = _make(session, expires)
+    made = _make(session, expires, uses)
     if quiet:
         click.echo(made["token"])
         return
@@ -74,20 +78,22 @@ def ls(session: ApiSession) -> None:
         Column("ID", lambda row: row["id"]),
         Column("STATE", lambda row: row["state"], is_state=True),
         Column("EXPIRES", lambda row: row.get("expires") or "never"),
+        Column("USES LEFT", lambda row: "any" if row.get("usesLeft") is None else str(row["usesLeft"])),
         age_column(),
     ]
     session.printer.rows(columns, session.list("token"))
 
 
 @command.command("rotate", examples=("node token rotate", "node token rotate --env test"))
-@click.option("--expires", metavar="DURATION", help="How long the new token is valid.")
+@_expires
+@_uses
 @wait_options()
 @reach_options()
 @pass_session
-def rotate(session: ApiSession, expires: str | None) -> None:
+def rotate(session: ApiSession, expires: str, uses: int | None) -> None:
     """Create a new join token, and disable all older ones of the environment."""
     old = [row for row in session.list("token") if row["state"] == "active"]
-    made = _make(session, expires)
+    made = _make(session, expires, uses)
     for row in old:
         session.act("token", row["id"], "deactivate")
     session.note(f"{len(old)} older token{'s are' if len(old) != 1 else ' is'} refused from now on")

@@ -16,7 +16,7 @@ from node.commands import (
     SetHostState,
     UpdateHost,
 )
-from node.model import SILENT_ENGINE, Container, Done, Host, RefusedError
+from node.model import SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
 from node.state.handlers import handles
 from node.state.host_removal import LOSE_DATA_SINCE, check_has_no_data
 from node.state.jobs import outlives_host, without_host
@@ -26,6 +26,7 @@ from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
 from node.state.tables.environments import live_environment
 from node.state.txn import Txn
+from protocol.admission import NEW_TOKEN
 from protocol.ids import NodeId
 
 REMEMBER_REMOVED_MS = 92 * 24 * 3600 * 1000
@@ -88,6 +89,8 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
     for key, field in ((command.overlay_key, "overlayKey"), (command.seal_key, "sealKey")):
         if len(key) not in (0, KEY_BYTES):
             raise RefusedError("InvalidFormat", f"a key has {KEY_BYTES} bytes, this one {len(key)}", field)
+    if old is None and command.counted_token is not None:
+        _take_use(txn, command.counted_token)
     subnet = old.subnet if old is not None else _free_subnet(txn)
     row = Host(
         id=old.id if old is not None else txn.next_id(Host),
@@ -109,6 +112,7 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         facts=command.facts,
         start=old.start if old is not None else "",
         place=old.place if old is not None else "",
+        counted_token=old.counted_token if old is not None else command.counted_token,
         drain=old.drain if old is not None else None,
         volumes=old.volumes if old is not None else (),
         anonymous_volumes=old.anonymous_volumes if old is not None else (),
@@ -117,6 +121,20 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
     if old is not None and old.seal_key != row.seal_key:
         drop_lost(txn)
     return Done("host", row.id)
+
+
+def _take_use(txn: Txn, token_id: int) -> None:
+    token = txn.table(JoinToken).get(token_id)
+    if token is None or token.uses_left is None or token.uses_left <= 0:
+        raise RefusedError("Conflict", f"the join token is used up: {NEW_TOKEN}")
+    txn.put(msgspec.structs.replace(token, uses_left=token.uses_left - 1))
+
+
+def _return_use(txn: Txn, host: Host) -> None:
+    """The join of a host that has never started has failed, and its next attempt must not count once more."""
+    token = None if host.counted_token is None or host.start else txn.table(JoinToken).get(host.counted_token)
+    if token is not None and token.uses_left is not None:
+        txn.put(msgspec.structs.replace(token, uses_left=token.uses_left + 1))
 
 
 def _free_subnet(txn: Txn) -> str:
@@ -227,6 +245,7 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
+    _return_use(txn, row)
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
     drop_lost(txn)
     return Done("host", row.id)

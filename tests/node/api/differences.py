@@ -117,7 +117,7 @@ DIFFERENCES = (
     (r"apiKey field (publicValue|secretValue)\.create", "keys are drawn by the node and cannot be chosen"),
     (r"certificate field key\.readOnCreateOnly", "a certificate's key is not even shown once"),
     (r"registrationToken field image\.description", "there is none: it says so"),
-    (r"registrationToken (field|filter) extra expires", "tokens may end; Rancher's never did"),
+    (r"registrationToken (field|filter) extra (expires|usesLeft)", "tokens may end; Rancher's never did"),
     (r"registrationToken field (name|description)\.(create|update)", "tokens have no name"),
     (r"registrationToken actions missing update", "tokens have nothing to update"),
     (r"environment field externalId\.update", "set when the stack is made"),

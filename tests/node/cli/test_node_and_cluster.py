@@ -186,6 +186,17 @@ def test_token_is_made_rotated_and_the_old_one_refused_from_then_on(typed: Typed
     assert states == ["inactive", "inactive", "active"]
 
 
+def test_token_expires_after_a_day_unless_asked_otherwise(typed: Typed, served: Served) -> None:
+    before = time.time()
+    for words in (("create",), ("rotate", "--uses", "2"), ("create", "--expires", "never")):
+        assert typed("token", *words).code == 0
+    usual, rotated, lasting = served.replica.state.tokens.values()
+    for token in (usual, rotated):
+        assert before + 86400 - 1 <= (token.expires or 0) / 1000 <= time.time() + 86400 + 1
+    assert (usual.uses_left, rotated.uses_left, lasting.expires) == (None, 2, None)
+    assert typed("token", "create", "--uses", "0").code == 2
+
+
 def test_token_expires_when_asked_to(typed: Typed, served: Served) -> None:
     before = time.time()
     assert typed("token", "create", "--expires", "100d").code == 0

@@ -4,25 +4,32 @@ from random import Random
 
 import pytest
 from hypothesis import given, strategies as st
+from msgspec.structs import replace
 
 from node.commands import (
+    AdmitHost,
     AnyCommand,
+    ClaimHost,
     CreateAccount,
     CreateApiKey,
     CreateEnvironment,
     CreateToken,
     RemoveEnvironment,
+    RemoveHost,
     SetAccountState,
     SetEnvironmentState,
     SetTokenState,
     UpdateAccount,
     UpdateApiKey,
 )
-from node.model import JoinToken, State
+from node.config import FEATURE_LEVEL
+from node.model import JoinToken, Refused, State
 from node.plan.tokens import Maker, maker_of, new_token_uuid, refuse_token
+from node.state import apply
 from protocol.join import TokenProof
 from protocol.tokens import token_secret_hash
 from tests.fakes.states import done, grown
+from tests.sim.state_parts import admission
 
 ADMIN, KEY = 8, 1
 """The numbers of the account and of the key that `made` makes."""
@@ -95,3 +102,36 @@ def test_who_has_not_the_secret_learns_nothing_of_the_maker() -> None:
     refused = refuse_token(state, TokenProof("1a7", "abc", "guess"), 2.0)
     assert refused is not None
     assert refused.code == "token_unknown"
+
+
+def limited(uses: int) -> State:
+    uuid, hashed = new_token_uuid(Maker(), Random(1)), token_secret_hash("secret")
+    state = done(grown(1), CreateEnvironment(uuid="e", name="test"))
+    return done(state, CreateToken(uuid=uuid, environment_id=7, token_id="abc", secret_hash=hashed, uses_left=uses))
+
+
+def joining(number: int) -> AdmitHost:
+    return replace(admission(number, 7), counted_token=1, feature_level=FEATURE_LEVEL)
+
+
+def test_only_one_of_two_hosts_gets_the_last_use() -> None:
+    """Both have passed the check of the token before either is admitted."""
+    assert refuse_token(limited(1), PROOF, 0.0) is None
+    state = done(limited(1), joining(2))
+    [second] = apply(state, joining(3), at=0).results
+    assert isinstance(second, Refused)
+    assert "used up" in second.message
+    refused = refuse_token(state, PROOF, 0.0)
+    assert refused is not None
+    assert "used up" in refused.message
+
+
+def test_admission_that_is_repeated_counts_once() -> None:
+    assert done(done(limited(1), joining(2)), joining(2)).tokens[1].uses_left == 0
+
+
+def test_use_comes_back_only_with_a_host_that_has_never_started() -> None:
+    state = done(limited(1), joining(2))
+    assert done(state, RemoveHost(id=2)).tokens[1].uses_left == 1
+    started = done(state, ClaimHost(node=joining(2).node, start="first", place="here"))
+    assert done(started, RemoveHost(id=2)).tokens[1].uses_left == 0

@@ -1,6 +1,7 @@
 """Administrators read the command for new hosts as often as they like, as the UI's page "Add host" does."""
 
 import pytest
+from msgspec.structs import replace
 
 from node.commands import SetSetting
 from node.host.join_secrets import JoinSecrets
@@ -11,6 +12,7 @@ from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import give_key
 from tests.node.api.client import Client
 from tests.node.api.resources.test_methods import admit
+from tests.sim.state_parts import admission
 
 URL = "/v1/projects/1a5/registrationtokens"
 SHOWN = ("command", "token", "registrationUrl")
@@ -77,3 +79,16 @@ async def test_command_has_the_address_that_the_cluster_was_told(told: str, url:
     made = await client.make(URL, {})
     assert made["command"].startswith(f"(s=$(curl -fsSL {url}/v1/scripts/{made['token']}/join.sh)")
     assert made["command"].endswith(f"| sudo sh -s {url})")
+
+
+async def test_token_at_its_limit_is_not_listed_as_active_and_one_without_options_has_none() -> None:
+    replica = FakeReplica()
+    client = opened(replica)
+    made = [await client.make(URL, body) for body in ({"usesLeft": 1}, {"expires": replica.now + 1000}, {})]
+    assert [each["usesLeft"] for each in made] == [1, None, None]
+    replica.apply(replace(admission(1), counted_token=1, feature_level=replica.state.feature_level))
+    replica.now += 365 * 86_400_000
+    assert [row["id"] for row in (await client.get(f"{URL}?state=active")).data] == [made[2]["id"]]
+    spent = (await client.get(f"{URL}?state=inactive")).data
+    assert [row["description"] for row in spent] == ["refused: it is used up", "refused: it has expired"]
+    assert [list(row["actions"]) for row in spent] == [["remove"]] * 2

@@ -30,8 +30,11 @@ const words = speak(
     orJoin: "Where Corral is installed, this does the same:",
     copyLine: "Copy the line",
     copyJoin: "Copy the line for node join",
-    valid: (until: string) => `The line is valid until ${until}, for as many hosts as you like.`,
-    validAlways: "The line is valid for ever, for as many hosts as you like.",
+    valid: (until: string, hosts: string) => `The line is valid until ${until}, for ${hosts}.`,
+    validAlways: (hosts: string) => `The line is valid for ever, for ${hosts}.`,
+    anyHosts: "as many hosts as you like",
+    someHosts: (n: number) => count(n, "host"),
+    once: "one host",
     another: "Make one for:",
     hour: "an hour",
     day: "a day",
@@ -59,9 +62,12 @@ const words = speak(
     orJoin: "如果已安装 Corral，下面这行效果相同：",
     copyLine: "复制命令",
     copyJoin: "复制 node join 命令",
-    valid: (until: string) => `此命令在 ${until} 之前有效，可用于任意多台主机。`,
-    validAlways: "此命令永久有效，可用于任意多台主机。",
-    another: "生成新命令，有效期",
+    valid: (until: string, hosts: string) => `此命令在 ${until} 之前有效，可用于${hosts}。`,
+    validAlways: (hosts: string) => `此命令永久有效，可用于${hosts}。`,
+    anyHosts: "任意多台主机",
+    someHosts: (n: number) => ` ${n} 台主机`,
+    once: "一台主机",
+    another: "生成新命令，限于",
     hour: "一小时",
     day: "一天",
     week: "一周",
@@ -76,11 +82,14 @@ const words = speak(
 );
 
 const HOUR = 3_600_000;
-const SPANS = [
-  ["hour", HOUR],
-  ["day", 24 * HOUR],
-  ["week", 7 * 24 * HOUR],
-  ["always", null],
+const DAY = 24 * HOUR;
+/** For how long a new line is valid, and for how many hosts. */
+const LIMITS = [
+  ["once", DAY, 1],
+  ["hour", HOUR, null],
+  ["day", DAY, null],
+  ["week", 7 * DAY, null],
+  ["always", null, null],
 ] as const;
 const CLOUDS = ["Amazon EC2", "Microsoft Azure", "DigitalOcean"];
 /** By the overlay of the cluster.  A new host takes the default ports, whichever ones the others have. */
@@ -119,14 +128,17 @@ export default function AddHost() {
   );
 }
 
-const make = (span: number | null) =>
-  post<RegistrationToken>(listUrl("registrationTokens"), span === null ? {} : { expires: clusterNow() + span });
+const make = (span: number | null, usesLeft: number | null) =>
+  post<RegistrationToken>(listUrl("registrationTokens"), { expires: span && clusterNow() + span, usesLeft });
 
-/** Return the newest line that is still good for a while, or a new one. */
+/** Return the newest line for any number of hosts that is good for a while and at most about a day, or a new one. */
 async function findToken(): Promise<RegistrationToken> {
   const { data } = await get<{ data: RegistrationToken[] }>(`${listUrl("registrationTokens")}?state=active`);
-  const good = data.filter((each) => each.command && !(each.expiresTS && each.expiresTS < clusterNow() + HOUR / 2));
-  return good.at(-1) ?? make(24 * HOUR);
+  const good = data.filter(({ command, expiresTS, usesLeft }) => {
+    const left = (expiresTS ?? Number.POSITIVE_INFINITY) - clusterNow();
+    return command && !usesLeft && left >= HOUR / 2 && left <= DAY + HOUR;
+  });
+  return good.at(-1) ?? make(DAY, null);
 }
 
 interface LineProps {
@@ -141,6 +153,7 @@ function Line({ token, onToken, reload }: LineProps) {
   const chosen = labels.filter(([name]) => name).map(([name, value]) => `${name}=${value}`);
   const url = (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
   const cluster = useLoaded<Cluster>(`${listUrl("clusters")}/cluster?fields=overlay`).value;
+  const hosts = token.usesLeft ? words.someHosts(token.usesLeft) : words.anyHosts;
   const overlayPort = OVERLAY_PORTS[cluster?.overlay["mode"] ?? ""];
   return (
     <div class="add-host">
@@ -151,11 +164,11 @@ function Line({ token, onToken, reload }: LineProps) {
         <p class="soft">{words.orJoin}</p>
         <Copyable label={words.copyJoin} text={joinLine(url, token.token ?? "", chosen, address.trim())} />
         <p class="line soft">
-          {token.expiresTS ? words.valid(formatTime(token.expiresTS)) : words.validAlways}
+          {token.expiresTS ? words.valid(formatTime(token.expiresTS), hosts) : words.validAlways(hosts)}
           <span class="line">
             {words.another}
-            {SPANS.map(([name, span]) => (
-              <ActionButton key={name} kind="link" act={async () => onToken(await make(span))}>
+            {LIMITS.map(([name, span, uses]) => (
+              <ActionButton key={name} kind="link" act={async () => onToken(await make(span, uses))}>
                 {words[name]}
               </ActionButton>
             ))}
