@@ -1,11 +1,12 @@
 """Commands for environments, their members, join tokens and API keys."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import JoinTokenConfig, MemberRole
+from node.model.features import Since
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -27,6 +28,7 @@ class CreateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     name: str
     description: str | None = None
     members: tuple[Member, ...] = ()
+    creator: Annotated[int | None, Since(4)] = None
 
 
 class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

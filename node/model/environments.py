@@ -22,6 +22,8 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     description: str | None = None
     state: Literal["active", "inactive", "removed"] = "active"
     """Inactive: containers keep running, nothing inside can be changed, and members do not see it."""
+    creator: Annotated[int | None, Since(4)] = None
+    """The account whose quota it uses while it has no hosts: unlike an owner, it cannot be changed."""
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -129,6 +129,7 @@ def _create(call: Call, data: Input) -> Creation:
         name=data.get("name") or "",
         description=data.get("description"),
         members=members_of(call, members),
+        creator=call.caller.account_id if call.caller.kind == "user" and call.state.feature_level >= 4 else None,
     )
     return Creation(command)
 

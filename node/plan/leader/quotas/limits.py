@@ -12,7 +12,7 @@ import msgspec
 
 from node import commands as c
 from node.commands import AnyCommand, Batch, SingleCommand
-from node.model import Refused, State, Table
+from node.model import DEFAULT_ENVIRONMENT_ID, Refused, State, Table
 from node.plan.leader.quotas.growth import growth_of, growths_of
 from node.plan.leader.quotas.usage import Growth, QuotaUsage, Share
 from node.state import MAX_RECENT
@@ -78,6 +78,8 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
     """The limit of one environment, unless a setting says otherwise."""
     hostless_bytes: int = 32 * MIB
     """The limit of all environments without hosts together: every user may create some."""
+    hostless_account_bytes: int = 4 * MIB
+    """The part of that for the environments that one account has made."""
     account_bytes: int = 2 * MIB
     """The limit of one account: its keys, logins and preferences."""
     owned: int = 100
@@ -168,6 +170,7 @@ def _why_no_room(
         _why_too_many_rows(usage, state, growth, quotas)
         or _why_too_many_owned(usage, state, command, quotas)
         or _why_too_large(usage, state, growth, quotas)
+        or _why_beyond_own_part(usage, state, command, growth, quotas)
     )
 
 
@@ -210,6 +213,30 @@ def _why_too_many_owned(usage: QuotaUsage, state: State, command: SingleCommand,
         if usage.owned.get(owner, 0) >= quotas.owned and not _is_admin(state, owner):
             return _refused(f"account {owner[:40]} owns {quotas.owned} environments already: remove one first")
     return None
+
+
+def _why_beyond_own_part(
+    usage: QuotaUsage, state: State, command: SingleCommand, growth: Growth, quotas: Quotas
+) -> Refused | None:
+    """Keep one account from using up what environments without hosts share.  One without a creator counts alone."""
+    if isinstance(command, c.CreateEnvironment):
+        creator = command.creator
+    elif growth.share != DEFAULT_ENVIRONMENT_ID and _is_hostless(usage, state, growth.share):
+        creator = state.environments[growth.share].creator
+    else:
+        return None
+    made = [row for row in state.environments.values() if row.creator == creator] if creator is not None else []
+    if isinstance(command, c.CreateEnvironment) and sum(row.removed is None for row in made) >= quotas.owned:
+        return _refused(f"account 1a{creator} has made {quotas.owned} environments already: remove one first")
+    numbers = {growth.share, *(row.id for row in made)}
+    used = sum(usage.share(number).used for number in numbers if _is_hostless(usage, state, number))
+    if used + growth.used <= quotas.hostless_account_bytes:
+        return None
+    whose = _whose(state, growth.share if creator is None else creator)
+    message = (
+        f"{whose} takes {_mib(used, quotas.hostless_account_bytes)} without hosts, and this adds {_mib(growth.used)}"
+    )
+    return _refused(f"{message}: add a host first, or remove what is not needed ({_LATER})")
 
 
 def _is_admin(state: State, external_id: str) -> bool:

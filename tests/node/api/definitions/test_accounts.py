@@ -397,3 +397,12 @@ async def test_setting_allows_weak_passwords_and_they_outlast_it() -> None:
     await logged_in(replica, "root", "root")
     await root.make("/v1/localauthconfig", weak)
     assert (await root.post("/v1/localauthconfig", {**weak, "password": "other"})).status == 422
+
+
+async def test_environment_counts_for_the_account_that_made_it() -> None:
+    replica, admin = await enabled()
+    number = await person(replica, admin, "alice")
+    alice = await logged_in(replica, "alice", "pw of alice")
+    await alice.make("/v1/projects", {"name": "gift", "members": [{"externalId": "1a1", "role": "owner"}]})
+    made = [row.name for row in replica.state.environments.values() if f"1a{row.creator}" == number]
+    assert made == ["alice-Default", "gift"]

@@ -190,6 +190,26 @@ def test_environments_without_hosts_share_a_small_part() -> None:
     assert isinstance(leader.ask(stack(9, "x" * 100_000)), Done)
 
 
+def test_one_account_leaves_room_for_others_without_hosts() -> None:
+    """The environments have no owner at all: giving them away does not help."""
+    leader = JudgingLeader(grown(1))
+
+    def fill(creator: int | None, name: str) -> int:
+        made = leader.ask(c.CreateEnvironment(uuid=name, name=name, creator=creator))
+        assert isinstance(made, Done)
+        stacks = (msgspec.structs.replace(stack(n, "x" * 250_000, made.id), uuid=f"{name}{n}") for n in range(140))
+        return sum(isinstance(leader.ask(each), Done) for each in stacks)
+
+    assert [fill(100, "a"), fill(100, "b"), fill(101, "c"), fill(None, "d")] == [16, 0, 16, 16]
+    assert "account 1a100 takes 3.8 of 4 MiB without hosts" in refusal(leader.ask(stack(999, "x" * 250_000, 8)))
+
+
+def test_an_account_makes_so_many_environments_whoever_owns_them() -> None:
+    leader = JudgingLeader(grown(1), SMALL)
+    results = [leader.ask(c.CreateEnvironment(uuid=f"e{n}", name=f"e{n}", creator=100)) for n in range(4)]
+    assert [isinstance(each, Done) for each in results] == [True, True, True, False]
+
+
 def test_an_account_owns_so_many_environments() -> None:
     leader = JudgingLeader(grown(1), SMALL)
     account = leader.ask(c.CreateAccount(uuid="a", name="ann"))
