@@ -66,6 +66,7 @@ ENTRIES = {
 DOCKER_VERBS = {
     "ps": "container ls",
     "stop": "container stop",
+    "kill": "container kill",
     "restart": "container restart",
     "rm": "container rm",
     "inspect": "container inspect",
@@ -81,7 +82,6 @@ BY_DOCKER = (
 HINTS = {
     "run": "container create NAME IMAGE",
     "create": "container create NAME IMAGE",
-    "kill": "container stop NAME",
     "drain": "host drain HOST",
     "cordon": "host deactivate HOST",
     "up": "compose up",

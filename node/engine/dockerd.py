@@ -60,7 +60,11 @@ CALL_TIMEOUT = 120
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
 STOPS_AT_ONCE = 64
-"""They mostly wait, some for hours, and must not take the threads of other calls."""
+"""They mostly wait, and must not take the threads of other calls."""
+LONGEST_STOP_CALL = 10.0
+"""Seconds.  Longer stops wait without a thread, so that they cannot take all threads for stops."""
+LOOK_APART = (0.1, 2.0)
+"""The least and the most seconds between two looks at a container in such a stop."""
 RECONNECT_AFTER = 1.0
 WRITES_EVERY = 1.0
 """Seconds between two looks at the anonymous volumes without data; more if looking takes over 5 % of the time."""
@@ -257,11 +261,34 @@ class DockerEngine:
     async def stop(self, external_id: str, timeout: float) -> None:
         """Stop a container."""
         try:
-            await self._call(lambda client: client.stop(external_id, timeout=math.ceil(timeout)), limiter=self._stops)
+            if timeout <= LONGEST_STOP_CALL:
+                await self._call(lambda client: client.stop(external_id, math.ceil(timeout)), limiter=self._stops)
+            elif not await self._ends_after_signal(external_id, timeout):
+                await self._call(lambda client: client.stop(external_id, 0), limiter=self._stops)
         except EngineError as error:
             if error.code != "not-found":
                 raise
         self._forget(external_id)
+
+    async def _ends_after_signal(self, external_id: str, timeout: float) -> bool:
+        """Send a container its stop signal; return whether this run of it ends within `timeout` seconds."""
+
+        def signal(client: docker.APIClient) -> str:
+            found = client.inspect_container(external_id)
+            try:
+                client.kill(external_id, found["Config"].get("StopSignal") or "SIGTERM")
+            except docker.errors.APIError:
+                if client.inspect_container(external_id)["State"]["Running"]:
+                    raise
+            return str(found["State"]["StartedAt"])
+
+        started, begun = await self._call(signal, limiter=self._stops), trio.current_time()
+        while (waited := trio.current_time() - begun) < timeout:
+            await trio.sleep(min(max(LOOK_APART[0], waited / 10), LOOK_APART[1], timeout - waited))
+            found = await self._call(lambda client: client.inspect_container(external_id), limiter=self._stops)
+            if not found["State"]["Running"] or found["State"]["StartedAt"] != started:
+                return True
+        return False
 
     async def remove(self, external_id: str) -> None:
         """Remove a container, and its anonymous volumes that hold no data."""

@@ -43,6 +43,7 @@ from node.plan.host.agent_steps import (
     note_report_lost,
     note_reported,
     pruned,
+    takes_place,
     time_to_stop,
 )
 from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
@@ -306,8 +307,7 @@ class Agent:
         if isinstance(action, Stop | Restart) and action.after:
             await trio.sleep(action.after)
         # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
-        stops_slowly = isinstance(action, Stop | Restart) and action.timeout > STOP_TIMEOUT
-        is_slow = isinstance(action, Pull | Resolve) or stops_slowly
+        is_slow = isinstance(action, Pull | Resolve) or not takes_place(action)
         async with nullcontext() if is_slow else self._limit:
             result = None
             try:

@@ -126,6 +126,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     the host, unless it declares that."""
     host_volume: Annotated[str, Since(4)] = ""
     """The last one that its host has reported."""
+    killed_start: Annotated[int | None, Since(4)] = None
+    """The `started` of the run that is to end at once; later runs get their time to stop again."""
 
     @property
     def starts_by_itself(self) -> bool:

@@ -13,7 +13,7 @@ import trio
 from msgspec.structs import replace
 
 from node.commands import CreateContainer, ReportHost
-from node.engine.dockerd import DockerEngine
+from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
 from node.model import HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
@@ -232,6 +232,28 @@ async def test_options_that_do_not_go_with_all_others_arrive(engine: DockerEngin
             assert (found["MemorySwappiness"], found["OomKillDisable"]) == (0, True)
         assert re.search(r"^[0-9.]+\smine$", docker(lab, "exec", made, "cat", "/etc/hosts"), re.MULTILINE)
         assert [each.stop_timeout for each in await engine.list_containers()] == [300]
+
+
+async def test_long_stop_sends_the_stop_signal_and_a_kill_ends_it(engine: DockerEngine, lab: Lab) -> None:
+    deaf = ("sh", "-c", "trap 'echo heard' USR1; echo ready; while :; do sleep 0.1; done")
+
+    async def until_said(word: str) -> None:
+        while word not in docker(lab, "logs", made):
+            await trio.sleep(0.1)
+
+    async with running(engine, {"command": deaf, "stop_signal": "SIGUSR1"}) as made:
+        with trio.fail_after(60):
+            await until_said("ready")
+            async with trio.open_nursery() as nursery:
+                for _ in range(STOPS_AT_ONCE + 1):
+                    nursery.start_soon(engine.stop, made, 86400)
+                await until_said("heard")
+                await engine.stop(made, 0)
+        assert [each.exit_code for each in await engine.list_containers()] == [137]
+        await engine.stop(made, 86400)
+        await engine.start(made)
+        await engine.stop(made, LONGEST_STOP_CALL + 0.1)
+        assert [each.exit_code for each in await engine.list_containers()] == [137]
 
 
 async def test_system_paths_are_opened_as_by_dockers_own_command_line(engine: DockerEngine, lab: Lab) -> None:

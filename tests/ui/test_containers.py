@@ -25,6 +25,11 @@ def test_list_tells_power_over_hosts_and_stops_a_container(page: Page, cluster: 
     page.get_by_role("menuitem", name="Stop").click()
     page.get_by_role("dialog").get_by_role("button", name="Stop").click()
     expect(quiet).to_contain_text("stopped")
+    page.get_by_label("Filter: Containers").fill("")
+    page.get_by_role("button", name="More: monitor").click()
+    page.get_by_role("menuitem", name="Kill").click()
+    page.get_by_role("dialog").get_by_role("button", name="Kill").click()
+    expect(monitor).to_contain_text("stopped")
 
 
 def test_stand_alone_container_is_added_by_a_form(page: Page, cluster: LightCluster) -> None:

@@ -136,6 +136,12 @@ def _stop(call: Call, row: Container, data: Input) -> AnyCommand:
     return SetContainerDesired(id=row.id, desired="stopped", why="stopped by a person")
 
 
+def _kill(call: Call, row: Container, data: Input) -> SetContainerDesired:
+    if row.desired == "removed":
+        return SetContainerDesired(id=row.id, desired="removed", why="killed by a person", kills=True)
+    return SetContainerDesired(id=row.id, desired="stopped", why="killed by a person", kills=True)
+
+
 def _start(call: Call, row: Container, data: Input) -> SetContainerDesired:
     return SetContainerDesired(id=row.id, desired="running", why="started by a person")
 
@@ -215,6 +221,7 @@ _ACTIONS = (
     Action("console", input="instanceConsoleInput", output="instanceConsole", later="virtual machines are not built"),
 )
 _CONTAINER_ACTIONS = (
+    Action("kill", frozenset({"running", "paused", "restarting", "stopping"}), output="container", command=_kill),
     CONTAINER_LOG_ACTION,
     *CONTAINER_STREAMS,
     LOOKUP,

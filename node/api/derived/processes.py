@@ -79,6 +79,7 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
         ("create", "requested", "creating", "starting stopped"),
         ("start", "stopped error", "starting", "running"),
         ("stop", "running paused starting restarting creating requested", "stopping", "stopped"),
+        ("kill", "running paused restarting stopping", "stopping", "stopped"),
         ("restart", "running paused", "restarting", "running"),
         ("update", "running paused stopped error", "updating-running updating-stopped", "running stopped"),
         ("error", "creating starting", "erroring", "error"),

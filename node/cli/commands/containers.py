@@ -25,7 +25,6 @@ SERVICE_LABEL, STACK_LABEL = "io.rancher.stack_service.name", "io.rancher.stack.
 HINTS = {
     "exec": "exec NAME COMMAND",
     "history": "history NAME",
-    "kill": "container stop NAME",
     "logs": "logs NAME",
     "ps": "container ls",
     "run": "container create NAME IMAGE",
@@ -171,7 +170,7 @@ def _act(session: ApiSession, containers: Sequence[str], action: str, done: str)
             session.act("container", each.id, offered[0])
         else:
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")
-    wait_for(session, [Goal("container", each.names[0], each.id, may_end=action == "stop") for each in found])
+    wait_for(session, [Goal("container", each.names[0], each.id, may_end=action in ("stop", "kill")) for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
     return found
@@ -194,7 +193,21 @@ def start(session: ApiSession, containers: tuple[str, ...]) -> None:
 @pass_session
 def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Stop containers that belong to no service; a service starts its own again, unless they are jobs."""
-    for each in _act(session, containers, "stop", "stopped"):
+    _note_services(session, _act(session, containers, "stop", "stopped"))
+
+
+@command.command("kill", examples=("node container kill box", "node container kill web_nginx_1 --no-wait"))
+@click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
+@wait_options()
+@reach_options()
+@pass_session
+def kill(session: ApiSession, containers: tuple[str, ...]) -> None:
+    """End containers and their sidekicks at once, also while they stop; what they have not saved is lost."""
+    _note_services(session, _act(session, containers, "kill", "killed"))
+
+
+def _note_services(session: ApiSession, stopped: Sequence[NamedRow]) -> None:
+    for each in stopped:
         if not runs_once(each.row) and (service := _service_of(session, each)) is not None:
             session.note(
                 f"{each.names[0]} belongs to {service}, which starts it again: to stop it, use "

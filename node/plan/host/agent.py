@@ -28,6 +28,7 @@ from node.plan.host.agent_steps import (
     Stop,
     backoff_ms,
     must_wait,
+    takes_place,
     time_to_stop,
 )
 from node.plan.host.logins import pull_login, warn_of_login
@@ -162,7 +163,7 @@ def host_steps(
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
-            if actions.has_room_for(uuid):
+            if not actions.kills(row, there) and actions.has_room_for(uuid):
                 shared = sharing.get(uuid)
                 step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), shared=shared)
                 step = _with_secrets(step, row, there, attempt, secrets)
@@ -244,7 +245,7 @@ class _Actions:
         self._may_run = may_run
         self.leftovers: dict[str, int] = {}
         self._pulling = {one.missing_image for one in memory.attempts.values() if one.busy is Pull}
-        self._under_way = sum(one.busy is not None for one in memory.attempts.values())
+        self._under_way = sum(one.busy is not None and not one.is_waiting for one in memory.attempts.values())
 
     def put_first(self, leftovers: Iterable[str]) -> None:
         """Start nothing until these containers are gone, except those that Docker refuses or takes too long for."""
@@ -269,6 +270,20 @@ class _Actions:
         """Whether there is room for a step for this container; if not, it is planned when another step has ended."""
         return self._under_way < MAX_UNDER_WAY and self._memory.attempt(key).busy is None
 
+    def kills(self, row: Container, there: EngineContainer | None) -> bool:
+        """Kill a container if that is wanted, beside its stop and whatever else runs; return whether that goes on."""
+        if there is None or row.killed_start is None:
+            return False
+        attempt = self._memory.attempt(there.external_id)
+        is_due = there.status == "running" and there.started == row.killed_start
+        if is_due and attempt.busy is None:
+            step = Stop(key=there.external_id, external_id=there.external_id, timeout=0, why=f"{row.title} is killed")
+            if must_wait(attempt, step, self._now):
+                self.waits.append(attempt.retry_at)
+            else:
+                self.chosen.append(step)
+        return is_due or attempt.busy is not None
+
     def pulls(self, image: str) -> bool:
         """Whether the image is being pulled or resolved: that serves all containers that need it."""
         return image in self._pulling
@@ -292,6 +307,8 @@ class _Actions:
             self._pulling.add(step.image)
         self._under_way += 1
         self.chosen.append(step)
+        if self._under_way == MAX_UNDER_WAY and not all(map(takes_place, self.chosen)):
+            self.waits.append(self._now)  # Their places are free as soon as they have begun.
         return step
 
 

@@ -24,7 +24,7 @@ LAST_RETRY_MS = 60_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentStep:
-    """One step; `key` is the container's uuid, or its engine id if it has no unique uuid."""
+    """One step; `key` is the container's uuid, or its engine id if it has no unique uuid or is killed."""
 
     key: str
     why: str
@@ -112,6 +112,9 @@ class Attempt:
     busy: type[AgentStep] | None = None
     """The kind of action that is running."""
 
+    is_waiting: bool = False
+    """Whether that action takes no place: see `takes_place`."""
+
     failed: type[AgentStep] | None = None
     """The kind of action that failed last; only this kind waits for `retry_at`."""
 
@@ -181,6 +184,14 @@ def time_to_stop(there: EngineContainer, usual: float = STOP_TIMEOUT) -> float:
     return usual if there.stop_timeout is None else there.stop_timeout
 
 
+def takes_place(action: AnyAction) -> bool:
+    """Whether an action counts for the limits on parallel steps.
+
+    A long stop only waits, for up to a day, and must not keep others from their turn.  A kill waits for no turn.
+    """
+    return not isinstance(action, Stop | Restart) or 0 < action.timeout <= STOP_TIMEOUT
+
+
 def backoff_ms(failures: int) -> int:
     """0 without failures, then 1 s, doubled each time up to a minute."""
     return min(LAST_RETRY_MS, FIRST_RETRY_MS << min(failures - 1, 16)) if failures else 0
@@ -188,7 +199,8 @@ def backoff_ms(failures: int) -> int:
 
 def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:
     """The action has started: plan nothing else for its container until it ends."""
-    return _with(memory, action.key, replace(memory.attempt(action.key), busy=type(action)))
+    begun = replace(memory.attempt(action.key), busy=type(action), is_waiting=not takes_place(action))
+    return _with(memory, action.key, begun)
 
 
 def note_leftovers(memory: AgentMemory, leftovers: Mapping[str, int]) -> AgentMemory:

@@ -332,6 +332,8 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
         if each is row or command.desired != "running" or each.launch.start_on_create:
             txn.put(_with_desired(txn, each, command.desired, _job_stop(txn, unit, each, command.desired)))
     for each in sorted(unit, key=lambda each: each.id):
+        if command.kills:
+            txn.put(msgspec.structs.replace(txn.table(Container)[each.id], killed_start=each.seen.started))
         _remember_volumes(txn, txn.table(Container)[each.id])
     return Done("container", row.id)
 

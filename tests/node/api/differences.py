@@ -29,6 +29,7 @@ DIFFERENCES = (
     (r"inServiceUpgradeStrategy field extra monitorMillis", "notices new containers that crash after a while"),
     (r"inServiceUpgradeStrategy field extra new(After|Until)Index", "which containers an upgrade made"),
     (r"type launchVersion|service links extra launchVersions", "what a service ran before"),
+    (r"container actions extra kill", "ends a container at once, whatever its stopTimeout"),
     (r"type dnsLookup(Input)?|container actions extra lookup", "looks up a name as the container does"),
     (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),

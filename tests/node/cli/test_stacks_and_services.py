@@ -162,6 +162,15 @@ def test_container_is_created_stopped_started_restarted_and_removed(typed: Typed
     assert typed("container", "ls", "-q").out == ""
 
 
+def test_container_is_killed_also_by_dockers_verb(typed: Typed, served: Served) -> None:
+    typed("container", "create", "box", "alpine:3")
+    started = served.replica.state.containers[1].seen.started
+    assert typed("kill", "box").out == "killed box\n"
+    row = served.replica.state.containers[1]
+    assert (row.desired, row.killed_start) == ("stopped", started)
+    assert "nothing to do" in typed("container", "kill", "box").err
+
+
 def test_second_container_of_a_name_is_refused_as_by_docker(typed: Typed) -> None:
     typed("container", "create", "box", "alpine")
     refused = typed("container", "create", "Box", "alpine")

@@ -22,6 +22,7 @@ from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import NAME_LABEL, UUID_LABEL, MemoryEngine
 from node.host.agent import ENGINE_RETRY, STEPS_AT_ONCE, Agent
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
+from node.plan.host.agent import MAX_UNDER_WAY
 from node.ports import ContainerSpec, EngineContainer, EngineError, Login
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch
@@ -440,6 +441,20 @@ async def test_long_stops_get_their_time_and_delay_no_other_container(autojump_c
         await host.create_service(name="other")
         await until(lambda: host.are_running(9), 3)
         await until(lambda: host.are_running(1), 15)
+
+
+async def test_kill_ends_one_of_many_day_long_stops_and_they_delay_nothing(autojump_clock: MockClock) -> None:
+    many = MAX_UNDER_WAY + 2
+    async with one_host() as host:
+        host.engine.ignores_signals = True
+        await host.create_service(many, launch=launch(stop_timeout=86400))
+        await until(lambda: host.are_running(many))
+        await host.consensus.submit(RemoveService(id=1))
+        await trio.sleep(50)
+        await host.create_service(name="other")
+        await until(lambda: host.are_running(many + 1), 3)
+        await host.consensus.submit(SetContainerDesired(id=1, desired="removed", why="", kills=True))
+        await until(lambda: host.consensus.state.containers[1].seen.status != "running", 3)
 
 
 async def test_image_of_another_platform_is_pulled_again_however_long_it_takes(autojump_clock: MockClock) -> None:

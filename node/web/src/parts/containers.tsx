@@ -26,6 +26,9 @@ export const containerWords = speak(
     nothing: "Nothing can be done now",
     restart: "Restart",
     shell: "Shell",
+    kill: "Kill",
+    killSays: "It ends at once, with its sidekicks. What they have not saved yet is lost.",
+    killTitle: (name: string) => `Kill the container ${name}?`,
     stopSays: "What it serves is not available until it is started again.",
     stopTitle: (name: string) => `Stop the container ${name}?`,
   },
@@ -37,6 +40,9 @@ export const containerWords = speak(
     nothing: "当前没有可用操作",
     restart: "重启",
     shell: "命令行",
+    kill: "强制终止",
+    killSays: "它及其伴随容器会立即结束，尚未保存的内容将丢失。",
+    killTitle: (name: string) => `强制终止容器 ${name}？`,
     stopSays: "在重新启动之前，它提供的服务不可用。",
     stopTitle: (name: string) => `停止容器 ${name}？`,
   },
@@ -189,11 +195,25 @@ export function ContainerTable({ rows, without = [], name = "", empty, tools, ma
 }
 
 /** A change that is asked about first. */
-export type Question = { readonly verb: "stop" | "delete"; readonly container: Container } | null;
+export type Question = { readonly verb: "stop" | "kill" | "delete"; readonly container: Container } | null;
 
 export function AskFor({ question, onClose }: { question: Question; onClose: () => void }) {
   if (question === null) return null;
   const { verb, container } = question;
+  if (verb === "kill") {
+    const kill = () => post(container.actions["kill"] ?? "");
+    return (
+      <Ask
+        title={containerWords.killTitle(nameOf(container))}
+        verb={containerWords.kill}
+        isBad
+        onClose={onClose}
+        act={kill}
+      >
+        <p>{containerWords.killSays}</p>
+      </Ask>
+    );
+  }
   const isStop = verb === "stop";
   const act = () => (isStop ? post(container.actions["stop"] ?? "") : remove(container.links["self"] ?? ""));
   return (
@@ -218,7 +238,7 @@ export function menuItems(
   onAsk: (question: Question) => void,
   act: (url: string) => void,
 ): readonly (MenuItem | null)[] {
-  const { start, stop, restart, execute, logs } = container.actions;
+  const { start, stop, kill, restart, execute, logs } = container.actions;
   return [
     start ? { label: common.start, act: () => act(start) } : null,
     restart ? { label: containerWords.restart, act: () => act(restart) } : null,
@@ -226,6 +246,7 @@ export function menuItems(
     execute ? { label: containerWords.shell, href: inEnvironment(`infra/console?instanceId=${container.id}`) } : null,
     // A service starts its containers again at once.
     stop && !container.serviceId ? { label: `${common.stop}…`, act: () => onAsk({ verb: "stop", container }) } : null,
+    kill ? { label: `${containerWords.kill}…`, act: () => onAsk({ verb: "kill", container }), isBad: true } : null,
     mayDelete() ? { label: `${common.delete}…`, act: () => onAsk({ verb: "delete", container }), isBad: true } : null,
   ];
 }

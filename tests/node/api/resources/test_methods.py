@@ -118,7 +118,7 @@ async def test_containers_of_a_service_show_everywhere_they_are_linked() -> None
     assert instance["ports"] == ["10086:80/tcp"]
     assert instance["labels"]["io.rancher.stack_service.name"] == "nginx-app-stack/web"
     assert instance["hostId"] == f"1h{host}"
-    expected = ["execute", "logs", "lookup", "migrate", "proxy", "restart", "stop", "update"]
+    expected = ["execute", "kill", "logs", "lookup", "migrate", "proxy", "restart", "stop", "update"]
     assert sorted(instance["actions"]) == expected
     [exposed] = (await client.get(service["links"]["serviceExposeMaps"])).data
     assert exposed["id"] == f"1sem{container}"

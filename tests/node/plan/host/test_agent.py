@@ -711,3 +711,19 @@ def test_leftover_whose_stop_hangs_holds_up_its_host_for_a_minute(was_stopping: 
 def test_container_that_is_removed_while_its_host_is_there_holds_up_no_other() -> None:
     state = desired(planned(shop(hosts=1, scale=2)), "removed")
     assert kinds(planned_steps(state, make(state.containers[1]))) == [Stop, Create]
+
+
+def test_kill_goes_beside_a_stop_and_spares_the_next_run() -> None:
+    state = settled(shop(1))
+    row = state.containers[1]
+    state = done(state, SetContainerDesired(id=1, desired="stopped", why="", kills=True))
+
+    def actions(started: int | None, memory: AgentMemory) -> tuple[AnyAction, ...]:
+        there = make(row, started=started, stop_timeout=86400)
+        plan = plan_host(state, row.host_id or 0, (there,), memory, NOW, state_is_current=True)
+        return tuple(each for each in plan.actions if each.key in (row.uuid, there.external_id))
+
+    [stop] = actions((row.seen.started or 0) + 1, FRESH)
+    [kill] = actions(row.seen.started, note_begun(FRESH, stop))
+    assert [each.timeout for each in (stop, kill) if isinstance(each, Stop)] == [86400, 0]
+    assert actions(row.seen.started, note_begun(FRESH, kill)) == ()
