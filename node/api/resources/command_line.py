@@ -26,10 +26,12 @@ async def read_command_line(call: Call, path: ResourcePath, method: str) -> Json
         raise ApiError("Method not allowed")
     if path.link is not None or path.id not in (None, wheel.NAME):
         raise ApiError("Not Found", f"this node has {wheel.NAME}")
-    return _describe(call) if path.id is None else await send_package()
+    if path.id is not None:
+        return await send_package()
+    return _describe(call, await call.node.offload(wheel.package_digest))
 
 
-def _describe(call: Call) -> Json:
+def _describe(call: Call, digest: str) -> Json:
     self_url = call.urls.collection("commandline")
     url = f"{self_url}/{wheel.NAME}"
     if not call.caller.is_unproven:
@@ -42,7 +44,7 @@ def _describe(call: Call) -> Json:
         "version": VERSION,
         "fileName": wheel.NAME,
         "url": url,
-        "command": f"pipx install '{url}'",
+        "command": f"pipx install '{url}#sha256={digest}'",
     }
 
 
