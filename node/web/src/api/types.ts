@@ -1262,6 +1262,7 @@ export interface RegistrationToken extends Resource {
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
+  readonly usesLeft: number | null;
   readonly uuid: string | null;
 }
 
