@@ -135,7 +135,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
     )
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
     plan, warnings = await off_loop(lambda: _plan(row.name, files, call.state, rows, start=True))
-    _check_kept(row, data, rows, plan)
+    await off_loop(lambda: _check_kept(row, data, rows, plan))
     return UpgradeStack(
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
@@ -146,17 +146,23 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
 
 
 def _check_kept(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["Planned"]) -> None:
-    """Refuse a stack's first privileges on hosts if it keeps anything: restricted members may have written that."""
+    """Refuse the first files with privileges on hosts if they keep anything: restricted members may have written it."""
     privileged = privileged_services(each.wanted.config for each in plan if each.wanted)
-    if not privileged or privileged_services(rows):
-        return
     texts = {"dockerCompose": row.docker_compose, "rancherCompose": row.rancher_compose}
     kept = [(field, field) for field, text in texts.items() if text and field not in data]
     kept += [("environment", name) for name in sorted(row.variables.keys() - (data.get("environment") or {}).keys())]
-    if kept:
+    if privileged and kept and not _has_privileged_files(row, rows):
         names = ", ".join(name for _, name in kept)[:500]
         detail = f"service {privileged[0]} gets privileges on its host, and other members can have set {names}"
         raise ApiError("MissingRequired", f"{detail}: send these too, with the values that you want", field=kept[0][0])
+
+
+def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:
+    """Whether the stored files give privileges: no restricted member can store such files, or their variables."""
+    try:
+        return bool(privileged_services(each.config for each in _read(row.name, row, rows).services.values()))
+    except ApiError:
+        return False
 
 
 def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:

@@ -7,7 +7,7 @@ import pytest
 from node.api.definitions.stack_files import MAX_SERVICES
 from node.model import Service
 from tests.fakes.replica import FakeReplica
-from tests.node.api.client import Client
+from tests.node.api.client import Client, make_service
 from tests.node.cli.served import SettlingReplica
 
 STACKS = "/v1/projects/1a5/environments"
@@ -225,8 +225,11 @@ async def test_dry_run_says_that_a_service_with_data_stops_first() -> None:
     assert "db: each old container stops first" in plan["warnings"][-1]
 
 
-async def test_first_privileges_of_a_stack_rest_on_nothing_that_it_keeps() -> None:
+@pytest.mark.parametrize("by_hand", [False, True])
+async def test_first_privileges_of_a_stack_rest_on_nothing_that_it_keeps(by_hand: bool) -> None:
     replica, client, stack = await shop()
+    if by_hand:
+        await make_service(client, stack, "other", launchConfig={"privileged": True})
     url, text = f"{STACKS}/{stack['id']}?action=upgrade", SHOP + "agent: {image: 'agent:$TAG', privileged: true}"
     answer = await client.post(url, {"dockerCompose": text})
     assert (answer.status, "agent" in services(replica)) == (422, False)
