@@ -27,7 +27,7 @@ _HARMLESS = (m.Account, m.Certificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
 _JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
 _BASIS: Mapping[type, Any] = {
-    Service: attrgetter("removed", "launch", "sidekicks", "upgrade", "succession", "links", "host_volume"),
+    Service: attrgetter("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
     Container: attrgetter("removed", "launch", "host_volume"),
 }
 """The fields that can change the edges of a row."""
@@ -83,8 +83,6 @@ def _shared(row: Service | Container) -> Iterator[Asset]:
     """Yield what a row influences, and is influenced by."""
     if row.stack_id is not None:
         yield "stack", row.stack_id, ""
-    if isinstance(row, Service) and row.succession is not None:
-        yield "service", row.succession.service_id, ""
     for launch in launches_in(row):
         yield from (("volume", row.environment_id, name) for name in launch.named_volumes)
 
