@@ -7,6 +7,7 @@ none of it by itself, and the leader's placement brings containers back to it.
 import posixpath
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import chain
 from typing import Literal, TypeVar
 
@@ -42,6 +43,7 @@ _SYSTEM_TREES = (
     *(f"/etc/{name}" for name in ("ca-certificates", "pki", "resolv.conf", "ssl/certs", "timezone", "TZ")),
 )  # fmt: skip
 """Every host has these, and all that is below them."""
+_IN_SYSTEM_TREES = tuple(f"{each}/" for each in _SYSTEM_TREES)
 
 T = TypeVar("T")
 DataKind = Literal["volume", "folder", "anonymous"]
@@ -155,7 +157,7 @@ def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
 
 
 def _is_of_system(path: str) -> bool:
-    return path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket")) or is_within(path, _SYSTEM_TREES)
+    return path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket")) or f"{path}/".startswith(_IN_SYSTEM_TREES)
 
 
 def local_volumes(launch: LaunchConfig) -> list[str]:
@@ -170,11 +172,17 @@ def local_volumes(launch: LaunchConfig) -> list[str]:
     ]
 
 
-def local_folders(launch: LaunchConfig) -> dict[str, bool]:
+def local_folders(launch: LaunchConfig) -> Mapping[str, bool]:
     """Return the folders that the scheduler follows, and whether the container may write to each."""
     if not launch.data_volumes or may_lose_data(launch):
         return {}
-    sources = _sources_in(each for each in launch.data_volumes if each.startswith("/"))
+    return _folders_in(launch.data_volumes)
+
+
+@lru_cache(maxsize=32)
+def _folders_in(mounts: tuple[str, ...]) -> Mapping[str, bool]:
+    """Kept, because all containers of a service have the same, and each change of one asks for them twice."""
+    sources = _sources_in(each for each in mounts if each.startswith("/"))
     return dict([each for each in sources.items() if len(each[0]) <= MAX_NAME][:MAX_OF_CONTAINER])
 
 
