@@ -901,8 +901,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "placement ignores neighbours",
         "node.plan.leader.placement.rules",
-        "missing -= self._texts_of(row)",
-        "pass",
+        "found = index.find(host.id, self._keys, self.state if self._names_services else None)",
+        "found = ()",
         STATE,
     ),
     Bug(
