@@ -84,7 +84,7 @@ class Newcomers:
             tokens = (story.check.tokens[row.token_id] for row in rows if not row.is_used_up)
             good = next((issued for issued in tokens if story.check.is_good(issued, story.wall() + 60)), None)
             if good is None:
-                await story.make_token(3650.0)
+                await story.make_token(3650.0, is_sure=True)
             elif await self._try(self._name(), render_token(good.token), 0.0):
                 return True
             await trio.sleep(1.0)  # Not every host may know of a new token yet.

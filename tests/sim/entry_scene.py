@@ -220,9 +220,12 @@ class EntryStory:
     async def _make_token(self) -> None:
         await self.make_token(self.rng.choice([0.0001, 1.0, 30.0, 3650.0]), self.rng.choice([None, 1]))
 
-    async def make_token(self, days: float, uses: int | None = None) -> None:
+    async def make_token(self, days: float, uses: int | None = None, *, is_sure: bool = False) -> None:
+        """With `is_sure` it rests on neither the environment nor the account that may have ended."""
         environment = self.rng.choice([DEFAULT_ENVIRONMENT_ID, DEFAULT_ENVIRONMENT_ID, 7])
         maker = self.rng.choice([Maker(), Maker("account", ANN)])
+        if is_sure:
+            environment, maker = DEFAULT_ENVIRONMENT_ID, Maker()
         token = new_join_token(f"1a{environment}", ca_digest(self.ca), self.rng)
         ends = self.wall() + days * DAY
         self.check.keep_token(token, ends, maker, uses)
