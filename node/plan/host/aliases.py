@@ -122,7 +122,9 @@ class ServiceNames:
                 on_drop(alias.removesuffix(f".{DEFAULT_DOMAIN}"))
             if given:
                 self._given[name] = given
+            # A link counts even if it leads nowhere: all links of an alias behind it were followed.
             work += 1 + sum(map(len, wanted.values()))
+            work += sum(len(self._links.get(each, ())) for each in self.with_name.get(name, ()))
             if work >= PIECE:
                 work = 0
                 yield

@@ -1,13 +1,15 @@
 """Names that follow one state after the other: always those of the state, at the cost of what changed."""
 
+from operator import sub
 from random import Random
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
+from dns.frozenmap import FrozenMap
 from dns.messages import decode_body, encode_frame, parts_of
-from dns.zone import Aname, make_zone
+from dns.zone import Aname, Record, make_zone
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, Host, Service, ServiceLink, Stack, State
 from node.plan.host import aliases
 from node.plan.host.names import NameRenderer, NameTable, render_names
@@ -175,6 +177,24 @@ def test_aliases_that_stand_for_each_other_hold_up_nothing() -> None:
     _, longest = timed(renderer.follow(replace(state, services=services), frozenset()))  # type: ignore[arg-type]
     assert longest < STEP
     assert "web3.shop.rancher.internal" in renderer.table.names
+
+
+def test_links_that_lead_nowhere_are_followed_with_pauses() -> None:
+    """Each service follows 65,536 links, through one alias to another one without any."""
+    state = linked(0, 0, 1)
+    row = state.services[1]
+    services = {1: replace(row, kind="dnsService", state="active", links=())}
+    for each in range(2, 42):
+        links = tuple(ServiceLink(id=n, service_id=min(each - 1, 2), name=f"a{n}") for n in range(MAX_LINKS))
+        services[each] = replace(services[1] if each == 2 else row, id=each, name=f"web{each}", links=links)
+    renderer, names = NameRenderer(DEFAULT_ENVIRONMENT_ID, 1), FrozenMap[Record]().mutate()
+    for each, service in services.items():
+        renderer.services.note(each, f"{service.name}.shop", service.links, is_alias=each <= 2)
+    rendered = [0]
+    for _ in renderer.services.render(names, [], lambda name: None):
+        rendered.append(len(renderer.services._given))
+    assert max(map(sub, rendered[1:], rendered), default=40) <= 4
+    assert rendered[-1] >= 36
 
 
 def test_links_beyond_those_of_an_environment_are_cut_by_age_of_their_service(monkeypatch: pytest.MonkeyPatch) -> None:
