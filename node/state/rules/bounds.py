@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade
-from node.model import Container, EnvironmentKey, History, Host, PullTask, RefusedError, Service, Stack
+from node.model import Container, EnvironmentKey, History, Host, PullTask, RefusedError, Service, ServiceLink, Stack
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.configs import MAX_LABEL
 
@@ -88,6 +88,8 @@ def size_of(row: msgspec.Struct) -> RowSize:
             waiting += [value for _, value in _counted(each) if value]
         else:
             values += len(each)
+            if isinstance(each, tuple) and each and isinstance(each[0], ServiceLink):
+                continue  # They hold nothing, and one command may write all links of an environment.
             waiting += [one for one in (each.values() if isinstance(each, dict) else each) if isinstance(one, _NESTED)]
     return RowSize(values, labels, rules, volumes)
 

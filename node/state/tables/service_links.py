@@ -73,8 +73,8 @@ def lead_links_to(txn: Txn, old: Service, new: Service) -> None:
         if row.removed is not None or row.environment_id != old.environment_id:
             continue
         names = [link.name or old.name for link in row.links if link.service_id == old.id]
-        wanted = [WantedLink(service_id=new.id, name=name) for name in names]
-        more = [each for each in wanted if not any(_is_same(link, each) for link in row.links)]
+        known = {link.name for link in row.links if link.service_id == new.id}
+        more = [WantedLink(service_id=new.id, name=name) for name in names if name not in known]
         if more and row.id != new.id:
             _put(txn, row, (*row.links, *(_new_link(txn, each) for each in more)))
 
