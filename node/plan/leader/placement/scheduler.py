@@ -54,7 +54,7 @@ class Scheduler:
         self._allocations = allocations
         self._members: dict[int, list[Host]] = {}
         """Environment → its hosts."""
-        self._service_ports: ServicePorts | None = None
+        self._service_ports: dict[int, HostPorts] = {}
         self._volumes: dict[int, VolumeHomes] = {}
         self._refusals: dict[tuple[int, tuple[Filter, ...]], NoPlace] = {}
 
@@ -90,9 +90,10 @@ class Scheduler:
 
     def _named_ports(self, environment_id: int) -> HostPorts:
         """Return the public ports that services of the environment name."""
-        if self._service_ports is None:
-            self._service_ports = ServicePorts(self._state.services.values())
-        return self._service_ports.by_environment[environment_id]
+        if environment_id not in self._service_ports:
+            own = (row for row in self._state.services.values() if row.environment_id == environment_id)
+            self._service_ports[environment_id] = ServicePorts(own).by_environment[environment_id]
+        return self._service_ports[environment_id]
 
     def volumes(self, environment_id: int) -> VolumeHomes:
         """Return where the volumes of an environment are."""
