@@ -24,12 +24,13 @@ from node.plan.leader.quotas.usage import (
     size_of,
     unit_bytes,
 )
+from node.plan.leader.quotas.weights import INDEXED_BYTES
 from node.state.units import launches_of
 
 ROW_BYTES = 512
 """The names of a row's fields, and values that a command leaves out."""
 MEMBER_BYTES = 256
-LINK_BYTES = 64
+LINK_BYTES = 64 + INDEXED_BYTES
 VERSION_BYTES = 64
 """Of an earlier launch config, besides that."""
 REST_BYTES = 64
@@ -218,6 +219,16 @@ def _link(state: State, command: c.AddServiceLink) -> Growth:
     return NOTHING if row is None else Growth(row.environment_id, size_of(command.link) + LINK_BYTES)
 
 
+def _led_links(state: State, command: c.UpgradeToService) -> Growth:
+    """Each link to the old service is made again for its successor."""
+    row = state.services.get(command.id)
+    if row is None or not command.update_links:
+        return NOTHING
+    inside = (each for each in state.services.values() if each.environment_id == row.environment_id)
+    names = (link.name or row.name for each in inside for link in each.links if link.service_id == row.id)
+    return Growth(row.environment_id, sum(LINK_BYTES + len(name) for name in names))
+
+
 def _service_state(state: State, command: c.SetServiceState) -> Growth:
     row = state.services.get(command.id)
     return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.message))
@@ -319,6 +330,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.UpdateService: _service_change,
     c.UpgradeService: _upgrade,
     c.UpgradeStack: _stack_upgrade,
+    c.UpgradeToService: _led_links,
     c.SetServiceLinks: _links,
     c.AddServiceLink: _link,
     c.SetServiceState: _reserved(_service_state),

@@ -26,6 +26,7 @@ from node.model import (
     State,
     Table,
 )
+from node.plan.leader.quotas.weights import FREE_BYTES, weight_of
 from node.state import count_results
 from node.state.units import launches_of
 
@@ -52,8 +53,12 @@ Pair = tuple[Table, Any, Any]
 
 
 def size_of(value: object) -> int:
-    """Return how many bytes a value takes in a snapshot."""
-    return len(_encode(value))
+    """Return how many bytes a value takes in a snapshot, and its weight: the most that it can add to a row."""
+    return len(_encode(value)) + weight_of(value)
+
+
+def _row_bytes(row: object) -> int:
+    return len(_encode(row)) + max(0, weight_of(row) - FREE_BYTES)
 
 
 def unit_bytes(launch: LaunchConfig, sidekicks: Iterable[Sidekick] = ()) -> int:
@@ -63,7 +68,7 @@ def unit_bytes(launch: LaunchConfig, sidekicks: Iterable[Sidekick] = ()) -> int:
 
 def container_bytes(launch: LaunchConfig) -> int:
     """Return the size of one container of a service, which has a copy of the launch config."""
-    return size_of(launch) + PORT_BYTES * len(launch.ports) + CONTAINER_BYTES + LATER_BYTES
+    return _row_bytes(launch) + PORT_BYTES * len(launch.ports) + CONTAINER_BYTES + LATER_BYTES
 
 
 class Growth(msgspec.Struct, frozen=True):
@@ -265,7 +270,7 @@ def _rest_bytes(rest: dict[str, Any]) -> int:
 
 def growth_of_row(table: Table, row: Any) -> Growth:
     """Return what a row counts for."""
-    stored, planned, containers = size_of(row) + LATER[table], 0, 0
+    stored, planned, containers = _row_bytes(row) + LATER[table], 0, 0
     if isinstance(row, Service) and row.state not in ("removing", "removed"):
         planned, containers = row.scale * unit_bytes(row.launch, row.sidekicks), row.scale * (1 + len(row.sidekicks))
         if row.upgrade is not None:  # The old containers are kept beside the new ones.

@@ -122,6 +122,45 @@ def test_a_launch_config_counts_once_for_each_container() -> None:
     assert leader.usage.total.used < 2 * MIB
 
 
+@pytest.mark.parametrize(
+    ("entries", "metadata", "most"),
+    [
+        ({"data_volumes": tuple(f"v{n}:/{n}" for n in range(128))}, {}, 8),
+        ({"ports": tuple(f"{n}:1" for n in range(1, 129))}, {}, 8),
+        ({"command": ("ab",) * 4000}, {}, 4),
+        ({}, {"a": [[] for _ in range(4000)]}, 4),
+    ],
+    ids=["volumes", "ports", "command", "metadata"],
+)
+def test_entries_count_for_what_they_cost_in_memory_and_indexes(entries: Any, metadata: Any, most: int) -> None:
+    """By their bytes alone, 30,000 such services fit into an environment: gigabytes, and steps of 15 s and more."""
+    leader = JudgingLeader(with_stack(grown(1)), SMALL)
+    heavy = (msgspec.structs.replace(service(n, 0), launch=launch(**entries), metadata=metadata) for n in range(10))
+    results = [leader.ask(each) for each in heavy]
+    assert most - 1 <= sum(isinstance(each, Done) for each in results) <= most
+    assert "most of it are" in refusal(results[-1])
+
+
+def test_copies_in_containers_and_earlier_versions_have_their_weight() -> None:
+    leader, config = JudgingLeader(with_stack(grown(1))), launch(command=("ab",) * 4000)
+    assert "each container has a copy" in refusal(leader.ask(msgspec.structs.replace(service(1, 1000), launch=config)))
+    assert isinstance(leader.ask(msgspec.structs.replace(service(1, 0), launch=config)), Done)
+    before = leader.usage.total.used
+    assert isinstance(leader.ask(c.UpgradeService(id=1, launch=launch())), Done)
+    assert counted(leader.state).total.used > before
+
+
+def test_links_need_room_also_if_an_upgrade_makes_them() -> None:
+    leader = JudgingLeader(with_stack(grown(1)), SMALL)
+    for number in range(1, 9):
+        assert isinstance(leader.ask(service(number, 0)), Done)
+    assert isinstance(leader.ask(c.SetServiceState(id=1, state="active")), Done)
+    links = tuple(WantedLink(service_id=1, name=f"a{number}") for number in range(128))
+    assert all(isinstance(leader.ask(c.SetServiceLinks(id=each, links=links)), Done) for each in range(3, 9))
+    assert "this adds" in refusal(leader.ask(c.UpgradeToService(id=1, to_id=2, final_scale=1, update_links=True)))
+    assert isinstance(leader.ask(c.UpgradeToService(id=1, to_id=2, final_scale=1)), Done)
+
+
 def test_proposals_under_way_are_counted() -> None:
     leader, text = JudgingLeader(grown(1), SMALL), "x" * 300_000
     ids = ["a", "b", "c", "d"]

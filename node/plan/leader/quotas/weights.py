@@ -1,0 +1,59 @@
+"""What the entries of lists and maps count for in quotas, besides their bytes.
+
+An entry may take one byte in a snapshot and seventy in memory.  Some are also put into indexes, which every daemon
+builds in one step.  So quotas of bytes alone would admit gigabytes, and steps of a minute.
+"""
+
+from collections.abc import Iterable
+from functools import cache
+from operator import attrgetter
+from typing import Any
+
+import msgspec
+
+from node.model import LaunchConfig, ServiceLink
+
+VALUE_BYTES = 64
+INDEXED_BYTES = 1024
+"""In addition, for each volume, published port, secret, link and network alias."""
+FREE_BYTES = 8192
+"""The weight of a row that does not count: usual services and containers have less."""
+
+_HOLDERS = frozenset({
+    "depends_on", "labels", "launch", "launch_history", "links", "metadata", "previous", "previous_sidekicks",
+    "sidekicks", "upgrade", "variables",
+})  # fmt: skip
+"""Fields of rows and commands that lead to launch configs, or to maps that users fill."""
+_indexed = attrgetter("data_volumes", "net_alias", "ports", "secrets")
+_lists = attrgetter(
+    *(each.name for each in msgspec.structs.fields(LaunchConfig) if any(map(str(each.type).count, ("tuple[", "dict["))))
+)
+
+
+def weight_of(value: Any) -> int:
+    """Return the bytes that the entries of a row, a command or one of their fields count for."""
+    if isinstance(value, LaunchConfig):
+        values = sum(map(len, filter(None, _lists(value))))
+        values += sum(len(each.options) for each in value.volume_options.values())
+        return VALUE_BYTES * values + INDEXED_BYTES * sum(map(len, _indexed(value)))
+    if isinstance(value, ServiceLink):
+        return INDEXED_BYTES
+    if isinstance(value, dict):
+        return VALUE_BYTES * _count(value)
+    parts: Iterable[Any] = value if isinstance(value, tuple) else ()
+    if isinstance(value, msgspec.Struct):
+        parts = [getattr(value, name) for name in _holders_in(value.__struct_fields__)]
+    return sum(map(weight_of, filter(None, parts)))
+
+
+@cache
+def _holders_in(fields: tuple[str, ...]) -> frozenset[str]:
+    return _HOLDERS.intersection(fields)
+
+
+def _count(tree: dict[Any, Any]) -> int:
+    """Count the entries of JSON, at any depth."""
+    found: list[Any] = [tree]
+    for each in found:
+        found += [one for one in (each.values() if isinstance(each, dict) else each) if isinstance(one, dict | list)]
+    return sum(map(len, found))
