@@ -64,14 +64,18 @@ def _is_digest(text: str) -> bool:
 
 
 def split_image(image: str) -> tuple[str, str, str]:
-    """Return the repository as Docker lists it, the tag and the digest; a name that has neither means `latest`."""
+    """Return the repository as Docker lists it, the tag and the digest; a name that has neither means `latest`.
+
+    The repository is at the same registry as the image: it is pulled with that registry's login.
+    """
     name, _, digest = image.partition("@")
     repository, colon, tag = name.rpartition(":")
     if not colon or "/" in tag:
         repository, tag = name, "" if digest else "latest"
     first, slash, path = repository.partition("/")
     if slash and first in ("docker.io", "index.docker.io"):
-        repository = path
+        owner, slash, _ = path.partition("/")
+        repository = f"{DOCKER_HUB}/{path}" if slash and is_registry(owner) else path
     return repository.removeprefix("library/") if repository.count("/") == 1 else repository, tag, digest
 
 

@@ -1,5 +1,6 @@
 """A version of a service is one build: real planners, state and agents, with a registry in which tags move."""
 
+from itertools import product
 from random import Random
 
 import pytest
@@ -12,7 +13,7 @@ from node.api.derived.builds import describe_mixed_builds
 from node.engine.memory import MemoryEngine, build_with, first_digest
 from node.host.builds import resolve
 from node.model import UNRESOLVED, ContainerStatus, ImageBuild, Sidekick, State
-from node.model.images import split_image
+from node.model.images import registry_of, split_image
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Resolve
 from node.ports import EngineError, Login
@@ -193,3 +194,11 @@ def test_containers_of_level_3_wait_for_nothing_and_later_give_their_service_its
 )
 def test_name_is_split_as_docker_lists_it(image: str, parts: tuple[str, str, str]) -> None:
     assert split_image(image) == parts
+
+
+def test_name_is_pulled_from_the_registry_whose_login_it_gets() -> None:
+    words = ("docker.io", "index.docker.io", "library", "evil.example", "localhost", "web")
+    for image in ("/".join(parts) for count in range(1, 5) for parts in product(words, repeat=count)):
+        repository = split_image(image)[0]
+        assert registry_of(repository) == registry_of(image), image
+        assert split_image(repository)[0] == repository, image
