@@ -24,6 +24,11 @@ REALTIME_LIMITS = ("nice", "rtprio")
 """Limits that let processes run ahead of the host's own, as SYS_NICE does."""
 ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
 """What Docker calls a volume without a name.  It may be that of any container, and the state knows only some."""
+_PLAIN_TMPFS = re.compile(
+    "|defaults|ro|rw|a?sync|dirsync|(?:no)?(?:suid|dev|exec|atime|diratime|relatime|strictatime)|r?private"
+    "|(?:size|mode|uid|gid|nr_inodes|nr_blocks)=.*"
+)
+"""Options of `mount` that concern only the new tmpfs.  `remount`, for one, makes the host's /sys writable."""
 PULL_LABEL = "io.rancher.container.pull_image"
 
 
@@ -68,6 +73,8 @@ def _kernel_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
 def _volume_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
     """Options of the local driver are those of `mount`, run as root.  They may hold passwords and are never shown."""
     yield from (("dataVolumes", text) for text in launch.data_volumes if ANONYMOUS_VOLUME.match(text))
+    for path, options in launch.tmpfs.items():
+        yield from (("tmpfs", f"{each} of {path}") for each in options.split(",") if not _PLAIN_TMPFS.fullmatch(each))
     for name, volume in launch.volume_options.items():
         if volume.options:
             yield "volumeOptions", name

@@ -19,6 +19,7 @@ PRIVILEGED: tuple[dict[str, Any], ...] = (
     {"devices": ["/dev/sda"]},
     {"securityOpt": ["seccomp=unconfined"]},
     {"volumeOptions": {"root": {"options": {"o": "bind", "device": "/"}}}, "dataVolumes": ["root:/host"]},
+    {"tmpfs": {"/sys/": "rw,remount"}},
     {"dataVolumes": ["/:/host:ro"]},
     {"dataVolumes": ["cache:/cache", "/srv/data:/data"]},
 )
@@ -33,6 +34,7 @@ HARMLESS = {
     "dataVolumes": ["/cache", "cache:/other"],
     "logConfig": {"driver": "json-file", "config": {"max-size": "1m"}},
     "networkMode": "bridge",
+    "tmpfs": {"/run": "", "/tmp": "rw,noexec,size=64m,mode=1777"},
     "volumeDriver": "local",
 }
 JUDGED: dict[str, Any] = {
@@ -43,6 +45,7 @@ JUDGED: dict[str, Any] = {
     "devices": ("/dev/sda",),
     "security_opt": ("seccomp=unconfined",),
     "data_volumes": ("/etc:/etc",),
+    "tmpfs": {"/link": "size=1m,remount"},
     "log_driver": "syslog",
     "log_options": {"syslog-address": "unix:///run/any.sock"},
     "volume_driver": "local-persist",
@@ -80,7 +83,7 @@ UNPRIVILEGED = {
     **dict.fromkeys(("run_init", "group_add", "health_cmd", "health_retries"), "about processes inside"),
     **{f"health_{span}_millis": "about processes inside" for span in ("interval", "timeout", "start_period")},
     **dict.fromkeys(
-        ("tmpfs", "storage_opt", "shm_size", "cpu_quota", "cpu_period", "pids_limit", "memory_swappiness"),
+        ("storage_opt", "shm_size", "cpu_quota", "cpu_period", "pids_limit", "memory_swappiness"),
         "shares of a host that is there to be used",
     ),
     "sysctls": "only those of the container's own namespaces are taken",
