@@ -24,6 +24,8 @@ REALTIME_LIMITS = ("nice", "rtprio")
 """Limits that let processes run ahead of the host's own, as SYS_NICE does."""
 ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
 """What Docker calls a volume without a name.  It may be that of any container, and the state knows only some."""
+_HARDENING = re.compile("no-new-privileges(?:[:=]true)?")
+"""The security option that only takes rights away."""
 _PLAIN_TMPFS = re.compile(
     "|defaults|ro|rw|a?sync|dirsync|(?:no)?(?:suid|dev|exec|atime|diratime|relatime|strictatime)|r?private"
     "|(?:size|mode|uid|gid|nr_inodes|nr_blocks)=.*"
@@ -48,7 +50,7 @@ def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
         yield "volumeDriver", str(launch.volume_driver)
     yield from (("capAdd", name) for name in launch.cap_add if name not in ORDINARY)
     yield from (("devices", text) for text in launch.devices)
-    yield from (("securityOpt", text) for text in launch.security_opt)
+    yield from (("securityOpt", text) for text in launch.security_opt if not _HARDENING.fullmatch(text))
     yield from (("dataVolumes", text) for text in launch.data_volumes if text.startswith("/") and ":" in text)
     yield from _kernel_privileges(launch)
     yield from _volume_privileges(launch)

@@ -19,6 +19,7 @@ PRIVILEGED: tuple[dict[str, Any], ...] = (
     {"devices": ["/dev/sda"]},
     {"securityOpt": ["seccomp=unconfined"]},
     {"volumeOptions": {"root": {"options": {"o": "bind", "device": "/"}}}, "dataVolumes": ["root:/host"]},
+    {"securityOpt": ["no-new-privileges:false"]},
     {"tmpfs": {"/sys/": "rw,remount"}},
     {"dataVolumes": ["/:/host:ro"]},
     {"dataVolumes": ["cache:/cache", "/srv/data:/data"]},
@@ -34,6 +35,7 @@ HARMLESS = {
     "dataVolumes": ["/cache", "cache:/other"],
     "logConfig": {"driver": "json-file", "config": {"max-size": "1m"}},
     "networkMode": "bridge",
+    "securityOpt": ["no-new-privileges:true"],
     "tmpfs": {"/run": "", "/tmp": "rw,noexec,size=64m,mode=1777"},
     "volumeDriver": "local",
 }
