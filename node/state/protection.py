@@ -23,6 +23,12 @@ Asset = tuple[Kind, int, str]
 """A row by its id and without a name, or a name in the environment with this id."""
 
 ASK = "ask an owner or a member of the environment"
+_OTHER_WAYS: Mapping[Kind, str] = {
+    "stack": "use another stack, or ",
+    "volume": "use another volume, or ",
+    "secret": "use another secret, or ",
+    "image": "use it without a pull, digest or platform (a forced upgrade takes its newest build), or ",
+}
 _HARMLESS = (m.Account, m.Certificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
 _JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
@@ -143,10 +149,10 @@ class Protection(msgspec.Struct, frozen=True):
         if asset is None:
             return None
         reason = self.reasons[asset]
-        subject = _title(state, reason)
+        subject, way = _title(state, reason), _OTHER_WAYS.get(asset[0], "")
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
-        return f"{subject} has privileges on its host, so your role restricted may only read it: {ASK}"
+        return f"{subject} has privileges on its host, so your role restricted may only read it: {way}{ASK}"
 
     def check(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
         """Raise RefusedError unless a restricted member may write these rows, given as before and after.

@@ -130,6 +130,8 @@ ATTACKS: tuple[tuple[str, str, Any, str], ...] = (
     ("POST", "registry?deactivate", None, "ops/main"),
     ("PUT", "login", {"secretValue": "another one"}, "ops/main"),
     ("POST", "pulltasks", {"image": "quay.io/ops/agent:1"}, "ops/main"),
+    ("POST", "pulltasks", {"image": "quay.io/ops/agent:1", "mode": "cached"}, "without a pull"),
+    ("PUT", "stack feeder", {"description": "mine"}, "another stack"),
     ("POST", "key?activate", None, "more rights"),
     ("DELETE", "key", None, "more rights"),
 )
