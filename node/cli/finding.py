@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any
 
 from node.cli.errors import CliError
@@ -68,6 +69,18 @@ def find_running(session: ApiSession, text: str) -> NamedRow:
     states = ", ".join(f"{each.names[0]} is {each.row.get('state')}" for each in found[:MAX_LISTED])
     try_ = f"see `node service inspect {service.names[0]}`"
     raise CliError(f"no container of {service.names[0]} is running", states or "it has none", try_)
+
+
+def check_role(session: ApiSession, noun: str, found: NamedRow, action: str) -> None:
+    """Raise the API's refusal if a row offers no change because of the user's role: only the API knows why."""
+    from node.cli.client import ApiFailure
+
+    if set(found.row.get("actions") or ()) <= {"logs"}:
+        try:
+            session.act(noun, found.id, action)
+        except ApiFailure as failure:
+            if failure.status == HTTPStatus.FORBIDDEN:
+                raise
 
 
 def check_offers(container: NamedRow, action: str, what: str) -> None:

@@ -10,6 +10,7 @@ from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
 from node.cli.crashes import runs_once
 from node.cli.errors import CliError, typed
+from node.cli.finding import check_role
 from node.cli.inputs import check_name, launch_config, launch_options, read_restart
 from node.cli.lazy import CliGroup
 from node.cli.names import LEAVING, Ambiguous, NamedRow, pick_serving, service_candidates
@@ -164,6 +165,7 @@ def _service_of(session: ApiSession, container: NamedRow) -> str | None:
 def _act(session: ApiSession, containers: Sequence[str], action: str, done: str) -> Sequence[NamedRow]:
     found = session.find_all("container", containers)
     for each in found:
+        check_role(session, "container", each, action)
         # Like Docker, `restart` also starts what does not run.
         offered = [name for name in (action, "start") if name in (each.row.get("actions") or {})]
         if action in offered or (action == "restart" and offered):

@@ -16,7 +16,7 @@ from dnslib import QTYPE, RCODE, DNSError, DNSRecord
 from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.cli.completing import complete_names
 from node.cli.errors import FAILED, CliError
-from node.cli.finding import check_offers, find_running
+from node.cli.finding import check_offers, check_role, find_running
 from node.cli.lazy import CliCommand, CliGroup
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column
@@ -86,6 +86,7 @@ def lookup(session: ApiSession, name: str, container: str, qtype: str | None, me
     Exits with 1 if no server knows the name.
     """
     found = find_running(session, container)
+    check_role(session, "container", found, "lookup")
     check_offers(found, "lookup", f"{found.names[0]} cannot ask")
     asker = _Asker(session, found.id, _host_of(session, found.row))
     answers = asker.look_up(name, qtype)

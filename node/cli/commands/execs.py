@@ -19,7 +19,7 @@ import click
 from node.cli.completing import complete_names
 from node.cli.ending import clean_ending
 from node.cli.errors import WHERE_TO_LOOK, CliError, Interrupted, typed
-from node.cli.finding import check_offers, find_running
+from node.cli.finding import check_offers, check_role, find_running
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.options import reach_options
 from node.cli.session import ApiSession, pass_session
@@ -54,6 +54,7 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
         raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
     found = find_running(session, container)
     name = found.names[0]
+    check_role(session, "container", found, "execute")
     check_offers(found, "execute", f"nothing can run in {name}")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")

@@ -10,6 +10,7 @@ from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
 from node.cli.confirming import confirm, count, name_left_data, yes_option
 from node.cli.errors import CliError
+from node.cli.finding import check_role
 from node.cli.inputs import check_name, launch_config, launch_options
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, NoSuch, candidates_of, pick
@@ -260,6 +261,7 @@ def _size_of(service: NamedRow) -> str:
 
 def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, done: str) -> None:
     for each in found:
+        check_role(session, "service", each, action)
         name, state = each.names[0], each.row["state"]
         if action not in (each.row.get("actions") or {}) and (state in AT_STOP) == (action == "activate"):
             try_ = f"wait until that is over, or end it; see `node service inspect {name}`"

@@ -170,3 +170,12 @@ def test_settings_are_listed_set_and_reset(typed: Typed) -> None:
     assert typed("setting", "set", "api.host").code == 2
     refused = typed("setting", "set", "api.security.enabled", "false")
     assert (refused.code, "access-control" in refused.err) == (1, True)
+
+
+def test_restricted_member_is_told_why_a_privileged_container_is_read_only(people: People, config: Path) -> None:
+    log_in(people, "root", config)
+    people("service", "create", "ops/db", "redis", "--create-stack", "--volume", "/srv:/data")
+    people("env", "add-member", "1a5", "alice", "--role", "restricted")
+    log_in(people, "alice", config)
+    for words in ("exec ops/db id", "dns lookup web --from ops/db", "container stop ops_db_1", "service stop ops/db"):
+        assert "ops/db has privileges on its host" in people("--env", "1a5", *words.split(), code=1), words
