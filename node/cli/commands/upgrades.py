@@ -23,7 +23,7 @@ from node.cli.waiting import Goal, is_taken_back, outcome, wait_for
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 
-CONFLICT = 409
+FORBIDDEN, CONFLICT = 403, 409
 
 _MERGED = ("environment", "labels")
 """Fields in which an upgrade changes the named entries and keeps the others."""
@@ -183,10 +183,17 @@ def upgrade(
 
 def _require_new_build(session: ApiSession, service: Json, image: str | None) -> None:
     """Raise UsageError unless the service's image stands for another build by now."""
+    from node.cli.client import ApiFailure
+
     runs = (service.get("imageDigests") or {}).get(image)
     if runs is None:
         raise click.UsageError("nothing to change: give an image, or an option such as --env")
-    task = watch(session, session.client.post(f"{session.scope}/pulltasks", {"image": image, "mode": "cached"}))
+    try:
+        task = watch(session, session.client.post(f"{session.scope}/pulltasks", {"image": image, "mode": "cached"}))
+    except ApiFailure as failure:
+        if failure.status == FORBIDDEN:  # A privileged service has the same image; the upgrade finds the build itself.
+            return
+        raise
     if task["imageDigests"] and not has_other_build(task, service):
         failed = next((f" ({clean(text)})" for text in task["status"].values() if text != DONE), "")
         raise click.UsageError(f"nothing to change: {image} is still {short_digest(runs)}{failed}")

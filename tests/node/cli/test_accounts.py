@@ -9,6 +9,8 @@ import pytest
 
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
+from tests.node.cli.test_upgrades import QUICK, registry_has
+from tests.node.host.test_builds import V1
 
 SECRET = "correct horse"
 
@@ -179,3 +181,16 @@ def test_restricted_member_is_told_why_a_privileged_container_is_read_only(peopl
     log_in(people, "alice", config)
     for words in ("exec ops/db id", "dns lookup web --from ops/db", "container stop ops_db_1", "service stop ops/db"):
         assert "ops/db has privileges on its host" in people("--env", "1a5", *words.split(), code=1), words
+
+
+def test_restricted_member_upgrades_to_the_image_of_a_privileged_service(
+    people: People, config: Path, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    served.replica.round_ms = 1000
+    registry_has(served, monkeypatch, V1)
+    log_in(people, "root", config)
+    people("service", "create", "ops/db", "app:latest", "--create-stack", "--volume", "/srv:/data")
+    people("service", "create", "web/app", "app:latest", "--create-stack")
+    people("env", "add-member", "1a5", "alice", "--role", "restricted")
+    log_in(people, "alice", config)
+    assert "upgraded web/app" in people("--env", "1a5", "service", "upgrade", "web/app", "app:latest", *QUICK)
