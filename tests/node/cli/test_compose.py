@@ -517,12 +517,14 @@ def test_job_that_has_failed_is_named_with_the_command_that_runs_it_again(compos
     write("services: {job: {image: a, restart: 'no'}}")
     lines(compose("up -d"))
     replica = served.replica
+    served.do(setattr, replica, "settles", False)  # Or the next entry of the audit log has the job run again.
     (row,) = replica.state.containers.values()
     ended = Observation(container_id=row.id, seen=replace(row.seen, status="exited", exit_code=4))
     replica.apply(ReportContainers(node=replica.state.hosts[row.host_id or 0].node, observations=(ended,)))
     result = compose("up -d")
     assert result.code == 1
     assert all(each in result.err for each in ("service job has failed", "code 4", "`up -d --force-upgrade job`"))
+    replica.settles = True
     lines(compose("up -d --force-upgrade job"))
 
 
