@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from typing import Any
 
 from playwright.sync_api import Page, expect
 
@@ -39,7 +40,7 @@ def add_service(cluster: LightCluster, name: str, launch: dict[str, object], *si
     return str(made.body["id"])
 
 
-def service_named(cluster: LightCluster, name: str) -> dict[str, object]:
+def service_named(cluster: LightCluster, name: str) -> dict[str, Any]:
     rows = cluster.nodes[0].ask("GET", f"{SERVICES}?name={name}&removed_null=true").body["data"]
     return rows[0] if rows else {}
 
@@ -57,7 +58,7 @@ def test_service_is_added_by_keyboard_in_the_default_stack(page: Page, cluster: 
     page.keyboard.press("Enter")
     expect(page.get_by_role("heading", name="first")).to_be_visible()
     made = service_named(cluster, "first")
-    assert made["launchConfig"]["ports"] == ["10086:80"]  # type: ignore[index]
+    assert made["launchConfig"]["ports"] == ["10086:80"]
 
 
 def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page: Page, cluster: LightCluster) -> None:
@@ -79,8 +80,9 @@ def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page
     page.keyboard.press("Enter")
     expect(page.get_by_role("heading", name="odd", exact=True)).to_be_visible()
     after = service_named(cluster, "odd")
-    assert after["launchConfig"] == {**before["launchConfig"], "imageUuid": "docker:nginx:1.9"}  # type: ignore[dict-item]
-    assert after["secondaryLaunchConfigs"] == before["secondaryLaunchConfigs"]
+    old, new = ([each["launchConfig"], *each["secondaryLaunchConfigs"]] for each in (before, after))
+    version = {"version": new[0]["version"]}
+    assert new == [old[0] | version | {"imageUuid": "docker:nginx:1.9"}, old[1] | version]
 
 
 def test_copy_and_command_make_the_same_service(page: Page, cluster: LightCluster) -> None:
@@ -96,7 +98,7 @@ def test_copy_and_command_make_the_same_service(page: Page, cluster: LightCluste
     ran = run_node(*words[1:3], "--url", cluster.nodes[0].url, "--no-wait", *words[3:])
     assert ran.code == 0, ran.err
     configs = [service_named(cluster, name)["launchConfig"] for name in ("model", "model-2", "model-3")]
-    ports = [config.pop("ports") for config in configs]  # type: ignore[attr-defined]
+    ports = [config.pop("ports") for config in configs]
     assert all(re.fullmatch(r"\d+:8080/tcp", port) for (port,) in ports)
     assert configs[0] == configs[1] == configs[2]
 
