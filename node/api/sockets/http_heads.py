@@ -17,6 +17,8 @@ from node.api.http_server.websocket import check_handshake, handshake_headers, w
 
 PATH = "/v1/container-proxy"
 MAX_HEAD_BYTES = 64 * 1024
+MAX_INTERIM = 8
+"""Answers before the final one: all are read again with each further byte."""
 MAX_CHUNK_LINE_BYTES = 1024
 SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
 """Gives a page no origin: it has no cookies, no storage, and none of this address's rights."""
@@ -133,7 +135,7 @@ def _is_handshake(request: Request) -> bool:
 
 def take_answer(data: bytes, request: Request) -> AnswerHead | None:
     """Return the head at the start of `data`, or None if it is incomplete.  Raises InvalidAnswer."""
-    rest = data
+    rest, interim = data, 0
     while (end := _END.search(rest)) is not None:
         first, *lines = re.split(r"\r?\n", rest[: end.start()].decode("latin-1"))
         rest = rest[end.end() :]
@@ -150,6 +152,8 @@ def take_answer(data: bytes, request: Request) -> AnswerHead | None:
             # One URL serves all containers, so nothing may be cached.
             own = [("Cache-Control", "no-store"), ("Connection", "close"), ("Content-Security-Policy", SANDBOX)]
             return AnswerHead(number, render_head(number, [*_allowed(headers, request), *framing, *own]), body, rest)
+        if (interim := interim + 1) > MAX_INTERIM:
+            raise InvalidAnswer("it sends too many interim answers")
     if len(data) > MAX_HEAD_BYTES:
         raise InvalidAnswer("the head of its answer is too long")
     return None

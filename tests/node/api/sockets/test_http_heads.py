@@ -137,6 +137,7 @@ def test_head_that_is_not_whole_is_waited_for() -> None:
         b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked, gzip\r\n\r\n",
         b"HTTP/1.1 100 Continue\r\n\r\n" * 3000,
+        b"HTTP/1.1 100 Continue\r\n\r\n" * 9,
     ],
 )
 def test_head_that_others_could_read_otherwise_is_refused(data: bytes) -> None:
