@@ -21,7 +21,7 @@ from node.model import Done, Refused, RefusedError, Result, State
 from node.peers.link import LinkDownError, PeerCaller, Reply, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.ports import Unavailable
-from node.state import FAULTY, TOO_OLD, count_results, find_result
+from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import (
@@ -217,10 +217,12 @@ class Proposals:
 
     def take_offered(self) -> list[Offered]:
         """Remove and return the oldest proposals, as many as one step takes."""
-        if len(self.offered) <= MAX_BATCH_ENTRIES and self._offered_bytes <= PROPOSED_BYTES_PER_STEP:
+        first = self.offered[:MAX_BATCH_ENTRIES]
+        most = next((place for place, each in enumerate(first, 1) if is_sweeping(each.command)), len(first))
+        if len(self.offered) == most and self._offered_bytes <= PROPOSED_BYTES_PER_STEP:
             offered, self.offered, self._offered_bytes = self.offered, [], 0
             return offered
-        sizes = itertools.accumulate(each.size for each in self.offered[:MAX_BATCH_ENTRIES])
+        sizes = itertools.accumulate(each.size for each in first[:most])
         count = max(1, sum(size <= PROPOSED_BYTES_PER_STEP for size in sizes))
         offered, self.offered = self.offered[:count], self.offered[count:]
         self._offered_bytes -= sum(each.size for each in offered)

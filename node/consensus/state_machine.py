@@ -20,7 +20,7 @@ from node.failpoints import failpoint
 from node.logs import describe_error, trace_error
 from node.model import Change, Refused, Result, State
 from node.plan.leader.quotas.limits import why_over
-from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, rehearse
+from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, is_sweeping, rehearse
 from node.state.clock import next_time
 from node.store.errors import OldDataError
 from node.tasks.notify import notify
@@ -156,6 +156,8 @@ class StateMachine:
             read.append((entry.index, proposal))
             if _raised_level(proposal.command) > FEATURE_LEVEL:
                 # Later entries may mean something else to the others, or be unreadable for this release.
+                return entries[: place + 1], read
+            if is_sweeping(proposal.command):
                 return entries[: place + 1], read
         return entries, read
 

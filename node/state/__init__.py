@@ -12,6 +12,7 @@ from node.state.apply import (
     apply,
     apply_proposal,
     apply_proposals,
+    is_sweeping,
     rehearse,
 )
 from node.state.codec import DIGEST_FORMAT, decode_state, encode_state, state_digest
@@ -38,6 +39,7 @@ __all__ = [
     "decode_state",
     "encode_state",
     "find_result",
+    "is_sweeping",
     "rehearse",
     "state_digest",
 ]

@@ -56,6 +56,11 @@ exception."""
 BOUNDED_BY_PLANNERS = frozenset({c.PurgeRows, c.RemoveHost})
 """Commands without a limit on the rows they write: planners keep theirs small, and a lost host must be removable."""
 
+_SWEEPING = (
+    c.ChangeStackUpgrade, c.RemoveEnvironment, c.RemoveSecret, c.RemoveStack, c.UpdateSecret, c.UpdateStack,
+    c.UpgradeStack, c.UpgradeToService,
+)  # fmt: skip
+
 S = TypeVar("S", bound=State | None, covariant=True)
 
 
@@ -82,6 +87,11 @@ class Applied(Generic[S]):
 
     changes: tuple[Change, ...] = ()
     """Rows touched, each once, in order of first touch."""
+
+
+def is_sweeping(command: AnyCommand) -> bool:
+    """Whether a user's command of a few bytes may work on all services: it is the last one of its step."""
+    return isinstance(command, _SWEEPING) or (isinstance(command, c.CreateStack) and bool(command.services))
 
 
 @overload

@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.commands import AnyCommand, CreateStack, encode_command
+from node.commands import AnyCommand, CreateStack, RemoveStack, encode_command
 from node.consensus.proposals import Offered, Proposals, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
 from node.peers.link import LinkDownError, PeerCaller
@@ -135,6 +135,12 @@ def test_leader_tries_only_so_much_in_one_step() -> None:
     while proposals.offered:
         proposals.propose(raft, 1, 2.0)
     assert tried == [512, 90, 2, 1, 1, 1]
+    tried.clear()
+    for number, command in enumerate[AnyCommand]([stack("a"), RemoveStack(id=1), RemoveStack(id=2), stack("b")], 1000):
+        proposals._put(Offered(f"{number:032x}", command, 100, lambda _: None))
+    while proposals.offered:
+        proposals.propose(raft, 1, 2.0)
+    assert tried == [2, 1, 1], "a small command that works on all services ends its step"
 
 
 async def test_change_that_the_leader_refuses_for_good_is_refused_at_once_on_the_host_that_was_asked(
