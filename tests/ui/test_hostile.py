@@ -1,5 +1,6 @@
 """What goes wrong between a browser and the pages: strange links, no storage, lost answers."""
 
+from itertools import count
 from urllib.parse import quote
 
 import pytest
@@ -38,7 +39,9 @@ def test_pages_work_in_a_browser_that_keeps_nothing(page: Page, cluster: LightCl
 
 
 def test_buttons_return_when_the_rights_could_not_be_read_at_first(page: Page, cluster: LightCluster) -> None:
-    page.route("**/v1/projects/1a5/schemas", lambda route: route.abort(), times=1)
+    # Not `times=1`: requests that are under way when Playwright stops intercepting may never be sent.
+    tries = count()
+    page.route("**/v1/projects/1a5/schemas", lambda route: route.continue_() if next(tries) else route.abort())
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/stacks"))
     expect(page.get_by_role("link", name="Add service")).to_be_visible()
 
