@@ -150,10 +150,15 @@ def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:
 
 def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
     """As `sources_of`, but one mount after the other: a container may have hundreds."""
-    for source, _, *options in (each.split(":") for each in mounts if ":" in each):
+    return ((name, writes) for name, _, writes in mounts_with_targets(mounts))
+
+
+def mounts_with_targets(mounts: Iterable[str]) -> Iterator[tuple[str, str, bool]]:
+    """As `read_mounts`, with the path in the container in the middle."""
+    for source, target, *options in (each.split(":") for each in mounts if ":" in each):
         name = _normal(source) if is_folder(source) else source
         if not is_folder(name) or not _is_of_system(name):
-            yield name, "ro" not in "".join(options).split(",")
+            yield name, _normal(target), "ro" not in "".join(options).split(",")
 
 
 def _is_of_system(path: str) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
 from node.state.resources.slot_volumes import takes_over
-from node.state.resources.volumes import MAX_NAME, START_FIRST_LABEL, may_lose_data, sources_of
+from node.state.resources.volumes import MAX_NAME, START_FIRST_LABEL, may_lose_data, mounts_with_targets, sources_of
 from node.state.units import launches_of
 
 ABANDON_SINCE = 4
@@ -20,15 +20,21 @@ def abandoned_data(
 ) -> str:
     """Return the data that a service writes to and would lack after an upgrade, in one line; empty if there is none.
 
+    Data at another path is lacking too, since the program looks at the old one: it is named as `source:path`.
     `anonymous` are the paths of its anonymous volumes with data.  With `corral.move=always` there is none to keep.
     """
     new = {each.name.lower(): each.launch for each in sidekicks}
     pairs = [(old.launch, launch), *((each.launch, new.get(each.name.lower(), each.launch)) for each in old.sidekicks)]
-    mounted = {name for _, after in pairs for name in sources_of(after)}
+    mounted = {(name, path) for _, after in pairs for name, path, _ in mounts_with_targets(after.data_volumes)}
+    sources = {name for name, _ in mounted}
     found = list[str]()
     for before, after in pairs:
         if not may_lose_data(before) and not may_lose_data(after):
-            found += (name for name, writes in sources_of(before).items() if writes and name not in mounted)
+            found += (
+                f"{name}:{path}" if name in sources else name
+                for name, path, writes in mounts_with_targets(before.data_volumes)
+                if writes and (name, path) not in mounted
+            )
             found += (
                 f"VOLUME {each}" for each in anonymous if takes_over(before, each) and not takes_over(after, each)
             )

@@ -30,7 +30,9 @@ def upgrade(*mounts: str, abandon_data: bool = False, **fields: Any) -> c.Upgrad
         (["aa:/a", "bb:/b", "cc:/c"], ["bb:/b"], "aa, cc"),
         (["db:/db"], ["/db"], "db"),
         (["db:/db"], ["db:/db:ro", "more:/more"], ""),
-        (["/srv//pg/:/db"], ["/srv/pg:/var/db"], ""),
+        (["/srv//pg/:/db/"], ["/srv/pg:/db"], ""),
+        (["db:/pg"], ["db:/gp"], "db:/pg"),
+        (["aa:/a", "bb:/b"], ["aa:/b", "bb:/a"], "aa:/a, bb:/b"),
         (["/srv/v1:/app:ro", "/etc/localtime:/etc/localtime", "/run/a.sock:/a"], [], ""),
     ],
 )
