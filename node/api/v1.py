@@ -39,7 +39,7 @@ from node.api.derived.index import Index
 from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import Request, Response
 from node.api.http_server.websocket import SocketServer
-from node.api.join_script import script, wheel
+from node.api.join_script import script
 from node.api.pages import explorer
 from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_package
@@ -53,6 +53,7 @@ from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_sock
 from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
 from node.commands import AnyCommand, Batch
+from node.installation import wheels
 from node.model import RefusedError, host_of_node
 from node.ports import Unavailable
 
@@ -230,14 +231,14 @@ class Api:
     async def _answer_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the join script or its package; the join token replaces other credentials."""
         path = audited.path
-        if audited.method != "GET" or path.link not in (None, script.PINNED, wheel.NAME):
+        if audited.method != "GET" or path.link not in (None, script.PINNED, wheels.NAME):
             return None
         token = path.id or ""
         if not script.is_welcome(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
-        if path.link == wheel.NAME:
+        if path.link == wheels.NAME:
             return await send_package()
-        package = await self._node.offload(wheel.package_digest)
+        package = await self._node.offload(wheels.package_digest)
         if path.link == script.PINNED:
             text = script.render_pinned(token, package)
         else:

@@ -25,11 +25,11 @@ from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.api.join_script.script import pasted_line
-from node.api.join_script.wheel import package_digest
 from node.auth.access import Caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
+from node.installation.wheels import package_digest
 from node.model import ApiKey, JoinToken, host_of_node
 from node.plan.tokens import Maker, new_token_uuid, why_over
 from node.ports import Unavailable

@@ -1,1 +1,1 @@
-"""The shell script with which a host joins, and the package that it installs."""
+"""The shell script with which a host joins."""

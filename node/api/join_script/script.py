@@ -9,7 +9,7 @@ import hashlib
 import re
 import shlex
 
-from node.api.join_script import wheel
+from node.installation import wheels
 from node.model import State
 from node.plan.tokens import refuse_token
 from protocol.admission import proof_of
@@ -49,7 +49,7 @@ def render_script(base: str, token: str, client: str, package: str) -> str:
     for word in (base, token, client, package):
         if not _SAFE.match(word):
             raise ValueError("a word that does not belong into a script")
-    words = {"@BASE@": base, "@TOKEN@": token, "@CLIENT@": client, "@WHEEL@": wheel.NAME, "@DIGEST@": package}
+    words = {"@BASE@": base, "@TOKEN@": token, "@CLIENT@": client, "@WHEEL@": wheels.NAME, "@DIGEST@": package}
     return re.sub("|".join(words), lambda match: words[match[0]], _SCRIPT)
 
 

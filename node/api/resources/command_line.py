@@ -10,12 +10,12 @@ from node.api.audit.entries import AuditedRequest
 from node.api.calls.call import Call
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Response
-from node.api.join_script import wheel
 from node.api.resources.output import Json
 from node.api.resources.parse import ResourcePath
 from node.auth import tickets
 from node.auth.ring import ClusterKeys
 from node.config import VERSION
+from node.installation import wheels
 
 _CLAIM = "package"
 
@@ -24,25 +24,25 @@ async def read_command_line(call: Call, path: ResourcePath, method: str) -> Json
     """Return where the package is and the command that installs it, or the package itself."""
     if method != "GET":
         raise ApiError("Method not allowed")
-    if path.link is not None or path.id not in (None, wheel.NAME):
-        raise ApiError("Not Found", f"this node has {wheel.NAME}")
+    if path.link is not None or path.id not in (None, wheels.NAME):
+        raise ApiError("Not Found", f"this node has {wheels.NAME}")
     if path.id is not None:
         return await send_package()
-    return _describe(call, await call.node.offload(wheel.package_digest))
+    return _describe(call, await call.node.offload(wheels.package_digest))
 
 
 def _describe(call: Call, digest: str) -> Json:
     self_url = call.urls.collection("commandline")
-    url = f"{self_url}/{wheel.NAME}"
+    url = f"{self_url}/{wheels.NAME}"
     if not call.caller.is_unproven:
         url = f"{url}?token={tickets.issue(call.keys, {_CLAIM: True}, call.now)}"
     return {
         "id": None,
         "type": "commandLine",
-        "links": {"self": self_url, "package": f"{self_url}/{wheel.NAME}"},
+        "links": {"self": self_url, "package": f"{self_url}/{wheels.NAME}"},
         "actions": {},
         "version": VERSION,
-        "fileName": wheel.NAME,
+        "fileName": wheels.NAME,
         "url": url,
         "command": f"pipx install '{url}#sha256={digest}'",
     }
@@ -51,7 +51,7 @@ def _describe(call: Call, digest: str) -> Json:
 def has_ticket(audited: AuditedRequest, keys: ClusterKeys, now: int) -> bool:
     """Whether a request reads the package with a ticket for it."""
     token = dict(audited.params).get("token")
-    if token is None or (audited.method, audited.path.id, audited.path.link) != ("GET", wheel.NAME, None):
+    if token is None or (audited.method, audited.path.id, audited.path.link) != ("GET", wheels.NAME, None):
         return False
     return _CLAIM in (tickets.read(keys, token, now) or {})
 
@@ -59,12 +59,12 @@ def has_ticket(audited: AuditedRequest, keys: ClusterKeys, now: int) -> bool:
 async def send_package() -> Response:
     """Return the package, or 404 if there is none here."""
     try:
-        package = await trio.to_thread.run_sync(wheel.make_wheel)
-    except wheel.NoPackageError as error:
+        package = await trio.to_thread.run_sync(wheels.make_wheel)
+    except wheels.NoPackageError as error:
         raise ApiError("Not Found", str(error)) from None
     headers = (
         ("Content-Type", "application/zip"),
-        ("Content-Disposition", f'attachment; filename="{wheel.NAME}"'),
+        ("Content-Disposition", f'attachment; filename="{wheels.NAME}"'),
         ("Cache-Control", "no-store"),
     )
     return Response(200, package, headers)

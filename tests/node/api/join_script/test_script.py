@@ -20,8 +20,8 @@ from trio.testing import MockClock, memory_stream_pair
 from node.api.http_server.messages import Request, Response
 from node.api.http_server.server import ConnectionPool
 from node.api.join_script.script import PINNED, render_script
-from node.api.join_script.wheel import NAME, make_wheel, package_digest
 from node.commands import SetSetting
+from node.installation.wheels import NAME, make_wheel, package_digest
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.http_server.test_server import SMALL, receive
@@ -263,7 +263,7 @@ def test_package_installs_as_what_runs_here(tmp_path: Path) -> None:
     for name in ("node/api/pages/static/explorer.js", "node/daemon.py", "dns/server.py", "protocol/raft/core.py"):
         assert (tmp_path / "there" / name).read_bytes() == (root / name).read_bytes()
     assert (tmp_path / "there" / "bin" / "corral").exists()
-    ask = "import sys; sys.path.insert(0, '.'); from node.api.join_script import wheel; print(wheel.package_digest())"
+    ask = "import sys; sys.path.insert(0, '.'); from node.installation import wheels; print(wheels.package_digest())"
     said = subprocess.check_output([sys.executable, "-I", "-c", ask], cwd=tmp_path / "there", text=True, timeout=120)
     assert said.strip() == package_digest(), "a host that was installed from it serves the same bytes"
 

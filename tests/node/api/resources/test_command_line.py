@@ -2,9 +2,9 @@
 
 from hashlib import sha256
 
-from node.api.join_script.wheel import NAME, make_wheel
 from node.auth import tickets
 from node.config import VERSION
+from node.installation.wheels import NAME, make_wheel
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, KEYS, Client
 from tests.node.api.definitions.test_accounts import enabled, member

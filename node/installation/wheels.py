@@ -1,4 +1,4 @@
-"""Builds a wheel of this node's release from the running files, for hosts that join with the script.
+"""Packs installed files as wheels again: this node's release, and the packages that it depends on.
 
 The format is PEP 427.  The same files give the same bytes on every host, since the pasted line has their digest; so
 nothing is compressed, which libraries do differently.
@@ -7,9 +7,12 @@ nothing is compressed, which libraries do differently.
 import base64
 import hashlib
 import io
+import re
+import sys
 import zipfile
+from collections.abc import Iterator
 from functools import lru_cache
-from importlib.metadata import PackageNotFoundError, distribution
+from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -22,6 +25,8 @@ _INFO = f"corral-{VERSION}.dist-info"
 _WHEEL = b"Wheel-Version: 1.0\nGenerator: corral\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 _KEPT = ("METADATA", "entry_points.txt", "LICENSE")
 """The installer's files about this release that the wheel includes."""
+_LOCAL = ("INSTALLER", "RECORD", "REQUESTED", "direct_url.json")
+"""The installer's files about one installation, which no wheel has."""
 _OLDEST = (1980, 1, 1, 0, 0, 0)
 """The earliest time that a zip archive can contain."""
 
@@ -36,14 +41,7 @@ def make_wheel() -> bytes:
     files = {f"{_INFO}/WHEEL": _WHEEL, **_read_metadata()}
     for package in _PACKAGES:
         files |= _read_package(package)
-    files[f"{_INFO}/RECORD"] = _record(files)
-    archive = io.BytesIO()
-    with zipfile.ZipFile(archive, "w") as wheel:
-        for name, content in files.items():
-            entry = zipfile.ZipInfo(name, _OLDEST)
-            entry.external_attr = 0o100644 << 16
-            wheel.writestr(entry, content)
-    return archive.getvalue()
+    return _pack(files, _INFO)
 
 
 @lru_cache(maxsize=1)
@@ -53,6 +51,49 @@ def package_digest() -> str:
         return hashlib.sha256(make_wheel()).hexdigest()
     except NoPackageError:
         return "0" * 64
+
+
+def pack_dependencies(environment: Path | None = None) -> Iterator[tuple[str, bytes]]:
+    """Yield file name and content of a wheel for each package that Corral needs in an environment, by default this one.
+
+    Each has the tags of the wheel that it came from, so pip takes it only where platform and Python match.
+    """
+    path = sys.path if environment is None else [str(each) for each in environment.glob("lib/python*/site-packages")]
+    needed: dict[str, Distribution] = {}
+    waiting = ["corral"]
+    while waiting:
+        name = re.sub(r"[-_.]+", "_", waiting.pop()).lower()
+        # What is not installed is for other platforms.
+        if name not in needed and (found := next(iter(distributions(name=name, path=path)), None)) is not None:
+            needed[name] = found
+            waiting += [re.split(r"[^\w.-]", each)[0] for each in found.requires or () if "extra ==" not in each]
+    for name, package in sorted(needed.items()):
+        tags = [each.split("-") for each in re.findall(r"^Tag: (\S+)", package.read_text("WHEEL") or "", re.MULTILINE)]
+        if name != "corral" and tags and package.files:
+            tag = "-".join(".".join(sorted(set(part))) for part in zip(*tags, strict=True))
+            yield f"{name}-{package.version}-{tag}.whl", _pack_installed(package)
+
+
+def _pack_installed(package: Distribution) -> bytes:
+    files, info = {}, ""
+    for file in sorted(package.files or ()):
+        is_info = len(file.parts) == 2 and file.parts[0].endswith(".dist-info")
+        info = file.parts[0] if is_info else info
+        # Commands are outside, and pip makes them again.
+        if file.parts[0] != ".." and file.suffix != ".pyc" and not (is_info and file.name in _LOCAL):
+            files[file.as_posix()] = file.read_binary()
+    return _pack(files, info)
+
+
+def _pack(files: dict[str, bytes], info: str) -> bytes:
+    """Return a wheel of files, of which `info` is the .dist-info folder."""
+    archive = io.BytesIO()
+    with zipfile.ZipFile(archive, "w") as wheel:
+        for name, content in {**files, f"{info}/RECORD": _record(files, info)}.items():
+            entry = zipfile.ZipInfo(name, _OLDEST)
+            entry.external_attr = 0o100644 << 16
+            wheel.writestr(entry, content)
+    return archive.getvalue()
 
 
 def _read_metadata() -> dict[str, bytes]:
@@ -82,10 +123,10 @@ def _is_left_out(path: Path) -> bool:
     return "__pycache__" in path.parts or (path.parts[0] == "web" and path.parts[1] != "dist")
 
 
-def _record(files: dict[str, bytes]) -> bytes:
+def _record(files: dict[str, bytes], info: str) -> bytes:
     """Return the RECORD file, with the digest and size of each file."""
     lines = []
     for name, content in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
         lines.append(f"{name},sha256={digest},{len(content)}\n")
-    return "".join([*lines, f"{_INFO}/RECORD,,\n"]).encode()
+    return "".join([*lines, f"{info}/RECORD,,\n"]).encode()

@@ -1,0 +1,82 @@
+"""Where Corral is on a host, and what has put it there.
+
+    /opt/corral/releases/VERSION-DIGEST12/    a virtual environment for each release
+    /opt/corral/current                       a link to one of them; the commands and the unit lead through it
+
+The place is found from the running environment, so it can be any folder.
+"""
+
+import os
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+Method = Literal["installer", "deb", "image", "other"]
+"""What has installed an environment; "other" is pipx, a checkout, or a person."""
+
+PLACE = Path("/opt/corral")
+INSTALLED_BY = "installed-by"
+"""The file in an environment that has its Method.  The installer writes it last: a release without it is incomplete."""
+_METHODS: tuple[Method, ...] = ("installer", "deb", "image")
+
+
+def running_release() -> Path:
+    """Return the environment of this process, with links resolved."""
+    return Path(sys.prefix).resolve()
+
+
+def installed_by(environment: Path | None = None) -> Method:
+    """Return what has installed an environment; by default that of this process."""
+    try:
+        word = ((environment or running_release()) / INSTALLED_BY).read_text(errors="replace").strip()
+    except OSError:
+        return "other"
+    return next((method for method in _METHODS if method == word), "other")
+
+
+@dataclass(frozen=True, slots=True)
+class InstallDir:
+    """A folder with releases, of which one is current."""
+
+    path: Path = PLACE
+
+    @property
+    def current(self) -> Path:
+        """The link."""
+        return self.path / "current"
+
+    @property
+    def program(self) -> Path:
+        """The command of whichever release is current."""
+        return self.current / "bin" / "corral"
+
+    def release(self, version: str, digest: str) -> Path:
+        """Return the folder for the wheel with this version and SHA-256; it need not exist."""
+        return self.path / "releases" / f"{version}-{digest[:12]}"
+
+    def releases(self) -> list[Path]:
+        """Return the complete releases, sorted by name."""
+        return sorted(each for each in self.path.glob("releases/*") if installed_by(each) == "installer")
+
+    def current_release(self) -> Path | None:
+        """Return the release that `current` leads to, if any."""
+        return self.path / os.readlink(self.current) if self.current.is_symlink() else None
+
+    def make_current(self, release: Path) -> None:
+        """Point `current` at a release, atomically and durably; raises OSError."""
+        link = self.path / "current.new"
+        link.unlink(missing_ok=True)
+        link.symlink_to(Path("releases") / release.name)
+        link.replace(self.current)
+        folder = os.open(self.path, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+
+
+def find_place(environment: Path | None = None) -> InstallDir | None:
+    """Return the place of an environment, by default that of this process; None unless the installer made it."""
+    release = (environment or running_release()).resolve()
+    return InstallDir(release.parent.parent) if installed_by(release) == "installer" else None

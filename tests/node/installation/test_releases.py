@@ -1,0 +1,53 @@
+"""A wheel becomes a release beside the others, without a package index, whole or not at all."""
+
+import subprocess
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from node.config import VERSION
+from node.installation.layout import InstallDir, find_place, installed_by
+from node.installation.releases import InstallError, install_release
+from node.installation.wheels import make_wheel, pack_dependencies
+
+pytestmark = pytest.mark.tier(2)
+
+
+@pytest.fixture(autouse=True)
+def no_index(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+
+
+def test_wheel_is_installed_once_with_the_dependencies_that_run_here(tmp_path: Path) -> None:
+    place, wheel = InstallDir(tmp_path / "corral"), tmp_path / "any name"
+    wheel.write_bytes(make_wheel())
+    release = install_release(place, wheel)
+    assert (place.releases(), place.current_release()) == ([release], None)
+    assert (installed_by(release), installed_by(tmp_path), find_place(tmp_path)) == ("installer", "other", None)
+    place.make_current(release)
+    assert (place.current_release(), find_place(place.current)) == (release, place)
+    assert subprocess.check_output([place.program, "--version"], text=True) == f"Corral {VERSION}\n"
+    subprocess.run([release / "bin" / "python", "-I", "-c", "import node.daemon, node.engine.dockerd"], check=True)
+    assert dict(pack_dependencies(release)) == dict(pack_dependencies()), "it can hand them on"
+    (release / "untouched").touch()
+    assert install_release(place, wheel) == release
+    assert (release / "untouched").exists()
+
+
+def test_release_that_cannot_be_installed_leaves_nothing(tmp_path: Path) -> None:
+    place, wheel = InstallDir(tmp_path / "corral"), tmp_path / "corral.whl"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        archive.writestr("corral-9.dist-info/METADATA", "Name: corral\nVersion: 9\nRequires-Dist: unheard-of\n")
+        archive.writestr("corral-9.dist-info/WHEEL", "Wheel-Version: 1.0\n")
+    with pytest.raises(InstallError, match="unheard-of"):
+        install_release(place, wheel)
+    assert not list(place.path.glob("releases/*"))
+
+
+@pytest.mark.parametrize("name", ["other-1.dist-info/METADATA", "corral-1/../../x.dist-info/METADATA"])
+def test_other_wheels_are_refused(tmp_path: Path, name: str) -> None:
+    with zipfile.ZipFile(tmp_path / "other.whl", "w") as archive:
+        archive.writestr(name, "")
+    with pytest.raises(InstallError, match="no wheel of Corral"):
+        install_release(InstallDir(tmp_path / "corral"), tmp_path / "other.whl")
