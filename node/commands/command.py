@@ -1,5 +1,6 @@
 """What all commands have in common."""
 
+import sys
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
@@ -17,9 +18,19 @@ class CommandType(msgspec.StructMeta):
 
     def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
         if bases != (msgspec.Struct,):
-            namespace.setdefault("__annotations__", {}).update(who=str, is_restricted=Annotated[bool, Since(4)])
-            namespace.update(who="", is_restricted=False)
+            fields = {**_annotations_in(namespace), "who": str, "is_restricted": Annotated[bool, Since(4)]}
+            namespace.update(__annotations__=fields, who="", is_restricted=False)
         return super().__new__(cls, name, bases, namespace, **config)
+
+
+def _annotations_in(namespace: dict[str, Any]) -> dict[str, Any]:
+    """Return the annotations of a class body; since Python 3.14 it has a function that computes them (PEP 649)."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        if annotate := annotationlib.get_annotate_from_class_namespace(namespace):
+            return annotationlib.call_annotate_function(annotate, annotationlib.Format.VALUE)
+    return dict(namespace.get("__annotations__", {}))
 
 
 class Command(
