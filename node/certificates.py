@@ -8,13 +8,17 @@ from collections.abc import Sequence
 from datetime import datetime
 from functools import lru_cache
 from itertools import pairwise
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, padding, rsa
-from cryptography.x509.oid import ExtensionOID, NameOID, SignatureAlgorithmOID as Signed
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.x509.oid import ExtensionOID, NameOID, PublicKeyAlgorithmOID, SignatureAlgorithmOID as Signed
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 MAX_CHAIN = 10
 """The most certificates in one text."""
@@ -182,13 +186,11 @@ def _public_of(certificate: x509.Certificate) -> bytes:
         raise BadCertificate("cert", "the certificate is for a kind of key that is not known here") from None
 
 
-def _der(key: object) -> bytes:
-    if not isinstance(key, _WITH_SIZE | ed25519.Ed25519PublicKey | ed448.Ed448PublicKey):
+def _der(key: "PublicKeyTypes") -> bytes:
+    # Keys are told by what they can do: cryptography warns of each use of its class for DSA.
+    if not hasattr(key, "verify"):
         raise ValueError("a key that cannot sign")
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
-
-
-_WITH_SIZE = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | dsa.DSAPublicKey
 
 
 def _key_bits(certificate: x509.Certificate) -> int | None:
@@ -196,7 +198,7 @@ def _key_bits(certificate: x509.Certificate) -> int | None:
         key = certificate.public_key()
     except _UNREADABLE:
         return None
-    return key.key_size if isinstance(key, _WITH_SIZE) else None
+    return getattr(key, "key_size", None)
 
 
 def _names(certificate: x509.Certificate) -> tuple[str, ...]:
@@ -230,12 +232,13 @@ def _has_old_signature_of(certificate: x509.Certificate, issuer: x509.Certificat
     if digest is None:
         return False
     try:
-        match issuer.public_key():
-            case rsa.RSAPublicKey() as key:
+        key: Any = issuer.public_key()
+        match key:
+            case rsa.RSAPublicKey():
                 key.verify(signature, signed, padding.PKCS1v15(), digest)
-            case ec.EllipticCurvePublicKey() as key:
+            case ec.EllipticCurvePublicKey():
                 key.verify(signature, signed, ec.ECDSA(digest))
-            case dsa.DSAPublicKey() as key:
+            case _ if issuer.public_key_algorithm_oid == PublicKeyAlgorithmOID.DSA:
                 key.verify(signature, signed, digest)
             case _:
                 return False
