@@ -42,7 +42,10 @@ ANSWER_TIMEOUT = 10.0
 """For updates, which are work for the server."""
 STATUS_TIMEOUT = 3.0
 """For everything else: a server that needs longer hangs, and containers wait for names."""
-START_TIMEOUT = 15.0
+START_TIMEOUT = 300.0
+"""A slow host needs minutes to load the server, and each new attempt would begin again."""
+TAKEN_TIMEOUT = 15.0
+"""How long a server that does not answer may hold the lock."""
 STOP_TIMEOUT = 5.0
 RETRY_INTERVAL = 0.1
 EX_RUNNING = 75
@@ -281,7 +284,7 @@ def _signal_holder(control: Path, how: signal.Signals) -> None:
 
 async def _start_server(options: ServerOptions) -> ControlClient:
     command = list(options.command())
-    is_taken = False
+    give_up_at = trio.current_time() + TAKEN_TIMEOUT
     with trio.move_on_after(START_TIMEOUT):
         while True:
             ended = await trio.run_process(command, env=options.environment(), check=False, capture_stderr=True)
@@ -294,7 +297,9 @@ async def _start_server(options: ServerOptions) -> ControlClient:
                 raise ControlError(f"the DNS server did not start: {why}")
             with suppress(ControlError):
                 return await ControlClient.connect(options.control)
-    if is_taken:
-        # The lock is held, but nothing answers: stop that process before the next attempt.
-        await end_server(options.control)
+            if trio.current_time() >= give_up_at:
+                if is_taken:
+                    # The lock is held, but nothing answers: stop that process before the next attempt.
+                    await end_server(options.control)
+                raise ControlError("the DNS server runs and does not answer")
     raise ControlError(f"the DNS server was not ready within {START_TIMEOUT:.0f} s")

@@ -195,8 +195,8 @@ class Doctor:
             mine = await probe_pair(self.identity().name, self._target(host), key)
             down = Finding(f"peer link to {host.name}", "fail", describe_error(error)[:1000], advice)
             return (down, *_named(host, mine.findings))
-        mine = await probe_pair(self.identity().name, self._target(host), key)
         skew = abs(reply.clock - self.now())
+        mine = await probe_pair(self.identity().name, self._target(host), key)
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
         return _named(host, (*merge_ways(mine.findings, reply.findings), clock))
 

@@ -212,6 +212,10 @@ class _Attempt:
     now: Callable[[], float]
     host_io: JoinHostIO
 
+    def _facts_now(self) -> JoinFacts:
+        """Return the facts with the present time: the member takes the age of a reading for a wrong clock."""
+        return msgspec.structs.replace(self.facts, clock=self.now())
+
     async def preflight(self, conversation: Conversation, proof: TokenProof) -> tuple[Finding, ...]:
         """Answer the member's probes while it checks this host, then probe the member."""
         nonce = secrets.token_bytes(NONCE_BYTES)
@@ -224,7 +228,8 @@ class _Attempt:
             # Raised outside the nursery, which would wrap it into a group.
             try:
                 await nursery.start(listener.run)
-                reply, report = await self._exchange(conversation, PreflightRequest(proof, self.facts, nonce), key)
+                request = PreflightRequest(proof, self._facts_now(), nonce)
+                reply, report = await self._exchange(conversation, request, key)
             except (JoinRefusedError, ProtocolError, trio.TooSlowError, *NETWORK_ERRORS) as error:
                 failure = error
             nursery.cancel_scope.cancel()
@@ -261,7 +266,7 @@ class _Attempt:
         request = JoinRequest(
             token=proof,
             csr=new_csr(self.node, key),
-            facts=self.facts,
+            facts=self._facts_now(),
             wireguard_key=public_of(overlay_private),
             seal_key=public_of(seal_private),
             labels=self.joining.labels,

@@ -11,6 +11,8 @@ import trio
 
 SLOW_STEP = 0.02
 LOUD_STEP = 0.25
+WARN_EVERY = 600.0
+"""Seconds between two warnings: on a slow host most steps are loud."""
 
 log = logging.getLogger("corral.watchdog")
 
@@ -22,7 +24,8 @@ class Watchdog(trio.abc.Instrument):
         self.slow_steps = 0
         self.longest, self.longest_of = 0.0, ""
         self._clock = clock
-        self._began = clock()
+        self._began = self._warn_at = clock()
+        self._untold = 0
 
     def after_io_wait(self, timeout: float) -> None:
         self._began = self._clock()
@@ -35,5 +38,11 @@ class Watchdog(trio.abc.Instrument):
         self.slow_steps += 1
         if took > self.longest:
             self.longest, self.longest_of = took, task.name
-        if took > LOUD_STEP:
-            log.warning("a step of %s took %.0f ms", task.name, took * 1000)
+        if took <= LOUD_STEP:
+            return
+        if now < self._warn_at:
+            self._untold += 1
+            return
+        others = f"; {self._untold} more were slow since the last warning" if self._untold else ""
+        log.warning("a step of %s took %.0f ms%s", task.name, took * 1000, others)
+        self._warn_at, self._untold = now + WARN_EVERY, 0

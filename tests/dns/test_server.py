@@ -276,6 +276,13 @@ async def test_address_in_use_is_said_in_the_status_and_taken_when_free(options:
             await client.aclose()
 
 
+async def test_server_that_loads_slowly_is_waited_for(options: ServerOptions, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only a server that holds the lock and is silent has the short limit."""
+    monkeypatch.setattr(control, "TAKEN_TIMEOUT", 0.001)
+    async with running(options) as client:
+        assert (await client.status()).version == options.release
+
+
 async def test_ten_thousand_random_strings_leave_it_answering_in_bounded_memory(options: ServerOptions) -> None:
     seed = random.randrange(1 << 32)
     print("seed", seed)

@@ -206,11 +206,9 @@ def test_port_in_use_is_named_with_how_to_find_its_holder(
             says(run_node("start", *newcomer.flags()), 1, "in use on this host", "nothing was written")
 
 
-@pytest.mark.parametrize("skew", [3600.0, -3600.0, float("nan")])
-async def test_clock_off_by_an_hour_is_refused(cluster: LightCluster, tmp_path: Path, skew: float) -> None:
-    newcomer = cluster.host()
+def joining_of(newcomer: LightNode) -> Joining:
     kernel = KernelFeatures(wireguard_kernel=True, wireguard_go=True, vxlan=True, tun=True, nft=True)
-    joining = Joining(
+    return Joining(
         name=newcomer.name,
         address=newcomer.address,
         underlay_mtu=1500,
@@ -223,6 +221,38 @@ async def test_clock_off_by_an_hour_is_refused(cluster: LightCluster, tmp_path: 
         range_in_use=lambda network: (),
         has_overlay=False,
     )
+
+
+async def test_slow_host_is_not_refused_for_its_clock(light: LightCluster) -> None:
+    """Its own checks take two minutes, which lie between its first look at the clock and its requests."""
+    first, newcomer = light.found(), light.host()
+    info = decode_join_info(join_info(light))
+    behind = [120.0]
+
+    async def fetch(url: str) -> bytes:
+        return encode_join_info(msgspec.structs.replace(info, clock=time.time() - behind[0]))
+
+    def say(findings: Sequence[Finding]) -> None:
+        behind[0] = 0.0
+
+    newcomer.data.mkdir(parents=True, exist_ok=True)
+    joined = await join_cluster(
+        Folders(newcomer.data, newcomer.run),
+        joining_of(newcomer),
+        url=first.url,
+        token_text=light.token,
+        fetch=fetch,
+        ask_version=MemoryEngine(now_ms=lambda: 0).version,
+        say=say,
+        now=lambda: time.time() - behind[0],
+    )
+    assert joined.host_id == "1h2"
+
+
+@pytest.mark.parametrize("skew", [3600.0, -3600.0, float("nan")])
+async def test_clock_off_by_an_hour_is_refused(cluster: LightCluster, tmp_path: Path, skew: float) -> None:
+    newcomer = cluster.host()
+    joining = joining_of(newcomer)
     info = join_info(cluster)
 
     async def fetch(url: str) -> bytes:

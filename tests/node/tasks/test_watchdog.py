@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.tasks.watchdog import LOUD_STEP, SLOW_STEP, Watchdog
+from node.tasks.watchdog import LOUD_STEP, SLOW_STEP, WARN_EVERY, Watchdog
 
 
 @pytest.fixture
@@ -38,6 +38,20 @@ async def test_very_slow_step_names_its_task(clock: MockClock, caplog: pytest.Lo
         await step(watchdog, clock, LOUD_STEP * 2)
     assert trio.lowlevel.current_task().name in caplog.text
     assert "500 ms" in caplog.text
+
+
+async def test_slow_host_gets_few_warnings_that_count_the_rest(
+    clock: MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    watchdog = Watchdog(trio.current_time)
+    with caplog.at_level(logging.WARNING, "corral.watchdog"):
+        for _ in range(100):
+            await step(watchdog, clock, LOUD_STEP * 2)
+        assert len(caplog.records) == 1
+        clock.jump(WARN_EVERY)
+        await step(watchdog, clock, LOUD_STEP * 2)
+    assert len(caplog.records) == 2
+    assert "99 more were slow" in caplog.text
 
 
 async def test_watchdog_measures_the_steps_of_the_loop(clock: MockClock) -> None:
