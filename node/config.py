@@ -20,6 +20,9 @@ OVERLAY_PORTS = {"wireguard": 51820, "vxlan": 4789}
 DATA_DIR = Path("/var/lib/corral")
 RUN_DIR = Path("/run/corral")
 
+ACTIVE_STATUS = "this host is active"
+"""What the daemon tells its service manager at the end of a start."""
+
 PlainHttp = Literal["anywhere", "loopback"]
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,61}[A-Za-z0-9])?\Z")

@@ -31,6 +31,7 @@ from node.error_groups import first_error
 from node.logs import name_error, set_up
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
+from node.tasks.sd_notify import feed_watchdog, report_start
 from node.tasks.supervisor import CANNOT_RUN
 from node.tasks.watchdog import Watchdog
 
@@ -138,6 +139,9 @@ async def _run_parts(node: Node, welcome: str) -> None:
     """
     async with trio.open_nursery() as outer:
         outer.start_soon(_stop_on_signal, node.stop)
+        serves = trio.Event()
+        outer.start_soon(report_start, serves, node.host_reporter.is_reported)
+        outer.start_soon(feed_watchdog)
         async with trio.open_nursery() as base:
             base.start_soon(_stop_early, node, outer.cancel_scope)
             await node.parts.start(base, base=True)
@@ -145,6 +149,7 @@ async def _run_parts(node: Node, welcome: str) -> None:
                 with trio.CancelScope() as starting:  # Without a state, starting can take for ever.
                     work.start_soon(_cancel_at, node.stop, starting)
                     await node.parts.start(work, base=False)
+                    serves.set()
                     work.start_soon(_announce, node, welcome)
                 await node.stop.wait()
                 log.info("stopping; containers and names go on")

@@ -16,8 +16,10 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import click
 
+from node.cli import detaching
 from node.cli.errors import CliError
 from node.config import DATA_DIR, RUN_DIR, ApiTls, ConfigError, Folders, PlainHttp, check_host_name
+from node.installation.unit import SYSTEMD, render_unit
 from node.startup_signals import hold_signals
 
 if TYPE_CHECKING:
@@ -47,11 +49,17 @@ class DaemonSettings:
     log_format: str
     log_level: str
     voters: int | None = None
+    detach: bool = False
 
     @property
     def has_overlay(self) -> bool:
         """Whether there are real containers, which need a network between hosts."""
         return self.engine == "docker"
+
+    @property
+    def wants_unit(self) -> bool:
+        """Whether the node becomes a systemd service; one with the in-memory engine is only a trial."""
+        return self.detach and self.has_overlay and SYSTEMD.is_dir()
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +80,12 @@ class HostFlags:
 def host_options() -> Callable[[F], F]:
     """The options of both commands."""
     options = [
+        click.option(
+            "--detach",
+            "-d",
+            is_flag=True,
+            help="Run the node in the background, as a systemd service if possible; return when this host is active.",
+        ),
         click.option("--name", metavar="NAME", help="Name of this host; default: its hostname."),
         click.option(
             "--advertise",
@@ -126,7 +140,10 @@ def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
         log_format=flags["log_format"],
         log_level=flags["log_level"],
         voters=flags["voters"],
+        detach=flags["detach"],
     )
+    if place.wants_unit:
+        detaching.refuse_other_unit(place.folders)
     names = ("name", "advertise", "api_port", "peer_port", "overlay_port", "labels")
     tls = ("api_http", "api_cert", "api_key_file")
     return place, HostFlags(**{name: flags[name] for name in (*names, *tls)})
@@ -314,6 +331,21 @@ def daemon_argv(place: DaemonSettings, welcome_fd: int | None) -> list[str]:
     return [*words, *(["--welcome-fd", str(welcome_fd)] if welcome_fd is not None else [])]
 
 
+def unit_command(place: DaemonSettings) -> list[str]:
+    """Return the unit's command line, with the settings that are neither defaults nor kept in the identity."""
+    settings = (
+        ("--data-dir", place.folders.data, DATA_DIR),
+        ("--run-dir", place.folders.run, RUN_DIR),
+        ("--bind", place.bind, None),
+        ("--voters", place.voters, None),
+        ("--log-format", place.log_format, "text"),
+        ("--log-level", place.log_level, "info"),
+        *(("--dns-listen", each, None) for each in place.dns_listen),
+    )
+    chosen = [f"{flag}={value}" for flag, value, default in settings if value != default]
+    return [*detaching.program_line(), "start", *chosen]
+
+
 def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str, str]:
     """Return the daemon's environment variables, so that it runs the same code as this process.
 
@@ -328,8 +360,26 @@ def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str
     return {**variables, "PYTHONPATH": f"{root}{os.pathsep}{inherited}" if inherited else root}
 
 
+def _detach(place: DaemonSettings, welcome: str) -> NoReturn:
+    """The welcome is printed here, so that no log has its secrets; also after a failure, since it comes only once."""
+    try:
+        if place.wants_unit:
+            detaching.install_unit(render_unit(unit_command(place), place.folders))
+            detaching.start_unit()
+        else:
+            variables = daemon_variables(dict(os.environ), sys.path)
+            variables.pop("CORRAL_TOKEN", None)
+            os.chdir("/")
+            detaching.start_process(daemon_argv(place, None), variables, place.folders)
+    finally:
+        click.echo(welcome, nl=False, color=True)
+    raise click.exceptions.Exit
+
+
 def become_daemon(place: DaemonSettings, welcome: str) -> NoReturn:
-    """Replace this process with the daemon, which prints `welcome` when it is ready."""
+    """Replace this process with the daemon, which prints `welcome` when it is ready; or detach the daemon."""
+    if place.detach:
+        _detach(place, welcome)
     welcome_fd = None
     if welcome:
         welcome_fd, writing = os.pipe()

@@ -50,7 +50,7 @@ MAX_TOKEN_BYTES = 4096
     "join",
     cls=CliCommand,
     examples=(
-        "node join http://h1:8080 --token corral1_…",
+        "node join http://h1:8080 --token corral1_… --detach",
         "node join h1 --token-file ./token --name h2 --label zone=b",
     ),
 )
@@ -59,7 +59,7 @@ MAX_TOKEN_BYTES = 4096
 @click.option("--token-file", type=click.Path(path_type=Path), help="Read the token from a file.")
 @host_options()
 def command(url: str, token: str | None, token_file: Path | None, **flags: Any) -> None:
-    """Join this host to a cluster and start its node in the foreground; URL is the API of any node there."""
+    """Join this host to a cluster and start its node; URL is the API of any node there."""
     place, host = split_flags(flags)
     _refuse_members(load_identity(place))
     base = parse_url(url).base

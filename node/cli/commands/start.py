@@ -52,7 +52,7 @@ OVERLAY_SUBNET_BITS = 24
     "start",
     cls=CliCommand,
     context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
-    examples=("node start", "node start --name h1 --advertise 192.0.2.1 --label zone=a"),
+    examples=("node start --detach", "node start --name h1 --advertise 192.0.2.1 --label zone=a"),
 )
 @host_options()
 @click.option(
@@ -76,9 +76,10 @@ def command(
     access_control: str | None,
     **flags: Any,
 ) -> None:
-    """Start this host's node in the foreground; on a new host, create a cluster first.
+    """Start this host's node; on a new host, create a cluster first.
 
-    Ctrl-C or SIGTERM stops the node; containers, their network and DNS keep running.
+    Without --detach it runs in the foreground.  Ctrl-C or SIGTERM stops the node; containers, their network and DNS
+    keep running.
     """
     if names := click.get_current_context().args:
         right = typed(f"`node container start {shlex.join(names)}`")

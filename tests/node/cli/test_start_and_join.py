@@ -12,12 +12,12 @@ from random import Random
 import click
 import pytest
 
-from node.cli.commands.install import SYSTEMD, render_unit
 from node.cli.commands.join import read_token
 from node.cli.errors import CliError
 from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, held_folder
 from node.cli.welcome import ClusterWelcome, render_joined, render_welcome
 from node.config import Folders, api_url
+from node.installation.unit import SYSTEMD, render_unit
 from node.joining.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import HostFacts
 from node.store.identity import DataFolder
@@ -275,7 +275,7 @@ def test_joined_host_reads_what_it_is_part_of() -> None:
 
 
 def test_unit_stops_the_daemon_only_and_quotes_its_program() -> None:
-    unit = render_unit(("/opt/my tools/100%/node",))
+    unit = render_unit(("/opt/my tools/100%/node", "start"))
     assert 'ExecStart="/opt/my tools/100%%/node" start\n' in unit
     assert "KillMode=process\n" in unit
     assert "Restart=on-failure\n" in unit

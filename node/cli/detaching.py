@@ -1,0 +1,138 @@
+"""Leaves this host's node running in the background, and waits until the host is active.
+
+Where systemd runs, the node becomes its service.  Elsewhere it is a process with a log file, which no boot starts.
+"""
+
+import os
+import secrets
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+
+from node.cli.errors import CliError, Interrupted, NotConverged, say
+from node.cli.output import clean
+from node.config import ACTIVE_STATUS, Folders
+from node.installation import unit
+from node.installation.layout import find_place, installed_by
+
+ACTIVE_TIMEOUT = 300.0
+POLL = 0.25
+LOG_LINES = 12
+LOG_FILE = "daemon.log"
+JOURNAL = "journalctl -u corral"
+
+
+def program_line() -> tuple[str, ...]:
+    """Return how a unit calls this program: by absolute paths, which stay the same in an upgrade."""
+    if (place := find_place()) is not None:
+        return (str(place.program),)
+    if installed_by() == "deb":
+        return ("/usr/bin/corral",)
+    typed = shutil.which(sys.argv[0])
+    if typed is not None and os.path.basename(typed) != "__main__.py":
+        return (os.path.abspath(typed),)
+    return (sys.executable, "-m", "node")
+
+
+def refuse_other_unit(folders: Folders) -> None:
+    """Raise CliError if the unit starts a member with another data folder: a host has only one unit."""
+    identity = unit.identity_of(unit.UNIT.read_text()) if unit.UNIT.exists() else None
+    if identity is not None and identity.parent != folders.data and identity.exists():
+        try_ = f"`node start --detach --data-dir {identity.parent}`, or `node leave` first"
+        raise CliError(f"{unit.UNIT} starts another node", f"its data is in {identity.parent}", try_)
+
+
+def install_unit(text: str) -> None:
+    """Write and enable a unit; a package's own unit is used if it says the same."""
+    if any(each.is_file() and each.read_text() == text for each in unit.PACKAGED):
+        unit.UNIT.unlink(missing_ok=True)
+    else:
+        unit.UNIT.write_text(text)
+        unit.UNIT.chmod(0o644)
+    systemctl("daemon-reload")
+    systemctl("reenable", unit.NAME)
+    os.sync()  # A power loss in the next seconds would leave an empty unit.
+
+
+def start_unit() -> None:
+    """Start the unit, or start it again, and wait until the host is active; CliError with the journal's end if not."""
+    systemctl("stop", unit.NAME)
+    since = f"--since=@{time.time():.3f}"
+    systemctl("start", "--no-block", unit.NAME)
+    runs = set[str]()
+
+    def look() -> str | None:
+        time.sleep(POLL)
+        shown = systemctl("show", "--property=ActiveState,SubState,Job,MainPID,StatusText", unit.NAME)
+        now = dict(line.partition("=")[::2] for line in shown.splitlines())
+        runs.update({now["MainPID"]} - {"0"})
+        is_down = now["ActiveState"] in ("failed", "inactive") and now.get("Job", "") in ("", "0")
+        if is_down or now["SubState"].startswith("auto-restart") or len(runs) > 1:
+            return None
+        return now["StatusText"] if now["ActiveState"] == "active" else ""
+
+    def read_journal() -> str:
+        words = [*JOURNAL.split(), since, f"--lines={LOG_LINES}", "--output=cat", "--no-pager", "--quiet"]
+        subprocess.run(["journalctl", "--sync"], capture_output=True, check=False)
+        return subprocess.run(words, capture_output=True, text=True, errors="replace", check=False).stdout
+
+    _wait_until_active(look, read_journal, f"`{JOURNAL}`", "systemd starts it again until `systemctl stop corral`")
+    say(f"this host is active; its node is the service corral, which starts at every boot; log: {JOURNAL}")
+
+
+def start_process(argv: Sequence[str], variables: Mapping[str, str], folders: Folders) -> None:
+    """Start the daemon in a session of its own, and wait until the host is active; CliError with its log if not."""
+    log, address = folders.data / LOG_FILE, f"corral-{secrets.token_hex(16)}"
+    with suppress(FileNotFoundError):
+        log.replace(f"{log}.1")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, log.open("ab") as output:
+        manager.bind(f"\0{address}")
+        manager.settimeout(POLL)
+        files = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
+        copies = [(os.POSIX_SPAWN_DUP2, output.fileno(), number) for number in (1, 2)]
+        told = {**variables, "NOTIFY_SOCKET": f"@{address}"}
+        pid = os.posix_spawn(argv[0], list(argv), told, file_actions=[*files, *copies], setsid=True)
+
+        def look() -> str | None:
+            try:
+                return manager.recv(4096).decode(errors="replace").rpartition("STATUS=")[2]
+            except TimeoutError:
+                return None if os.waitpid(pid, os.WNOHANG)[0] else ""
+
+        again = "`node start --detach` starts it again"
+        _wait_until_active(look, lambda: log.read_text(errors="replace"), str(log), again)
+    say(f"this host is active; its node runs in the background until `kill {pid}`; log: {log}")
+    say("warning: it is no systemd service, so it will NOT survive a reboot: `node start --detach` starts it again")
+
+
+def _wait_until_active(look: Callable[[], str | None], read_log: Callable[[], str], log: str, then: str) -> None:
+    """`look` waits a moment, and returns the daemon's status, or None if it has ended."""
+    give_up_at = time.monotonic() + ACTIVE_TIMEOUT
+    try:
+        while (status := look()) not in (None, ACTIVE_STATUS) and time.monotonic() < give_up_at:
+            pass
+    except KeyboardInterrupt:
+        raise Interrupted("stopped waiting; the node goes on starting", try_=f"see {log}") from None
+    if status == ACTIVE_STATUS:
+        return
+    lines = tuple(map(clean, read_log().splitlines()[-LOG_LINES:]))
+    if status is None:
+        raise CliError("this host's node has ended", None, f"fix that; {then}; see {log}", log=lines)
+    why = "its node runs, and keeps trying"
+    raise NotConverged(f"this host is not active after {ACTIVE_TIMEOUT:.0f} s", why, "`node doctor`", log=lines)
+
+
+def systemctl(*words: str) -> str:
+    """Run systemctl and return its output; CliError if it fails."""
+    try:
+        return subprocess.run(["systemctl", *words], check=True, capture_output=True, text=True).stdout
+    except FileNotFoundError:
+        why = "systemd runs here, its command is missing"
+        raise CliError("there is no systemctl", why, "install systemd whole") from None
+    except subprocess.CalledProcessError as error:
+        why = (error.stderr or "").strip()
+        raise CliError(f"systemctl {' '.join(words)} failed", why, "fix that, then `node install --now`") from None

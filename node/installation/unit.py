@@ -1,0 +1,92 @@
+"""The text of the systemd unit (systemd.service(5), systemd.exec(5)).
+
+The hardening limits accidents and simple exploits.  It is no wall: a process that may use Docker is root on its host.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from node.config import Folders
+
+NAME = "corral.service"
+UNIT = Path("/etc/systemd/system") / NAME
+PACKAGED = (Path("/usr/lib/systemd/system") / NAME, Path("/lib/systemd/system") / NAME)
+"""Where a package has put its unit."""
+SYSTEMD = Path("/run/systemd/system")
+"""Exists only if systemd runs (sd_booted(3))."""
+CONDITION = "ConditionPathExists="
+
+
+def render_unit(command: Sequence[str], folders: Folders | None = None) -> str:
+    """Return the unit that runs a command, for the node in these folders."""
+    usual = Folders()
+    folders = folders or usual
+    others = [_quoted(f"-{each}") for each in (folders.data, folders.run) if each not in (usual.data, usual.run)]
+    writable = " ".join(["-/proc/sys/net", "-/etc/ufw", *others])
+    return f"""\
+[Unit]
+Description=Corral node
+After=network-online.target docker.service
+Wants=network-online.target docker.service
+# A host that has left its cluster must not found a new one at the next boot.
+{CONDITION}{str(folders.data).replace("%", "%%")}/identity
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart={" ".join(_quoted(word).replace("$", "$$") for word in command)}
+# The DNS server and wireguard-go outlive the daemon.
+KillMode=process
+Restart=on-failure
+RestartSec=2
+TimeoutStartSec=infinity
+TimeoutStopSec=20
+# Long enough for a very slow host to load another release into the same process.
+WatchdogSec=300
+OOMScoreAdjust=-500
+OOMPolicy=continue
+LimitNOFILE=65536
+# A core dump would have the cluster's keys.
+LimitCORE=0
+
+# The overlay and port 53; secrets' files and Docker's folders; lookups from inside a container's network.
+CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
+CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH
+CapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE
+NoNewPrivileges=yes
+# /run, /var and /opt stay the host's own: Docker mounts files from there, and upgrades write there.
+ProtectSystem=full
+ProtectHome=read-only
+ProtectKernelTunables=yes
+ReadWritePaths={writable}
+ProtectKernelModules=yes
+ProtectKernelLogs=yes
+ProtectControlGroups=yes
+ProtectClock=yes
+ProtectHostname=yes
+DevicePolicy=closed
+DeviceAllow=/dev/net/tun rw
+RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
+RestrictNamespaces=net
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+LockPersonality=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def identity_of(unit: str) -> Path | None:
+    """Return the identity file of the node that a unit starts."""
+    found = [line.removeprefix(CONDITION) for line in unit.splitlines() if line.startswith(CONDITION)]
+    return Path(found[0].replace("%%", "%")) if found else None
+
+
+def _quoted(word: str) -> str:
+    """Quote a word as systemd.syntax(7) wants it; % means something in a unit."""
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("%", "%%")
+    return f'"{escaped}"' if any(character.isspace() or character == "'" for character in word) else escaped
