@@ -190,6 +190,8 @@ class ServerOptions:
     """Returned as `version` in the status, so that a daemon recognises the server of an older release."""
 
     bind_any_free: bool = True
+    launcher: tuple[str, ...] = ()
+    """A program that runs the server elsewhere, and ends once it listens; without one the server detaches itself."""
 
     def environment(self) -> dict[str, str]:
         """Return the environment in which the command finds this package, and no other one of this name."""
@@ -198,7 +200,8 @@ class ServerOptions:
 
     def command(self) -> Sequence[str]:
         """Return the command line, for the interpreter that runs us."""
-        command = [sys.executable, "-P", "-m", "dns.server", "--detach", "--release", self.release]
+        command = [*self.launcher, sys.executable, "-P", "-m", "dns.server", "--release", self.release]
+        command += [] if self.launcher else ["--detach"]
         command += ["--control", str(self.control)]
         for address in self.listen:
             command += ["--listen", address]

@@ -47,6 +47,7 @@ from node.host.secret_keys import KeyDistributor
 from node.host.tunnel_health import TunnelHealth
 from node.host.usage import Usages
 from node.host.volumes import Volumes
+from node.installation.container import launcher
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
@@ -292,6 +293,7 @@ class Node:
             state=folder.zone_file,
             log=folder.path / "dns.log",
             release=f"{VERSION}+{DNS_PROTOCOL}",
+            launcher=launcher("dns", options.folders.dns_socket),
         )
         reachability = adapters.host_answers and HostReachability(self._address_of, adapters.host_answers)
         return Names(

@@ -51,6 +51,11 @@ class Folders:
     def secrets(self) -> Path:
         return self.run / "secrets"
 
+    @property
+    def welcome(self) -> Path:
+        """The first keys of a cluster that the image has created."""
+        return self.run / "welcome"
+
 
 @dataclass(frozen=True, slots=True)
 class ApiTls:

@@ -28,7 +28,9 @@ from node.adapters import Options, open_adapters
 from node.assembly import Node
 from node.config import DATA_DIR, RUN_DIR, Folders, api_url, sends_keys_in_clear
 from node.error_groups import first_error
+from node.installation.container import IS_IMAGE
 from node.logs import name_error, set_up
+from node.ports import EngineError
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
 from node.tasks.sd_notify import feed_watchdog, report_start
@@ -171,8 +173,17 @@ async def _run_parts(node: Node, welcome: str) -> None:
 async def _remove_folders(folder: DataFolder, options: Options) -> None:
     await trio.to_thread.run_sync(folder.wipe)
     await trio.to_thread.run_sync(folder.discard_if_fresh)
+    options.folders.welcome.unlink(missing_ok=True)
     remove_lock(options.folders.dns_socket)
     log.info("this host has left the cluster; nothing of it remains here")
+    if IS_IMAGE:
+        from node.engine.own_containers import retire, say_farewell
+
+        try:
+            await trio.to_thread.run_sync(retire)
+            await trio.to_thread.run_sync(say_farewell)
+        except EngineError as error:
+            log.warning("remove this container, corral-dns and corral-tunnel with `docker rm -f`: %s", error)
 
 
 def _report_slow_steps(watchdog: Watchdog) -> None:

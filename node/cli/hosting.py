@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import click
 
-from node.cli import detaching
+from node.cli import contained, detaching
 from node.cli.errors import CliError
 from node.config import DATA_DIR, RUN_DIR, ApiTls, ConfigError, Folders, PlainHttp, check_host_name
+from node.installation.container import IS_IMAGE, MEMBER, MEMBERSHIP
 from node.installation.unit import SYSTEMD, render_unit
 from node.startup_signals import hold_signals
 
@@ -131,7 +132,7 @@ def host_options() -> Callable[[F], F]:
 
 
 def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
-    """Return the options of `host_options` in two groups."""
+    """Return the options of `host_options` in two groups; in the image, CliError if no node may start there."""
     place = DaemonSettings(
         folders=Folders(flags["data_dir"].absolute(), flags["run_dir"].absolute()),
         engine=flags["engine"],
@@ -142,11 +143,14 @@ def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
         voters=flags["voters"],
         detach=flags["detach"],
     )
+    if place.detach and IS_IMAGE:
+        raise click.UsageError("the container would end with this command: leave --detach out, and use `docker run -d`")
     if place.wants_unit:
         detaching.refuse_other_unit(place.folders)
     names = ("name", "advertise", "api_port", "peer_port", "overlay_port", "labels")
     tls = ("api_http", "api_cert", "api_key_file")
-    return place, HostFlags(**{name: flags[name] for name in (*names, *tls)})
+    host = HostFlags(**{name: flags[name] for name in (*names, *tls)})
+    return place, contained.prepare(place.folders, host) if IS_IMAGE else host
 
 
 def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
@@ -380,6 +384,8 @@ def become_daemon(place: DaemonSettings, welcome: str) -> NoReturn:
     """Replace this process with the daemon, which prints `welcome` when it is ready; or detach the daemon."""
     if place.detach:
         _detach(place, welcome)
+    if IS_IMAGE:
+        MEMBERSHIP.write_text(MEMBER)
     welcome_fd = None
     if welcome:
         welcome_fd, writing = os.pipe()

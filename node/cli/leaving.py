@@ -4,11 +4,14 @@ import click
 import trio
 
 from dns.control import ControlError, end_server, remove_lock
+from node.cli.contained import check_container
 from node.cli.errors import CliError
 from node.cli.hosting import DaemonSettings, held_folder, load_identity, look_for_leftovers, version_asker
 from node.cli.session import ApiSession
 from node.config import Folders
+from node.engine.own_containers import retire
 from node.engine.secret_folder import SecretFolder
+from node.installation.container import IS_IMAGE
 from node.joining.leftovers import LeftoversError
 from node.ports import EngineError
 
@@ -16,6 +19,8 @@ from node.ports import EngineError
 def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
     """Ask, then remove containers, overlay, DNS server and data; volumes stay.  CliError says what is in the way."""
     place = DaemonSettings(folders, engine, bind=None, dns_listen=(), log_format="text", log_level="info")
+    if IS_IMAGE:
+        check_container(folders)
     identity = load_identity(place)
     if identity is None:
         raise CliError("there is nothing to leave", f"{folders.data} belongs to no cluster", "check --data-dir")
@@ -43,4 +48,7 @@ async def _remove_traces(place: DaemonSettings) -> None:
     await end_server(folders.dns_socket)
     SecretFolder(folders.secrets).drop(besides=())
     folders.api_socket.unlink(missing_ok=True)
+    folders.welcome.unlink(missing_ok=True)
+    if IS_IMAGE:
+        await trio.to_thread.run_sync(retire)
     remove_lock(folders.dns_socket)

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import docker
 import docker.errors
 
+from node.installation.container import on_host
 from node.ports import ContainerSpec
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 
@@ -103,7 +104,7 @@ def _digest_of(root: Path, mount: AnonymousMount) -> str | None:
     """
     if mount.folder is None:
         return None
-    folders, files = [str(root / mount.folder.lstrip("/"))], list[tuple[str, int, int]]()
+    folders, files = [str(on_host(mount.folder, root))], list[tuple[str, int, int]]()
     try:
         for folder in folders:
             with os.scandir(folder) as entries:

@@ -34,6 +34,7 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
+from node.installation.container import DOCKER_SOCKET, HOST_ROOT, on_host
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import (
@@ -55,7 +56,8 @@ from node.ports import (
 )
 from node.store.files import write_private
 
-DEFAULT_URL = "unix:///var/run/docker.sock"
+DEFAULT_URL = f"unix://{on_host(DOCKER_SOCKET)}"
+"""In the image not the mounted socket, which is dead once Docker has restarted with live-restore."""
 CALL_TIMEOUT = 120
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
@@ -96,7 +98,7 @@ class DockerEngine:
         resolv_dir: Path,
         secrets_dir: Path | None = None,
         url: str = DEFAULT_URL,
-        host_root: Path = Path("/"),
+        host_root: Path = HOST_ROOT,
     ) -> None:
         """`host_root` is where this process sees the file system of Docker, if not in the same place."""
         self._cluster_id = cluster_id
@@ -219,8 +221,11 @@ class DockerEngine:
                 self._root = await self._call(lambda client: (client, str(client.info()["DockerRootDir"])))
         if self._root is None:
             return None
+        folder = self._root[1]
         try:
-            found = await trio.to_thread.run_sync(shutil.disk_usage, self._root[1], abandon_on_cancel=True)
+            found = await trio.to_thread.run_sync(
+                lambda: shutil.disk_usage(on_host(folder, self._host_root)), abandon_on_cancel=True
+            )
         except OSError:
             return None
         return DiskSpace(total_bytes=found.total, free_bytes=found.free)

@@ -18,6 +18,7 @@ import trio
 from node.commands import ClaimHost
 from node.consensus.driver import Consensus
 from node.host.local_identity import LocalIdentity
+from node.installation.container import on_host
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.peers.link import PeerCaller
@@ -68,7 +69,7 @@ class Place(msgspec.Struct, frozen=True):
 
 def find_place(folder: Path) -> Place:
     """Return the place of a data folder."""
-    hardware, system = _read(HARDWARE_ID), _read(SYSTEM_ID)
+    hardware, system = _read(HARDWARE_ID), _read(on_host(SYSTEM_ID))
     return Place(_digest(hardware or system), _digest(hardware, system, str(folder.stat().st_ino)))
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 import trio
 
+from node.installation.container import IS_IMAGE, on_host
 from node.plan.host.machine import (
     Space,
     Usage,
@@ -43,7 +44,7 @@ class Machine:
     """This machine."""
 
     proc: Path = Path("/proc")
-    dev: Path = Path("/dev")
+    dev: Path = field(default_factory=lambda: on_host("/dev"))
     _processor: tuple[str, int] | None = None
     """Read once: some kernels report the current clock rate, which changes all the time."""
     _sample: tuple[float, tuple[int, ...]] | None = None
@@ -87,9 +88,9 @@ class Machine:
 
     def _spaces(self) -> dict[str, Space]:
         spaces: dict[str, Space] = {}
-        for device, place in read_places(self._read("mounts")).items():
+        for device, place in read_places(self._read("1/mounts" if IS_IMAGE else "mounts")).items():
             try:
-                found = os.statvfs(place)
+                found = os.statvfs(on_host(place))
             except OSError:
                 continue  # Unmounted meanwhile, or hidden under another mount.
             spaces[device] = Space(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)

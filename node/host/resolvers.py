@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from dns.zone import NAMESERVER_ADDRESS, is_name
+from node.installation.container import on_host
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 MAX_SERVERS = 16
@@ -49,10 +50,11 @@ class HostResolvers:
     def current(self) -> ResolvConf:
         """Return what the file says, without our own server, or nothing without a file."""
         try:
-            file = self._path.stat()
+            path = on_host(self._path)
+            file = path.stat()
             seen = (file.st_ino, file.st_mtime_ns, file.st_size)
             if seen != self._seen:
-                parsed = parse_resolv_conf(self._path.read_text(errors="replace"))
+                parsed = parse_resolv_conf(path.read_text(errors="replace"))
                 outside = tuple(server for server in parsed.servers if server != NAMESERVER_ADDRESS)
                 self._parsed = replace(parsed, servers=outside)
                 self._seen = seen

@@ -11,6 +11,7 @@ import trio
 
 from dns.control import ControlError, end_server, lock_of, remove_lock
 from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
+from node.installation.container import on_host
 from node.overlay.overlay import FAILURES, Overlay
 from node.plan.host.overlay import Traces
 from node.plan.host.spec import CLUSTER_LABEL
@@ -43,7 +44,7 @@ class Leftovers(msgspec.Struct, frozen=True):
     def check(self, data_dir: Path, *, is_joining: bool) -> Finding | None:
         """Return what will be removed as a warning, or why it must not be; None on a clean host."""
         for folder in self.engine.data_dirs:
-            if folder != data_dir and (folder / "identity").exists():
+            if folder != data_dir and on_host(folder / "identity").exists():
                 why = f"the containers here are those of a node that is stopped; its data is in {folder}"
                 return Finding(CHECK, "fail", why, f"`node start --data-dir {folder}`, and `node leave` if it is to go")
         if self.engine.containers and not is_joining:

@@ -10,6 +10,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from node.installation.container import HOST_ROOT, on_host
+
 PID_FILE = Path("/run/docker.pid")
 CONFIG_FILE = "/etc/docker/daemon.json"
 TIMEOUT = 10.0
@@ -19,7 +21,7 @@ NFT_TABLE = ("nft", "--terse", "list", "table", "ip", "docker-bridges")
 """What Docker makes instead with its option firewall-backend=nftables."""
 
 
-def has_lost_rules(root: Path = Path("/")) -> bool:
+def has_lost_rules(root: Path = HOST_ROOT) -> bool:
     """Return whether Docker runs, should have rules, and lacks some; False if that is unclear."""
     settings = read_settings(root)
     return settings is not None and not has_rules(settings, _run)
@@ -41,13 +43,13 @@ def has_rules(settings: dict[str, Any], run: Callable[[Sequence[str]], str | Non
 def read_settings(root: Path) -> dict[str, Any] | None:
     """Return the settings of the running Docker, from its file and its command line; None if they are unknown."""
     try:
-        pid = int((root / PID_FILE.relative_to("/")).read_text())
+        pid = int(on_host(PID_FILE, root).read_text())
         words = (root / f"proc/{pid}/cmdline").read_text().split("\0")
     except (OSError, ValueError):
         return None
     given = read_options(words)
     try:
-        said = json.loads((root / str(given.get("config-file", CONFIG_FILE)).lstrip("/")).read_text())
+        said = json.loads(on_host(str(given.get("config-file", CONFIG_FILE)), root).read_text())
     except FileNotFoundError:
         said = {}
     except (OSError, ValueError):

@@ -11,12 +11,12 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import assert_never
 
 import trio
 from pyroute2 import IPRoute, NetlinkError
 
+from node.installation.container import on_host
 from node.overlay import firewall, netlink, wireguard
 from node.overlay.probe import probe_host
 from node.plan.host.overlay import OverlayPlan, Traces, find_traces, kind_in_use, plan_overlay, report_overlay
@@ -54,7 +54,7 @@ from node.plan.host.overlay_steps import (
     StopChecksumOffload,
 )
 
-IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
+IP_FORWARD = on_host("/proc/sys/net/ipv4/ip_forward")
 
 NETLINK_NETFILTER = 12
 

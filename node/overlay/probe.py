@@ -9,10 +9,10 @@ import shutil
 import socket
 from collections.abc import Iterator
 from ipaddress import IPv4Network
-from pathlib import Path
 
 from pyroute2 import IPRoute, NetlinkError
 
+from node.installation.container import on_host
 from node.overlay import firewall, netlink
 from node.plan.host.overlay_model import (
     MARK,
@@ -42,7 +42,7 @@ def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str
     own = {link.name for link in links.values() if link.mark == MARK} | set(ours)
     return Findings(
         has_wireguard=has_wireguard,
-        has_tun=Path("/dev/net/tun").exists(),
+        has_tun=on_host("/dev/net/tun").exists(),
         wireguard_go=shutil.which(wireguard_go),
         has_vxlan=has_vxlan,
         nftables=firewall.check_nftables(),

@@ -18,12 +18,13 @@ from typing import Any
 
 from pyroute2 import NetlinkError, WireGuard as KernelWireGuard
 
+from node.installation.container import launcher, on_host
 from node.overlay.uapi import GET, parse_device, parse_errno, render_set
 from node.plan.host.overlay_model import WireGuard, WireGuardPeer
 from node.plan.host.overlay_steps import ConfigureWireGuard, PeerChange
 from node.untrusted_files import read_head
 
-SOCKETS = Path("/var/run/wireguard")
+SOCKETS = on_host("/var/run/wireguard")
 """The path is fixed in wireguard-go."""
 
 ANSWER_TIMEOUT = 5.0
@@ -143,7 +144,7 @@ def start_process(link: str, program: str) -> None:
     SOCKETS.mkdir(mode=0o755, parents=True, exist_ok=True)
     # It starts a copy of itself in the background and exits, so there is no child process to wait for.
     code = subprocess.run(
-        [program, link],
+        [*launcher("tunnel", SOCKETS / f"{link}.sock"), program, link],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,

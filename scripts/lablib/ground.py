@@ -31,11 +31,13 @@ PROGRAMS: Mapping[str, str] = {
     "dnsmasq": "dnsmasq-base",
 }
 TEST_PROGRAMS: Mapping[str, str] = {
+    "buildah": "buildah",
+    "mmdebstrap": "mmdebstrap",
     "shellcheck": "shellcheck",
     "docker-registry": "docker-registry",
     "chromium-headless-shell": "chromium-headless-shell",
 }
-"""What some tests look at scripts with, what they have private images in, and the browser for the web pages."""
+"""What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}
 """What building the images needs on top."""
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from node.cli.commands.start import restart
 from node.cli.errors import CliError, Interrupted
 from node.cli.hosting import (
     DaemonSettings,
@@ -36,6 +37,7 @@ from node.cli.lazy import CliCommand
 from node.cli.reach import parse_url
 from node.cli.welcome import render_joined
 from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, api_url
+from node.installation.container import IS_IMAGE, read_membership
 
 if TYPE_CHECKING:
     from node.joining.join import Joined
@@ -61,7 +63,11 @@ MAX_TOKEN_BYTES = 4096
 def command(url: str, token: str | None, token_file: Path | None, **flags: Any) -> None:
     """Join this host to a cluster and start its node; URL is the API of any node there."""
     place, host = split_flags(flags)
-    _refuse_members(load_identity(place))
+    member = load_identity(place)
+    # Docker repeats this command at each restart, and people do for each newer image.
+    if IS_IMAGE and member and (read_membership() or _is_token_of(member, read_token(token, token_file))):
+        restart(place, host, member, ())
+    _refuse_members(member)
     base = parse_url(url).base
     text = read_token(token, token_file)
     joined = _join(place, host, base, text)
@@ -75,6 +81,20 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
         url=api_url(identity.address, identity.api_port, identity.api_tls.plain_http),
     )
     become_daemon(place, welcome)
+
+
+def _is_token_of(identity: "Identity", text: str) -> bool:
+    """Whether a token was made for this host's cluster and environment, however long ago."""
+    from protocol.errors import ProtocolError
+    from protocol.pki import ca_digest, certificate_from_pem
+    from protocol.tokens import parse_token
+
+    try:
+        token = parse_token(text)
+    except ProtocolError:
+        return False
+    digest = ca_digest(certificate_from_pem(identity.ca_pem.encode()))
+    return token.matches_ca(digest) and token.environment_id == f"1a{identity.environment_id}"
 
 
 def _refuse_members(identity: "Identity | None") -> None:

@@ -4,6 +4,7 @@ import os
 import select
 import socket
 import struct
+import time
 from pathlib import Path
 
 import click
@@ -14,6 +15,7 @@ from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 from node.config import DATA_DIR, Folders
+from node.installation.container import LEFT, read_membership
 
 LEAVE_TIMEOUT = 180.0
 END_TIMEOUT = 30.0
@@ -94,7 +96,8 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
         if daemon is not None:
             os.close(daemon)
     again = "start` creates a new cluster" if is_last else "join` makes it a member again"
-    click.echo(f"{name} has left; `{program()} {again}")
+    again = "`docker rm` removes its container" if read_membership() else f"`{program()} {again}"
+    click.echo(f"{name} has left; {again}")
 
 
 def _daemon_behind(path: str) -> int | None:
@@ -111,7 +114,10 @@ def _daemon_behind(path: str) -> int | None:
 
 def _wait_until_ended(daemon: int | None) -> None:
     """Return when the daemon has ended: only then everything is cleaned up."""
-    if daemon is not None and not select.select([daemon], [], [], END_TIMEOUT)[0]:
-        raise NotConverged(
-            "this host's node has not ended yet", "it was told to leave", "see its log, and `node status`"
-        )
+    give_up_at = time.monotonic() + END_TIMEOUT
+    # In the daemon's container this process would end with it, so the daemon says when it is done.
+    while daemon is not None and not select.select([daemon], [], [], 0.1)[0] and read_membership() != LEFT:
+        if time.monotonic() > give_up_at:
+            raise NotConverged(
+                "this host's node has not ended yet", "it was told to leave", "see its log, and `node status`"
+            )

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from node.cli.contained import keep_welcome
 from node.cli.errors import CliError, program, typed
 from node.cli.hosting import (
     DaemonSettings,
@@ -37,6 +38,7 @@ from node.cli.session import is_coloured
 from node.cli.settings import Settings
 from node.cli.welcome import ClusterWelcome, render_welcome
 from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, VERSION, api_url, sends_keys_in_clear
+from node.installation.container import IS_IMAGE
 
 if TYPE_CHECKING:
     from node.joining.bootstrap import ClusterSettings, NewCluster
@@ -93,11 +95,13 @@ def command(
         "--access-control": access_control,
     }
     if identity is not None:
-        _restart(place, host, identity, tuple(name for name, value in creating.items() if value is not None))
+        # Docker repeats the command of the first start.
+        given = () if IS_IMAGE else tuple(name for name, value in creating.items() if value is not None)
+        restart(place, host, identity, given)
     bits = overlay_subnet_bits or OVERLAY_SUBNET_BITS
     network = _check_network(overlay_network or OVERLAY_NETWORK, bits)
     settings = _plan(host, overlay or "wireguard", network, bits, is_open=access_control == "none")
-    become_daemon(place, _welcome(_bootstrap(place, settings), is_open=settings.open_access))
+    become_daemon(place, _welcome(place, _bootstrap(place, settings), is_open=settings.open_access))
 
 
 def _plan(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
@@ -138,7 +142,7 @@ def _check_network(text: str, bits: int) -> str:
     return str(network)
 
 
-def _restart(place: DaemonSettings, host: HostFlags, identity: "Identity", creating: tuple[str, ...]) -> None:
+def restart(place: DaemonSettings, host: HostFlags, identity: "Identity", creating: tuple[str, ...]) -> None:
     """Become the daemon of an identity; a later start may change its address, and how its API is spoken to."""
     from msgspec.structs import replace
 
@@ -237,7 +241,7 @@ def facts_of(version: "EngineVersion", mtu: int) -> "HostFacts":
     )
 
 
-def _welcome(cluster: "NewCluster", *, is_open: bool) -> str:
+def _welcome(place: DaemonSettings, cluster: "NewCluster", *, is_open: bool) -> str:
     identity = cluster.identity
     welcome = ClusterWelcome(
         name=identity.name,
@@ -249,4 +253,5 @@ def _welcome(cluster: "NewCluster", *, is_open: bool) -> str:
         is_clear=sends_keys_in_clear(identity.address, identity.api_tls.plain_http),
     )
     colour = is_coloured(sys.stdout, Settings(), os.environ)
-    return render_welcome(welcome, program=program(), colour=colour)
+    text = render_welcome(welcome, program=program(), colour=colour)
+    return keep_welcome(place.folders, text, welcome.url, welcome.join_token) if IS_IMAGE else text

@@ -1,0 +1,93 @@
+"""`start` and `join` in Corral's image, where Docker repeats the same command at each restart.
+
+A container runs a node only if it was started with all that the node needs, and creates or joins a cluster only once.
+"""
+
+import os
+import re
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from node.cli.errors import CliError
+from node.config import Folders
+from node.installation import container
+from node.installation.container import DOCKER_SOCKET, IMAGE, LEFT, missing_options, on_host, run_line
+
+if TYPE_CHECKING:
+    from node.cli.hosting import HostFlags
+
+VARIABLES = ("CATTLE_AGENT_IP", "CATTLE_HOST_LABELS")
+_MOUNTED_URL = f"unix://{DOCKER_SOCKET}"
+
+
+def check_container(folders: Folders) -> Mapping[str, Any]:
+    """Return Docker's description of this container; CliError, with the right line, if a node cannot work in it."""
+    from node.engine.own_containers import end_restarts, inspect_self
+    from node.ports import EngineError
+
+    if not os.path.exists(DOCKER_SOCKET):
+        raise _wrong_line([f"-v {DOCKER_SOCKET}:{DOCKER_SOCKET}"], folders, None)
+    try:
+        own = inspect_self(_MOUNTED_URL)
+    except EngineError as error:
+        raise CliError("Docker does not describe this container", str(error), "see `docker info` on the host") from None
+    if missing := missing_options(own, folders):
+        with suppress(EngineError):
+            end_restarts(_MOUNTED_URL)
+        raise _wrong_line(missing, folders, own)
+    try:
+        if not all(os.path.samefile(each, on_host(each)) for each in (folders.data, folders.run) if each.exists()):
+            raise OSError("its process 1 has other folders than Docker has mounted")
+        container.link_host_programs()
+    except OSError as error:
+        try_ = "a Docker that runs as root on the host itself, without user namespaces and without --read-only"
+        raise CliError("this container cannot work with its host's files", str(error), try_) from None
+    return own
+
+
+def _wrong_line(missing: list[str], folders: Folders, own: Mapping[str, Any] | None) -> CliError:
+    words = [re.sub(r"corral1_\w+", "TOKEN", word) for word in sys.argv[1:]]  # This goes to Docker's log.
+    variables = [f"{name}={os.environ[name]}" for name in VARIABLES if os.environ.get(name)]
+    line = run_line(words, folders, own["Config"]["Image"] if own else IMAGE, variables)
+    try_ = f"remove this container (`docker rm -f {own['Name'].lstrip('/') if own else 'NAME'}`), then: {line}"
+    return CliError("a node cannot work in this container; nothing was written", f"it lacks {' '.join(missing)}", try_)
+
+
+def prepare(folders: Folders, host: "HostFlags") -> "HostFlags":
+    """Check this container, and return the choices that count at this start; raises CliError."""
+    name = check_container(folders)["Name"].lstrip("/")
+    host = replace(host, advertise=host.advertise or os.environ.get("CATTLE_AGENT_IP") or None)
+    if (folders.data / "identity").exists():
+        return replace(host, name=None, labels=())  # They were for the first start, and may have been changed since.
+    if membership := container.read_membership():
+        what = (
+            "this host has left its cluster" if membership == LEFT else f"the node's data is gone from {folders.data}"
+        )
+        again = f"`docker rm -f {name}`, and a new `docker run`"
+        try_ = again if membership == LEFT else f"mount or restore that folder; to start over: {again}"
+        raise CliError(what, "a container creates or joins a cluster only once", try_)
+    return replace(host, labels=(*container.read_host_labels(os.environ.get("CATTLE_HOST_LABELS", "")), *host.labels))
+
+
+def keep_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
+    """Write the welcome of a new cluster where only root reads it, and return one without secrets, for Docker's log."""
+    from node.engine.own_containers import inspect_self
+    from node.ports import EngineError
+    from node.store.files import write_private
+
+    name, image = "corral", IMAGE
+    with suppress(EngineError):
+        own = inspect_self()
+        name, image = own["Name"].lstrip("/"), own["Config"]["Image"]
+    line = run_line(["join", url, "--token", token], Folders(), image)
+    folders.run.mkdir(mode=0o755, parents=True, exist_ok=True)
+    write_private(folders.welcome, f"{welcome}or, from the image:\n\n  {line}\n\n".encode())
+    return (
+        f"\nThis is the first host of a new cluster: {url}\n\n"
+        "Until the host reboots, this shows the keys for the first login, and how other hosts join:\n\n"
+        f"  docker exec {name} cat {folders.welcome}\n\n"
+        f"The command line needs no key here:\n\n  docker exec -it {name} corral status\n\n"
+    )

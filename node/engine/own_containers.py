@@ -1,0 +1,143 @@
+"""The containers of Corral's image: the node's, and one for each process that must outlive it.
+
+None of them has the label of a cluster, so the agent does not list them, and no request can reach them.
+As a program, `PART SOCKET COMMAND…` starts the container of a part; see `node.installation.container.launcher`.
+"""
+
+import re
+import socket
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import docker
+import docker.errors
+
+from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
+from node.engine.errors import engine_error
+from node.installation.container import LEFT, MEMBERSHIP
+from node.plan.host.spec import CLUSTER_LABEL
+from node.ports import EngineError
+
+ROLE_LABEL = "io.corral.role"
+"""The image says "node"; the container of a part has the part's name."""
+START_TIMEOUT = 300.0
+"""Seconds; callers have their own limits."""
+FAREWELL_TIMEOUT = 5.0
+_OWN_ID = re.compile(r"/([0-9a-f]{64})/hostname /etc/hostname ")
+
+
+@contextmanager
+def _docker(url: str = DEFAULT_URL) -> Iterator[docker.APIClient]:
+    try:
+        with closing(docker.APIClient(base_url=url, version="auto", timeout=CALL_TIMEOUT)) as client:
+            yield client
+    except (docker.errors.DockerException, OSError) as error:
+        raise engine_error(error) from error
+
+
+def _own_id() -> str:
+    if found := _OWN_ID.search(Path("/proc/self/mountinfo").read_text(errors="replace")):
+        return found[1]
+    raise EngineError("invalid", "this is not a container of Docker, or another file is mounted on its /etc/hostname")
+
+
+def inspect_self(url: str = DEFAULT_URL) -> Mapping[str, Any]:
+    """Return Docker's description of the container of this process; raises EngineError."""
+    with _docker(url) as client:
+        return dict(client.inspect_container(_own_id()))
+
+
+def end_restarts(url: str = DEFAULT_URL) -> None:
+    """Tell Docker not to start the container of this process again; raises EngineError."""
+    with _docker(url) as client:
+        _never_restart(client, _own_id())
+
+
+def _never_restart(client: docker.APIClient, external_id: str) -> None:
+    policy: Any = {"Name": "no"}
+    client.update_container(external_id, restart_policy=policy)
+
+
+def retire() -> None:
+    """After this host has left: remove the containers of parts, and let Docker restart no node; raises EngineError."""
+    with _docker() as client:
+        for row in client.containers(all=True, filters={"label": [ROLE_LABEL]}):
+            if CLUSTER_LABEL in row["Labels"]:
+                continue  # A user's container of our image.
+            with suppress(docker.errors.NotFound):
+                if row["Labels"][ROLE_LABEL] == "node":
+                    _never_restart(client, row["Id"])
+                else:
+                    client.remove_container(row["Id"], force=True)
+
+
+def say_farewell() -> None:
+    """Note that this container's node has left, and wait for `docker exec … leave`, which would end with it."""
+    MEMBERSHIP.write_text(LEFT)
+    give_up_at = time.monotonic() + FAREWELL_TIMEOUT
+    while inspect_self().get("ExecIDs") and time.monotonic() < give_up_at:
+        time.sleep(0.1)
+
+
+def part_config(part: str, node: Mapping[str, Any], control: Path, command: Sequence[str]) -> dict[str, Any]:
+    """Return Docker's configuration for a part of the inspected container `node`; it gets only what it needs."""
+    host: dict[str, Any] = {
+        "NetworkMode": "host",
+        "PidMode": "host",  # The daemon finds the process, and ends it if it hangs.
+        "CapDrop": ["ALL"],
+        "ReadonlyRootfs": True,
+        "SecurityOpt": ["no-new-privileges"],
+        "LogConfig": {"Type": "json-file", "Config": {"max-size": "1m", "max-file": "2"}},
+    }
+    if part == "dns":
+        folders = {control.parent, Path(command[command.index("--state") + 1]).parent}
+        host |= {"CapAdd": ["NET_BIND_SERVICE"], "Binds": [f"{each}:{each}" for each in sorted(folders)]}
+        variables = ["MALLOC_ARENA_MAX=1"]
+    else:
+        tun = {"PathOnHost": "/dev/net/tun", "PathInContainer": "/dev/net/tun", "CgroupPermissions": "rw"}
+        host |= {"CapAdd": ["NET_ADMIN"], "Binds": ["/var/run/wireguard:/var/run/wireguard"], "Devices": [tun]}
+        variables = ["WG_PROCESS_FOREGROUND=1", "LOG_LEVEL=error"]
+    # By its id: the image's name may lead to another one by now.
+    return {
+        "Image": node["Image"],
+        "Entrypoint": list(command),
+        "Env": variables,
+        "Labels": {ROLE_LABEL: part},
+        "HostConfig": host,
+    }
+
+
+def start_part(part: str, control: Path, command: Sequence[str]) -> int:
+    """Replace the container of a part; return 0 once it listens, else its exit status.  Raises EngineError."""
+    with _docker() as client:
+        config = part_config(part, client.inspect_container(_own_id()), control, command)
+        for row in client.containers(all=True, filters={"label": [f"{ROLE_LABEL}={part}"]}):
+            if CLUSTER_LABEL not in row["Labels"]:
+                client.remove_container(row["Id"], force=True)
+        made = client.create_container_from_config(config, name=f"corral-{part}")["Id"]  # type: ignore[no-untyped-call]
+        client.start(made)
+        give_up_at = time.monotonic() + START_TIMEOUT
+        while not _listens(control):
+            state = client.inspect_container(made)["State"]
+            if not state["Running"] or time.monotonic() > give_up_at:
+                sys.stderr.write(client.logs(made, tail=10).decode(errors="replace"))
+                return state["ExitCode"] or 1
+            time.sleep(0.1)
+    return 0
+
+
+def _listens(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(1.0)
+        return connection.connect_ex(str(path)) == 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(start_part(sys.argv[1], Path(sys.argv[2]), sys.argv[3:]))
+    except EngineError as refusal:
+        sys.exit(f"Docker does not run the container corral-{sys.argv[1]}: {refusal}")
