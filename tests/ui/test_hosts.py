@@ -6,6 +6,8 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
+from node.config import Folders
+from node.installation.container import run_line
 from scripts.lightlib.cluster import LightCluster, LightNode
 from tests.ui.conftest import NETWORK, address_of, wait_state
 
@@ -57,9 +59,14 @@ def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -
         page.get_by_role("button", name="one host").click()
         expect(page.get_by_text("The line is valid until")).to_contain_text("for 1 host.")
         expect(page.get_by_text("sha256sum")).to_contain_text("| sudo env CATTLE_HOST_LABELS='owner=the shop' sh -s")
-        line = page.get_by_text(f"node join {first.url}").inner_text()
+        contained = shlex.split(page.get_by_text("sudo docker run").inner_text())
+        words = ["join", first.url, "--token", contained[-1]]
+        assert contained[1:] == shlex.split(run_line(words, Folders(), variables=["CATTLE_HOST_LABELS=owner=the shop"]))
+        line = page.get_by_text(f"corral join {first.url}").inner_text()
+        assert line.endswith(" --detach")
+        assert contained[-1] in shlex.split(line)
         second = cluster.host()
-        cluster.launch(second, [*shlex.split(line)[1:], *second.flags()])
+        cluster.launch(second, [*shlex.split(line)[1:-1], *second.flags()])
         expect(page.get_by_text("h2 has joined")).to_be_visible()
         page.get_by_role("link", name="h2").click()
         expect(page.get_by_role("heading", name="h2")).to_be_visible()

@@ -10,6 +10,7 @@ from node.api.definitions.definition import Creation, Definition, Input, Values,
 from node.api.http_server.errors import ApiError
 from node.auth import password_rule
 from node.commands import SetSetting
+from node.installation.container import IMAGE
 from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
@@ -20,6 +21,8 @@ PLATFORMS = ("linux", "darwin", "windows")
 """Of rancher-compose, in the names of settings and in the paths of downloads."""
 DOWNLOADS = "/rancher-compose"
 """Where links to rancher-compose lead as long as no other place is set: node.api.downloads answers there."""
+HOST_IMAGE = "host.image"
+"""Corral's image, in the line that the page "Add host" offers."""
 DEFAULTS = {
     ACCESS_MODE: "unrestricted",
     PROVIDER: "",
@@ -31,6 +34,7 @@ DEFAULTS = {
     "docker.machine.version": "",
     "engine.install.url": "",
     "help.enabled": "true",
+    HOST_IMAGE: IMAGE,
     docker_access.SETTING: docker_access.DEFAULT,
     move_delay.SETTING: str(move_delay.DEFAULT),
     password_rule.SETTING: str(password_rule.DEFAULT),
@@ -49,6 +53,7 @@ PUBLIC = frozenset({
 """Settings that all callers may read."""
 _URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
 """The line that new hosts run has the URL, so that it must not have anything that a shell understands."""
+_IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:/@-]*\Z")
 
 
 class Setting(msgspec.Struct, frozen=True):
@@ -101,6 +106,8 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {password_rule.MOST}", field="value")
     if value and name == "api.host" and read_api_host(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
+    if value and name == HOST_IMAGE and not _IMAGE.match(value):
+        raise ApiError("InvalidFormat", f"{name} is an image, such as registry.example.org/{IMAGE}", field="value")
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
     return SetSetting(name=name, value=value)

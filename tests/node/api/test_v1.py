@@ -486,6 +486,12 @@ async def test_settings_say_what_is_in_force_and_are_saved_as_they_are_read() ->
     )
 
 
+@pytest.mark.parametrize(("image", "status"), [("r.example:5000/corral:1", 200), ("--privileged", 422), ("a;b", 422)])
+async def test_image_for_new_hosts_is_a_name_and_nothing_else(image: str, status: int) -> None:
+    client = Client(FakeReplica(open_access=True))
+    assert (await client.put("/v1/settings/host.image", {"value": image})).status == status
+
+
 @pytest.mark.parametrize("platform", ["linux", "darwin", "windows"])
 async def test_link_to_rancher_compose_is_the_one_that_is_set_or_says_how_to_set_one(platform: str) -> None:
     client = Client(FakeReplica(open_access=True))

@@ -21,15 +21,18 @@ const words = speak(
     customSays: "Any Linux machine with Docker",
     cloudSays: "Start it there, then paste the line",
     choices: "Where the host is",
-    needs: (url: string) => `The new host needs Docker, Python 3.11 and nftables, and must reach ${url}.`,
+    needs: (url: string) => `The new host needs Docker, Python 3.11 or newer and nftables, and must reach ${url}.`,
     ports: (overlay: number) =>
-      `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. “node join” has options for other ones.`,
+      `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. “corral join” has options for other ones.`,
     address: "Address for the other hosts",
     addressHint: "Only if the machine has several",
     paste: "Paste this line on the new host",
     orJoin: "Where Corral is installed, this does the same:",
+    orImage: (image: string) =>
+      `Or as a container, on a host that has the image ${image} or can pull it (setting host.image):`,
+    copyImage: "Copy the line for docker run",
     copyLine: "Copy the line",
-    copyJoin: "Copy the line for node join",
+    copyJoin: "Copy the line for corral join",
     valid: (until: string, hosts: string) => `The line is valid until ${until}, for ${hosts}.`,
     validAlways: (hosts: string) => `The line is valid for ever, for ${hosts}.`,
     anyHosts: "as many hosts as you like",
@@ -53,15 +56,17 @@ const words = speak(
     customSays: "任何装有 Docker 的 Linux 机器",
     cloudSays: "先在那里创建，再粘贴命令",
     choices: "主机在哪里",
-    needs: (url: string) => `新主机需要 Docker、Python 3.11 和 nftables，并且必须能访问 ${url}。`,
+    needs: (url: string) => `新主机需要 Docker、Python 3.11 或更高版本和 nftables，并且必须能访问 ${url}。`,
     ports: (overlay: number) =>
-      `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。“node join” 的选项可以指定其他端口。`,
+      `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。“corral join” 的选项可以指定其他端口。`,
     address: "供其他主机使用的地址",
     addressHint: "仅当机器有多个地址时需要",
     paste: "在新主机上粘贴这行命令",
     orJoin: "如果已安装 Corral，下面这行效果相同：",
+    orImage: (image: string) => `或以容器方式运行，主机须已有或能拉取镜像 ${image}（设置 host.image）：`,
+    copyImage: "复制 docker run 命令",
     copyLine: "复制命令",
-    copyJoin: "复制 node join 命令",
+    copyJoin: "复制 corral join 命令",
     valid: (until: string, hosts: string) => `此命令在 ${until} 之前有效，可用于${hosts}。`,
     validAlways: (hosts: string) => `此命令永久有效，可用于${hosts}。`,
     anyHosts: "任意多台主机",
@@ -94,6 +99,12 @@ const LIMITS = [
 const CLOUDS = ["Amazon EC2", "Microsoft Azure", "DigitalOcean"];
 /** By the overlay of the cluster.  A new host takes the default ports, whichever ones the others have. */
 const OVERLAY_PORTS: Readonly<Record<string, number>> = { wireguard: 51820, vxlan: 4789 };
+/** As `run_line` in node/installation/container.py; a test compares them. */
+const RUN_OPTIONS = [
+  "-d --name corral --restart=always --network host --pid host",
+  "--cap-add NET_ADMIN --cap-add SYS_ADMIN --cap-add SYS_PTRACE --security-opt apparmor=unconfined",
+  ...["/var/run/docker.sock", "/var/lib/corral", "/run/corral"].map((path) => `-v ${path}:${path}`),
+];
 
 export default function AddHost() {
   useTitle(words.title);
@@ -153,6 +164,7 @@ function Line({ token, onToken, reload }: LineProps) {
   const chosen = labels.filter(([name]) => name).map(([name, value]) => `${name}=${value}`);
   const url = (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
   const cluster = useLoaded<Cluster>(`${listUrl("clusters")}/cluster?fields=overlay`).value;
+  const image = useLoaded<{ value: string }>("/v1/settings/host.image").value?.value;
   const hosts = token.usesLeft ? words.someHosts(token.usesLeft) : words.anyHosts;
   const overlayPort = OVERLAY_PORTS[cluster?.overlay["mode"] ?? ""];
   return (
@@ -161,6 +173,12 @@ function Line({ token, onToken, reload }: LineProps) {
         <h2>{words.paste}</h2>
         <Reach url={url} onChange={reload} />
         <Copyable label={words.copyLine} text={scriptLine(token.command ?? "", chosen, address.trim())} />
+        {image && (
+          <>
+            <p class="soft">{words.orImage(image)}</p>
+            <Copyable label={words.copyImage} text={imageLine(image, url, token.token ?? "", chosen, address.trim())} />
+          </>
+        )}
         <p class="soft">{words.orJoin}</p>
         <Copyable label={words.copyJoin} text={joinLine(url, token.token ?? "", chosen, address.trim())} />
         <p class="line soft">
@@ -174,7 +192,6 @@ function Line({ token, onToken, reload }: LineProps) {
             ))}
           </span>
         </p>
-        <Joined />
       </section>
       <section class="stack">
         <p class="soft">
@@ -182,6 +199,7 @@ function Line({ token, onToken, reload }: LineProps) {
         </p>
         <PairsField label={common.labels} value={labels} onChange={setLabels} />
         <TextField label={words.address} hint={words.addressHint} value={address} onChange={setAddress} isMono />
+        <Joined />
       </section>
     </div>
   );
@@ -190,19 +208,28 @@ function Line({ token, onToken, reload }: LineProps) {
 /** Quote a word for a shell, if it needs that. */
 const quote = (word: string): string => (/^[\w.:/=@%+,-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
-/** Rancher's names, which the script knows. */
-function scriptLine(command: string, labels: readonly string[], address: string): string {
-  const given = [
+/** Rancher's names, which the script and the image know. */
+function variables(labels: readonly string[], address: string): string[] {
+  return [
     labels.length > 0 &&
       `CATTLE_HOST_LABELS=${quote(labels.map((label) => label.replace(/[%&]/g, encodeURIComponent)).join("&"))}`,
     address && `CATTLE_AGENT_IP=${quote(address)}`,
-  ].filter(Boolean);
+  ].filter((each): each is string => Boolean(each));
+}
+
+function imageLine(image: string, url: string, token: string, labels: readonly string[], address: string): string {
+  const given = variables(labels, address).map((each) => `-e ${each}`);
+  return ["sudo docker run", ...RUN_OPTIONS, ...given, quote(image), "join", quote(url), "--token", token].join(" ");
+}
+
+function scriptLine(command: string, labels: readonly string[], address: string): string {
+  const given = variables(labels, address);
   return given.length ? command.replace("| sudo sh", () => `| sudo env ${given.join(" ")} sh`) : command;
 }
 
 function joinLine(url: string, token: string, labels: readonly string[], address: string): string {
   const given = [...labels.map((label) => `--label ${quote(label)}`), address && `--advertise ${quote(address)}`];
-  return [`node join ${url} --token ${token}`, ...given.filter(Boolean)].join(" ");
+  return [`corral join ${url} --token ${token}`, ...given.filter(Boolean), "--detach"].join(" ");
 }
 
 /** Warns if other machines cannot reach the address in the line, and changes it. */
