@@ -231,18 +231,18 @@ class Api:
     async def _answer_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the join script or its package; the join token replaces other credentials."""
         path = audited.path
-        if audited.method != "GET" or path.link not in (None, script.PINNED, wheels.NAME):
+        if audited.method != "GET" or path.link not in (None, script.PINNED, wheels.NAME, wheels.DEPENDENCIES):
             return None
         token = path.id or ""
         if not script.is_welcome(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
-        if path.link == wheels.NAME:
-            return await send_package()
-        package = await self._node.offload(wheels.package_digest)
+        if path.link in (wheels.NAME, wheels.DEPENDENCIES):
+            return await send_package(path.link)
+        package, dependencies = await self._node.offload(wheels.digests)
         if path.link == script.PINNED:
             text = script.render_pinned(token, package)
         else:
-            text = script.render_script(urls.base, token, audited.request.client, package)
+            text = script.render_script(urls.base, token, audited.request.client, package, dependencies)
         headers = (("Content-Type", "text/x-sh; charset=utf-8"), ("Cache-Control", "no-store"))
         return Response(200, text.encode(), headers)
 

@@ -1,5 +1,6 @@
 """The command line: `node`, also called `corral`.  It only talks to the API; the daemon makes the decisions."""
 
+import os
 import sys
 
 AGAIN_AFTER = 0.01
@@ -8,6 +9,7 @@ AGAIN_AFTER = 0.01
 
 def main() -> None:
     """Run the command and exit with its code."""
+    _yield_to_node_js()
     sys.unraisablehook = _repeat_lost_interrupt
     try:
         import gc
@@ -21,6 +23,20 @@ def main() -> None:
         run()
     finally:
         gc.freeze()  # Python would search all modules for garbage before it exits: a tenth of a short command.
+
+
+def _yield_to_node_js() -> None:
+    """Become the program that our link `node` hides: Node.js may have been installed after Corral."""
+    folder, name = os.path.split(sys.argv[0])
+    path = os.get_exec_path()
+    if name != "node" or folder not in path or not os.path.islink(sys.argv[0]):
+        return
+    for other in (os.path.join(each, name) for each in path[path.index(folder) + 1 :] if os.path.isabs(each)):
+        if os.path.isfile(other) and os.access(other, os.X_OK):
+            with open(other, "rb") as program:
+                is_corral = b"from node.cli import" in program.read(1024)
+            if not is_corral:
+                os.execv(other, [other, *sys.argv[1:]])
 
 
 def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:

@@ -57,6 +57,7 @@ ENTRIES = {
     "api": _entry("api", "Send a request to the API, like curl with your key."),
     "ctx": _entry("ctx", "Save and choose contexts: clusters and the keys for them."),
     "install": _entry("install", "Let systemd start this host's node."),
+    "uninstall": _entry("uninstall", "Remove Corral from a host that has left its cluster."),
     "completion": _entry("completion", "Print completion for bash, zsh or fish."),
     "version": _entry("version", "Show the version of this program and of every node."),
     "help": _entry("helps", "Help on a command, or on exit-codes and environment."),

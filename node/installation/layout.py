@@ -16,6 +16,7 @@ Method = Literal["installer", "deb", "image", "other"]
 """What has installed an environment; "other" is pipx, a checkout, or a person."""
 
 PLACE = Path("/opt/corral")
+BIN = Path("/usr/local/bin")
 INSTALLED_BY = "installed-by"
 """The file in an environment that has its Method.  The installer writes it last: a release without it is incomplete."""
 _METHODS: tuple[Method, ...] = ("installer", "deb", "image")
@@ -50,6 +51,10 @@ class InstallDir:
     def program(self) -> Path:
         """The command of whichever release is current."""
         return self.current / "bin" / "corral"
+
+    def has(self, path: Path) -> bool:
+        """Whether a path, or what it links to, is in this folder."""
+        return self.path.resolve() in path.resolve().parents
 
     def release(self, version: str, digest: str) -> Path:
         """Return the folder for the wheel with this version and SHA-256; it need not exist."""

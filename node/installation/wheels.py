@@ -1,7 +1,7 @@
 """Packs installed files as wheels again: this node's release, and the packages that it depends on.
 
 The format is PEP 427.  The same files give the same bytes on every host, since the pasted line has their digest; so
-nothing is compressed, which libraries do differently.
+no wheel is compressed, which libraries do differently.
 """
 
 import base64
@@ -9,8 +9,10 @@ import hashlib
 import io
 import re
 import sys
+import threading
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import lru_cache
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from importlib.util import find_spec
@@ -19,6 +21,9 @@ from pathlib import Path
 from node.config import VERSION
 
 NAME = f"corral-{VERSION}-py3-none-any.whl"
+DEPENDENCIES = "dependencies.zip"
+KEEP_FOR = 60.0
+"""Seconds for which all downloads share one copy of the dependencies; it has some 10 MB."""
 
 _PACKAGES = ("dns", "node", "protocol")
 _INFO = f"corral-{VERSION}.dist-info"
@@ -53,6 +58,30 @@ def package_digest() -> str:
         return "0" * 64
 
 
+_packing = threading.Lock()
+
+
+def make_dependencies() -> bytes:
+    """Return a zip archive of the wheels of `pack_dependencies`; run it in a thread."""
+    with _packing:
+        return _kept_dependencies()
+
+
+@lru_cache(maxsize=1)
+def _kept_dependencies() -> bytes:
+    forget = threading.Timer(KEEP_FOR, _kept_dependencies.cache_clear)
+    forget.daemon = True
+    forget.start()
+    return _zip(pack_dependencies(), zipfile.ZIP_DEFLATED)
+
+
+@lru_cache(maxsize=1)
+def digests() -> tuple[str, str]:
+    """Return the SHA-256 of the wheel and that of the dependencies; make the first call in a thread."""
+    with _packing:
+        return package_digest(), hashlib.sha256(_zip(pack_dependencies(), zipfile.ZIP_DEFLATED)).hexdigest()
+
+
 def pack_dependencies(environment: Path | None = None) -> Iterator[tuple[str, bytes]]:
     """Yield file name and content of a wheel for each package that Corral needs in an environment, by default this one.
 
@@ -81,18 +110,23 @@ def _pack_installed(package: Distribution) -> bytes:
         info = file.parts[0] if is_info else info
         # Commands are outside, and pip makes them again.
         if file.parts[0] != ".." and file.suffix != ".pyc" and not (is_info and file.name in _LOCAL):
-            files[file.as_posix()] = file.read_binary()
+            with suppress(FileNotFoundError):  # An image may have left it out.
+                files[file.as_posix()] = file.read_binary()
     return _pack(files, info)
 
 
 def _pack(files: dict[str, bytes], info: str) -> bytes:
     """Return a wheel of files, of which `info` is the .dist-info folder."""
+    return _zip({**files, f"{info}/RECORD": _record(files, info)}.items())
+
+
+def _zip(files: Iterable[tuple[str, bytes]], method: int = zipfile.ZIP_STORED) -> bytes:
     archive = io.BytesIO()
     with zipfile.ZipFile(archive, "w") as wheel:
-        for name, content in {**files, f"{info}/RECORD": _record(files, info)}.items():
+        for name, content in files:
             entry = zipfile.ZipInfo(name, _OLDEST)
             entry.external_attr = 0o100644 << 16
-            wheel.writestr(entry, content)
+            wheel.writestr(entry, content, method, compresslevel=1)
     return archive.getvalue()
 
 

@@ -49,15 +49,15 @@ class Leftovers(msgspec.Struct, frozen=True):
                 return Finding(CHECK, "fail", why, f"`node start --data-dir {folder}`, and `node leave` if it is to go")
         if self.engine.containers and not is_joining:
             # Perhaps the disk with the data folder is not mounted: a new cluster would not bring its services back.
-            why = f"left {self._words()} here, and a new cluster would not run them again"
+            why = f"left {self.describe()} here, and a new cluster would not run them again"
             by_label = f"docker rm -f $(docker ps -aq --filter label={CLUSTER_LABEL})"
             return Finding(CHECK, "fail", why, f"mounting or restoring the data folder; or remove them: `{by_label}`")
-        words = self._words()
+        words = self.describe()
         return Finding(CHECK, "warn", f"left {words} here: removed when all checks have passed") if words else None
 
     async def remove(self) -> Finding | None:
         """Remove everything, containers first; LeftoversError says what remains.  None on a clean host."""
-        words = self._words()
+        words = self.describe()
         if not words:
             return None
         try:
@@ -71,7 +71,8 @@ class Leftovers(msgspec.Struct, frozen=True):
             raise LeftoversError("; ".join(failures))
         return Finding(CHECK, "ok", f"is cleared away: {words}; volumes stay")
 
-    def _words(self) -> str:
+    def describe(self) -> str:
+        """Return all of it in one line; empty on a clean host."""
         names = sorted(self.engine.containers.values())
         more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
         parts = [f"containers ({', '.join(names[:MAX_NAMES])}{more})"] if names else []

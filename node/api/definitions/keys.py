@@ -29,7 +29,7 @@ from node.auth.access import Caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
-from node.installation.wheels import package_digest
+from node.installation.wheels import digests
 from node.model import ApiKey, JoinToken, host_of_node
 from node.plan.tokens import Maker, new_token_uuid, why_over
 from node.ports import Unavailable
@@ -118,9 +118,9 @@ def ca_digest(call: Call) -> bytes:
 
 
 def _shown(call: Call, token: ParsedToken) -> Values:
-    """Return what a new host is given; `package_digest` must have been called in a thread."""
+    """Return what a new host is given; `digests` must have been called in a thread."""
     text, url = render_token(token), url_for_hosts(call)
-    command = pasted_line(url, text, package_digest())
+    command = pasted_line(url, text, *digests())
     return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}"}
 
 
@@ -133,7 +133,7 @@ async def _open_tokens(call: Call, text: str | None) -> None:
         row for row in rows if row and row.state == "active" and not _is_spent(call, row) and may_see_owned(call, row)
     ]
     if shown:
-        await call.node.offload(package_digest)
+        await call.node.offload(digests)
     await call.node.join_secrets.refresh(shown)
 
 
@@ -151,7 +151,7 @@ def _create_token(call: Call, data: Input) -> Creation:
     shown: dict[str, object] = {}
 
     async def seal(access: Access) -> AnyCommand:
-        await call.node.offload(package_digest)
+        await call.node.offload(digests)
         shown.update(_shown(call, token))
         try:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)

@@ -56,15 +56,15 @@ def has_ticket(audited: AuditedRequest, keys: ClusterKeys, now: int) -> bool:
     return _CLAIM in (tickets.read(keys, token, now) or {})
 
 
-async def send_package() -> Response:
-    """Return the package, or 404 if there is none here."""
+async def send_package(name: str = wheels.NAME) -> Response:
+    """Return the package or its dependencies, or 404 if there is none here."""
     try:
-        package = await trio.to_thread.run_sync(wheels.make_wheel)
+        package = await trio.to_thread.run_sync(wheels.make_wheel if name == wheels.NAME else wheels.make_dependencies)
     except wheels.NoPackageError as error:
         raise ApiError("Not Found", str(error)) from None
     headers = (
         ("Content-Type", "application/zip"),
-        ("Content-Disposition", f'attachment; filename="{wheels.NAME}"'),
+        ("Content-Disposition", f'attachment; filename="{name}"'),
         ("Cache-Control", "no-store"),
     )
     return Response(200, package, headers)

@@ -41,7 +41,7 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
             f"{session.target.base} is not this host's socket",
             "run it there, as root",
         )
-    if not _is_stopped(session.target.socket):
+    if not is_stopped(session.target.socket):
         _leave_running(session, session.target.socket, force=force, lose_data=lose_data, yes=yes)
         return
     if not force:
@@ -55,7 +55,7 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
     leave_stopped(session, Folders((data_dir or DATA_DIR).absolute(), api_socket.parent), engine, yes=yes)
 
 
-def _is_stopped(path: str) -> bool:
+def is_stopped(path: str) -> bool:
     """Whether no daemon listens on a socket; other errors are left to the request, which explains them."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(2.0)

@@ -3,6 +3,7 @@
 import hashlib
 import logging
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -21,7 +22,8 @@ from node.api.http_server.messages import Request, Response
 from node.api.http_server.server import ConnectionPool
 from node.api.join_script.script import PINNED, render_script
 from node.commands import SetSetting
-from node.installation.wheels import NAME, make_wheel, package_digest
+from node.config import VERSION
+from node.installation.wheels import DEPENDENCIES, NAME, make_wheel, package_digest
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.http_server.test_server import SMALL, receive
@@ -139,13 +141,14 @@ def run_script(
 
 ROOT = {"id": "echo 0"}
 DOCKER = {"docker": "exit 0"}
-CORRAL = {"corral": 'echo "arguments: $*"; echo "token: $CORRAL_TOKEN"; env'}
+OURS = f'[ "$1" != --version ] || {{ echo Corral {VERSION}; exit; }}'
+CORRAL = {"corral": f'{OURS}; echo "arguments: $*"; echo "token: $CORRAL_TOKEN"; env'}
 
 
 def test_script_joins_with_the_token_in_the_environment_only(tmp_path: Path) -> None:
     done = run_script(tmp_path, {**ROOT, **DOCKER, **CORRAL})
     assert done.returncode == 0, done.stderr
-    assert f"arguments: join {BASE}\n" in done.stdout
+    assert f"arguments: join {BASE} --detach\n" in done.stdout
     assert f"token: {TOKEN}\n" in done.stdout
     assert "CATTLE_REGISTRATION_SECRET_KEY" not in done.stdout
 
@@ -153,7 +156,7 @@ def test_script_joins_with_the_token_in_the_environment_only(tmp_path: Path) -> 
 def test_script_passes_on_what_the_agent_was_told(tmp_path: Path) -> None:
     told = {"CATTLE_AGENT_IP": "10.0.0.7", "CATTLE_HOST_LABELS": "a=R%26D%2526%&c=d e"}
     done = run_script(tmp_path, {**ROOT, **DOCKER, **CORRAL}, **told)
-    assert f"arguments: join {BASE} --advertise 10.0.0.7 --label a=R&D%26% --label c=d e\n" in done.stdout
+    assert f"arguments: join {BASE} --detach --advertise 10.0.0.7 --label a=R&D%26% --label c=d e\n" in done.stdout
 
 
 @pytest.mark.parametrize(
@@ -163,11 +166,11 @@ def test_script_passes_on_what_the_agent_was_told(tmp_path: Path) -> None:
         ({**ROOT, "docker": "exit 1", **CORRAL}, "no Docker engine answers"),
         ({**ROOT, **CORRAL}, "no Docker engine answers"),
         ({**ROOT, **DOCKER}, "it needs Python 3.11"),
-        ({**ROOT, **DOCKER, "python3": '[ "$1" = -c ]'}, "no virtual environment could be made"),
+        ({**ROOT, **DOCKER, "python3": "exit 1"}, "it needs Python 3.11"),
     ],
 )
 def test_script_says_what_is_missing_and_changes_nothing(tmp_path: Path, stubs: dict[str, str], why: str) -> None:
-    if os.path.exists("/opt/corral/bin/corral"):
+    if os.path.exists("/opt/corral/current"):
         pytest.skip("Corral is installed on this host")
     done = run_script(tmp_path, stubs)
     assert done.returncode == 1
@@ -177,31 +180,16 @@ def test_script_says_what_is_missing_and_changes_nothing(tmp_path: Path, stubs: 
     assert {path.name for path in tmp_path.iterdir()} == {"bin"}
 
 
-VENV = """[ "$1" = -m ] || exit 0
-mkdir -p "$3/bin"
-printf '#!/bin/sh\\necho "pip: $*"\\n' > "$3/bin/pip"
-printf '#!/bin/sh\\necho "joins: $*"\\n' > "$3/bin/corral"
-chmod +x "$3/bin/pip" "$3/bin/corral\""""
-CURL = """read -r _
-echo "curl: $*"
-echo a package > "$3\""""
+PYTHON = """[ "$1" = -I ] || exit 0
+shift 3
+for file; do echo "installs: ${file##*/}"; done
+mkdir -p "$CORRAL_PLACE/current/bin"
+printf '#!/bin/sh\\necho "joins: $*"\\n' > "$CORRAL_PLACE/current/bin/corral"
+chmod +x "$CORRAL_PLACE/current/bin/corral\""""
+"""Stands for the installer, which tests/node/installation runs."""
 
 
-def test_script_installs_the_release_of_the_node_where_there_is_none(tmp_path: Path) -> None:
-    stubs = {**ROOT, **DOCKER, "python3": VENV, "curl": CURL, "nft": "exit 0", "node": "echo v18.2.0"}
-    stubs |= {name: f'exec /bin/{name} "$@"' for name in ("mkdir", "chmod", "ln", "rm")}
-    place = tmp_path / "corral"
-    done = run_script(tmp_path, stubs, CORRAL_PLACE=str(place), CORRAL_BIN=str(tmp_path / "bin"))
-    assert done.returncode == 0, done.stderr
-    assert f"curl: -fsS -o {place}/{NAME} -K -\n" in done.stdout
-    assert f"pip: install --quiet --disable-pip-version-check {place}/{NAME}\n" in done.stdout
-    assert f"joins: join {BASE}\n" in done.stdout
-    assert TOKEN not in done.stdout + done.stderr
-    assert (tmp_path / "bin" / "corral").resolve() == place / "bin" / "corral"
-    assert not (tmp_path / "bin" / "node").is_symlink(), "Node.js stays"
-
-
-async def paste(tmp_path: Path, altered: str | None) -> "subprocess.CompletedProcess[str]":
+async def paste(tmp_path: Path, altered: str | None, **more: str) -> "subprocess.CompletedProcess[str]":
     """Run the line of one node against a server with the answers of another, of which one is altered."""
     answers: dict[str, bytes] = {}
 
@@ -215,13 +203,14 @@ async def paste(tmp_path: Path, altered: str | None) -> "subprocess.CompletedPro
         replica = FakeReplica()
         replica.apply(SetSetting(name="api.host", value=f"http://127.0.0.1:{server.server_port}"))
         made = await made_token(replica)
-        for name in (PINNED, NAME):
+        for name in (PINNED, NAME, DEPENDENCIES):
             answers[name] = (await fetch(replica, f"{made['token']}/{name}", host="h2:9090")).body
         if altered is not None:
             answers[altered] = b"echo intruder\n" + answers[altered]
-        stubs = {**ROOT, **DOCKER, "python3": VENV, "nft": "exit 0", "sudo": 'exec "$@"'}
-        stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("curl", "mkdir", "chmod", "ln", "rm")}
-        where = {"CORRAL_PLACE": str(tmp_path / "corral"), "CORRAL_BIN": str(tmp_path / "bin")}
+        stubs = {**ROOT, **DOCKER, "python3": PYTHON, "sudo": 'exec "$@"', **more}
+        stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("mkdir", "chmod", "mktemp", "rm")}
+        stubs["curl"] = f'echo "curl: $*" >&2; exec {shutil.which("curl")} "$@"'
+        where = {"CORRAL_PLACE": str(tmp_path / "corral"), "TMPDIR": str(tmp_path)}
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             return await trio.to_thread.run_sync(partial(run_script, tmp_path, stubs, made["command"], **where))
@@ -229,11 +218,14 @@ async def paste(tmp_path: Path, altered: str | None) -> "subprocess.CompletedPro
             server.shutdown()
 
 
-async def test_pasted_line_installs_and_joins_through_any_node(tmp_path: Path) -> None:
-    done = await paste(tmp_path, None)
+@pytest.mark.parametrize("there", [{}, {"node": "echo v18.2.0"}, {"corral": "echo Corral 0.3.0"}])
+async def test_pasted_line_installs_and_joins_through_any_node(tmp_path: Path, there: dict[str, str]) -> None:
+    done = await paste(tmp_path, None, **there)
     assert done.returncode == 0, done.stderr
-    assert "pip: install" in done.stdout
-    assert "joins: join http://127.0.0.1:" in done.stdout
+    assert f"installs: {NAME}\ninstalls: {DEPENDENCIES}\n" in done.stdout
+    assert re.search(r"joins: join http://127.0.0.1:\d+ --detach\n", done.stdout)
+    assert (done.stdout + done.stderr).count("corral1_") == 1, "only the line itself has the token as an argument"
+    assert {path.name for path in tmp_path.iterdir()} == {"bin", "corral"}
 
 
 @pytest.mark.parametrize("altered", [PINNED, NAME])
@@ -241,8 +233,14 @@ async def test_pasted_line_runs_nothing_that_was_altered(tmp_path: Path, altered
     done = await paste(tmp_path, altered)
     assert done.returncode == 1
     assert "was altered" in done.stderr
-    assert [word for word in ("intruder", "pip:", "joins:") if word in done.stdout] == []
-    assert not (tmp_path / "corral" / NAME).exists()
+    assert [word for word in ("intruder", "installs:", "joins:") if word in done.stdout] == []
+    assert {path.name for path in tmp_path.iterdir()} == {"bin"}
+
+
+async def test_pasted_line_does_without_dependencies_that_it_does_not_name(tmp_path: Path) -> None:
+    done = await paste(tmp_path, DEPENDENCIES)
+    assert (done.returncode, "pip asks its index" in done.stderr) == (0, True)
+    assert re.findall("installs: (.*)", done.stdout) == [NAME]
 
 
 async def test_package_is_for_who_shows_a_token() -> None:
@@ -252,6 +250,7 @@ async def test_package_is_for_who_shows_a_token() -> None:
     assert (response.status, header(response, "Content-Type")) == (200, "application/zip")
     assert response.body == make_wheel()
     assert (await fetch(replica, f"{TOKEN}/{NAME}")).status == 404
+    assert (await fetch(replica, f"{TOKEN}/{DEPENDENCIES}")).status == 404
     assert (await fetch(replica, f"{made['token']}/other.whl")).status in (401, 404)
 
 
@@ -269,9 +268,9 @@ def test_package_installs_as_what_runs_here(tmp_path: Path) -> None:
 
 
 def test_script_tells_our_node_from_the_other_program_of_that_name(tmp_path: Path) -> None:
-    ours = 'if [ "$1" = version ]; then echo "Corral 0.1.0"; else echo "ours: $*"; fi'
+    ours = f'{OURS}; echo "ours: $*"'
     done = run_script(tmp_path, {**ROOT, **DOCKER, "node": ours})
-    assert f"ours: join {BASE}\n" in done.stdout
+    assert f"ours: join {BASE} --detach\n" in done.stdout
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,85 @@
+"""A host's life under a real systemd, without a package index: from the pasted line to `uninstall`."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from scripts.demolib.cluster import Cluster, eventually
+from scripts.lablib.systemd import SystemdHost
+from tests.e2e.traces import LOOK
+from tests.labs import own_lab
+
+pytestmark = pytest.mark.tier(4)
+
+FILES = "find /opt /usr/local/bin /etc/systemd/system /run/corral /var/lib/corral -mindepth 1 -not -name '*.wants'"
+HELPERS = "pgrep -f 'dns[.]server|^wireguard[-]go'"
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with own_lab("systemd", 2) as lab:
+        yield Cluster(lab)
+
+
+def shown(host: SystemdHost, name: str) -> str:
+    return host.run(f"systemctl show --value -p {name} corral").stdout.strip()
+
+
+def wait_active(host: SystemdHost) -> None:
+    eventually(lambda: shown(host, "StatusText") == "this host is active", "the service says that it is active")
+
+
+def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_trace(cluster: Cluster) -> None:
+    cluster.start("h1")
+    host = SystemdHost(cluster.lab, "h2")
+    host.run("docker volume create mine")
+    before = host.run(f"{FILES}; {LOOK}", check=False).stdout
+
+    made = json.loads(cluster.node("h1", "token", "create", "--json"))
+    said = host.run(made["command"]).stdout
+    assert "its node is the service corral" in said
+    assert (shown(host, "ActiveState"), shown(host, "UnitFileState")) == ("active", "enabled")
+    assert "/opt/corral/current/bin/corral start" in shown(host, "ExecStart")
+    assert made["token"] not in host.run("journalctl; cat /etc/systemd/system/corral.service").stdout
+
+    # What the hardening could break: secrets, lookups in a container's network, Docker's folders, the tunnel.
+    cluster.lab.exec("h1", ["node", "secret", "create", "word", "-"], input="sesame")
+    cluster.node("h1", "container", "create", "far", "corral-test/glibc", "--host", "h1")
+    host.run("corral container create near corral-test/glibc --host h2 --secret word,uid=33,mode=400 -v kept:/data")
+    inside = "docker exec r-near sh -c 'cat /run/secrets/word && printf 1234 >/data/file && ping -c 1 -w 20 far'"
+    assert "sesame" in host.run(inside).stdout
+    assert "10.42.0." in host.run("corral dns lookup far --from near").stdout
+    assert "FAIL" not in host.run("corral doctor").stdout
+    sizes = "corral volume ls --format '{{.name}} {{.sizeBytes}}'"
+    eventually(lambda: "kept 4" in host.run(sizes).stdout, "the size of the volume is known")
+
+    helpers = host.run(HELPERS).stdout
+    host.run("systemctl stop corral")
+    assert "sesame" in host.run(inside).stdout
+    host.run("mv /var/lib/corral/identity /var/lib/corral/good && echo broken >/var/lib/corral/identity")
+    failed = host.run("corral install --now", check=False)
+    assert (failed.returncode, "identity cannot be read" in failed.stdout) == (1, True), failed.stdout
+    host.run("mv /var/lib/corral/good /var/lib/corral/identity")
+    host.run(
+        "cd /etc/systemd/system; mkdir corral.service.d; printf '[Service]\\nWatchdogSec=15' >corral.service.d/a.conf"
+    )
+    host.run("corral install --now")
+    hung = shown(host, "MainPID")
+    host.run(f"kill -STOP {hung}")
+    eventually(lambda: shown(host, "MainPID") not in ("0", hung), "the watchdog has replaced it")
+    wait_active(host)
+    assert host.run(HELPERS).stdout == helpers
+
+    cluster.lab.kill("h2")
+    cluster.lab.start("h2")
+    host.boot()
+    wait_active(host)
+    eventually(lambda: host.run(inside), "the container runs again, with its secret")
+
+    refused = host.run("corral uninstall --yes", check=False)
+    assert (refused.returncode, "`corral leave` first" in refused.stdout) == (1, True), refused.stdout
+    host.run("corral leave --yes --lose-data && corral uninstall --yes")
+    assert shown(host, "LoadState") == "not-found"
+    assert sorted(host.run(f"{FILES}; {LOOK}", check=False).stdout.splitlines()) == sorted(before.splitlines())
+    assert "mine" in host.run("docker volume ls").stdout
