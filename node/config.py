@@ -26,6 +26,8 @@ ACTIVE_STATUS = "this host is active"
 PlainHttp = Literal["anywhere", "loopback"]
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,61}[A-Za-z0-9])?\Z")
+_QUOTED = re.compile(r"`[^`]*`?")
+_COMMAND = re.compile(r"(`|\| |&& |\$\(|<\(|sudo )node(?=\s+[a-z][a-z-]*(?:[\s`)]|$))")
 
 
 class ConfigError(ValueError):
@@ -85,6 +87,11 @@ def sends_keys_in_clear(address: str, plain_http: PlainHttp) -> bool:
 def is_loopback(address: str) -> bool:
     """Whether an IP address is a loopback address."""
     return address.startswith(("127.", "::ffff:127.")) or address == "::1"
+
+
+def renamed(text: str, program: str) -> str:
+    """Return a message whose commands, such as `node doctor`, have another name for this program."""
+    return _QUOTED.sub(lambda quoted: _COMMAND.sub(lambda found: found[1] + program, quoted[0]), text)
 
 
 def check_host_name(name: str) -> str:

@@ -19,8 +19,13 @@ from typing import Literal
 
 import msgspec
 
+from node.config import renamed
+from node.installation.layout import installed_by
+
 Format = Literal["text", "json"]
 
+PROGRAM = "node" if installed_by() == "other" else "corral"
+"""The name in advice: the installer, the package and the image are sure to have only this one."""
 MAX_ERRORS = 20
 """The most errors in one traceback; causes and groups may contain any number."""
 _TOLD = frozenset({"node", "protocol", "dns", "builtins", "ssl", "socket"})
@@ -72,8 +77,8 @@ def _trace(error: BaseException) -> Iterator[str]:
 def _message_of(record: logging.LogRecord) -> str:
     if isinstance(record.args, tuple) and record.args:
         told = (describe_error(each) if isinstance(each, BaseException) else each for each in record.args)
-        return str(record.msg) % tuple(told)
-    return record.getMessage()
+        return renamed(str(record.msg) % tuple(told), PROGRAM)
+    return renamed(record.getMessage(), PROGRAM)
 
 
 def _trace_of(record: logging.LogRecord) -> str | None:

@@ -3,13 +3,13 @@
 Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 interrupted.
 """
 
-import os
 import shutil
 import sys
 from typing import IO, Any
 
 import click
 
+from node.cli.naming import program as program, typed as typed
 from node.cli.output import fold
 
 DONE = 0
@@ -21,21 +21,9 @@ WHERE_TO_LOOK = "see `node host ls` and `node container ls`"
 """What to try after the stream of a container was cut off."""
 
 
-def program() -> str:
-    """Return the name that this program was called by, for messages."""
-    name = os.path.basename(sys.argv[0])
-    return "python -m node" if name == "__main__.py" else name or "node"
-
-
-def typed(text: str) -> str:
-    """Return a message whose example commands use the name that was typed."""
-    name = program()
-    return text if name == "node" else text.replace("`node ", f"`{name} ")
-
-
 def say(text: str, file: IO[Any] | None = None) -> None:
     """Print a message to standard error; on a terminal its lines end between words."""
-    place = file or sys.stderr
+    place, text = file or sys.stderr, typed(text)
     lines = fold(text, shutil.get_terminal_size().columns) if place.isatty() else [text]
     for line in lines:
         click.echo(line, file=place)

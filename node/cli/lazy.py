@@ -35,6 +35,10 @@ class CliCommand(click.Command):
         super().__init__(*args, **kwargs)
         self.examples = tuple(examples)
 
+    def get_help(self, ctx: click.Context) -> str:
+        """Return the help, with the name that was typed."""
+        return typed(super().get_help(ctx))
+
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the examples below the options."""
         _write_examples(self.examples, formatter)
@@ -69,6 +73,10 @@ class CliGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         """List commands in the order in which they were written."""
         return list(self.commands)
+
+    def get_help(self, ctx: click.Context) -> str:
+        """Return the help, with the name that was typed."""
+        return typed(super().get_help(ctx))
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the examples below the commands."""

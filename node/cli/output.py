@@ -1,6 +1,6 @@
 """Tables, sizes and spans for people.
 
-Pure.  Control characters never reach the terminal.
+No I/O.  Control characters never reach the terminal, and commands in texts have the name that was typed.
 """
 
 import re
@@ -12,6 +12,8 @@ from datetime import datetime
 from typing import Any
 
 import click
+
+from node.cli.naming import typed
 
 Json = dict[str, Any]
 
@@ -47,8 +49,8 @@ class Column:
 
 
 def clean(text: str) -> str:
-    """Return text without control characters for the terminal."""
-    return _CONTROL.sub("\ufffd", text)
+    """Return text for the terminal: without control characters, and with this program's name."""
+    return _CONTROL.sub("\ufffd", typed(text))
 
 
 def paint(text: str, kind: str) -> str:

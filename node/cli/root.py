@@ -10,7 +10,7 @@ from typing import NoReturn
 
 import click
 
-from node.cli.errors import DONE, FAILED, INTERRUPTED, CliError, Interrupted, program
+from node.cli.errors import DONE, FAILED, INTERRUPTED, CliError, Interrupted, program, typed
 from node.cli.lazy import LazyCommand, LazyGroup
 from node.cli.options import reach_options
 from node.config import VERSION
@@ -146,6 +146,7 @@ def run_args(args: list[str] | None) -> int:
     except (click.Abort, KeyboardInterrupt):
         return _say_interrupted()
     except click.ClickException as error:
+        error.message = typed(error.message)
         with contextlib.suppress(BrokenPipeError):
             error.show()
         return error.exit_code

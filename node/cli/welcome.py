@@ -22,7 +22,12 @@ class ClusterWelcome:
     """Whether keys that are sent to that URL can be read on the network."""
 
 
-def render_welcome(cluster: ClusterWelcome, *, program: str, colour: bool) -> str:
+def render_join_line(url: str, token: str) -> str:
+    """Return the command for another host, where `node` may be Node.js."""
+    return f"corral join {url} --token {token} --detach"
+
+
+def render_welcome(cluster: ClusterWelcome, *, colour: bool) -> str:
     """Return the welcome of a new cluster."""
     lines = ["", f"{cluster.name} is the first host of a new cluster.", "", f"  Web pages      {cluster.url}"]
     if not cluster.is_open:
@@ -40,7 +45,7 @@ def render_welcome(cluster: ClusterWelcome, *, program: str, colour: bool) -> st
         "",
         "Join another host with:",
         "",
-        f"  {program} join {cluster.url} --token {cluster.join_token}",
+        f"  {render_join_line(cluster.url, cluster.join_token)}",
         "",
     ]
     return "\n".join(lines) + "\n"

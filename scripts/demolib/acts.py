@@ -84,7 +84,7 @@ def start_first_host(stage: Stage) -> None:
     secret = _search(r"Secret key +(\S+)", said, "its secret key")
     stage.notes["key"] = f"{access}:{secret}"
     stage.expect("it shows the first API key", access and secret)
-    stage.expect("it prints the command that joins another host", "node join http://" in said)
+    stage.expect("it prints the command that joins another host", "corral join http://" in said)
 
 
 def ask_as_root(stage: Stage) -> None:
@@ -126,8 +126,8 @@ def ask_without_a_key(stage: Stage) -> None:
 def join_second_host(stage: Stage) -> None:
     """h2 joins dev by the printed command."""
     command = stage.run("h1", "node token create --env dev").strip()
-    stage.expect("it prints the join command", command.startswith("node join http://"))
-    said = stage.launch("h2", command)
+    stage.expect("it prints the join command", command.startswith("corral join http://"))
+    said = stage.launch("h2", command.replace("corral", "node", 1).removesuffix(" --detach"))
     stage.expect("both hosts are checked before anything is written", "peer port" in said and "both ways" in said)
 
 

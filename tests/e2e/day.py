@@ -53,7 +53,7 @@ def live_through(lab: Lab) -> Day:
     cluster.node("h1", "env", "rename", "Default", "dev")
     test = cluster.node("h1", "env", "create", "test", "-q").strip()
     join_command = cluster.node("h1", "token", "create", "--env", "dev").strip()
-    joined = cluster.launch("h2", join_command.split())
+    joined = cluster.launch("h2", join_command.replace("corral", "node", 1).removesuffix("--detach").split())
     # Through h2: a follower's URL serves as well as the leader's.
     cluster.join("h3", "h2", cluster.node("h1", "token", "create", "--env", "test", "-q").strip())
     deploy(cluster, NGINX_SERVICE, "nginx:1.8-alpine", "--port", "10086:80")

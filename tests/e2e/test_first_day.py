@@ -40,7 +40,7 @@ def test_start_prints_where_the_api_is_how_to_sign_in_and_how_to_join(day: Day) 
     assert "API            http://10.99.0.11:8080" in day.welcome
     assert re.search(r"Access key +[0-9A-F]{20}\n", day.welcome)
     assert re.search(r"Secret key +[0-9A-Za-z]{40}\n", day.welcome)
-    assert re.search(r"\n  node join http://10\.99\.0\.11:8080 --token corral1_1a5_\S+\n", day.welcome)
+    assert re.search(r"\n  corral join http://10\.99\.0\.11:8080 --token corral1_1a5_\S+ --detach\n", day.welcome)
 
 
 def test_key_of_the_first_administrator_opens_the_api(day: Day) -> None:
@@ -111,7 +111,7 @@ def test_open_api_answers_the_default_environment_and_warns_as_long_as_it_is_ope
 
 
 def test_token_create_prints_the_join_command(day: Day) -> None:
-    assert re.fullmatch(r"node join http://10\.99\.0\.11:8080 --token corral1_1a5_\S+", day.join_command)
+    assert re.fullmatch(r"corral join http://10\.99\.0\.11:8080 --token corral1_1a5_\S+ --detach", day.join_command)
 
 
 def test_join_checks_both_sides_with_a_line_for_each_finding(day: Day) -> None:

@@ -91,7 +91,7 @@ def test_copy_and_command_make_the_same_service(page: Page, cluster: LightCluste
     page.goto(address_of(cluster.nodes[0], f"/env/1a5/apps/add-service?from={service}"))
     expect(page.get_by_label("Name", exact=True)).to_have_value("model-2")
     page.get_by_role("button", name="Copy as command").click()
-    words = shlex.split(page.get_by_text("node service create").inner_text())
+    words = shlex.split(page.get_by_text("corral service create").inner_text())
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("heading", name="model-2")).to_be_visible()
     words[words.index("web/model-2")] = "web/model-3"

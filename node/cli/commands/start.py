@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from node.cli.contained import keep_welcome
-from node.cli.errors import CliError, program, typed
+from node.cli.errors import CliError, typed
 from node.cli.hosting import (
     DaemonSettings,
     HostFlags,
@@ -253,5 +253,5 @@ def _welcome(place: DaemonSettings, cluster: "NewCluster", *, is_open: bool) -> 
         is_clear=sends_keys_in_clear(identity.address, identity.api_tls.plain_http),
     )
     colour = is_coloured(sys.stdout, Settings(), os.environ)
-    text = render_welcome(welcome, program=program(), colour=colour)
+    text = render_welcome(welcome, colour=colour)
     return keep_welcome(place.folders, text, welcome.url, welcome.join_token) if IS_IMAGE else text

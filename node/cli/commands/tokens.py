@@ -10,6 +10,7 @@ from node.cli.lazy import CliGroup
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, parse_span
 from node.cli.session import ApiSession, pass_session
+from node.cli.welcome import render_join_line
 
 Json = dict[str, Any]
 
@@ -36,7 +37,7 @@ def _make(session: ApiSession, expires: str, uses: int | None) -> Json:
 
 def _show(session: ApiSession, made: Json) -> None:
     url, token = str(made.get("registrationUrl") or "").partition("/v1/scripts/")[0], str(made.get("token"))
-    command = f"node join {url} --token {token}" if url else str(made.get("command") or token)
+    command = render_join_line(url, token) if url else str(made.get("command") or token)
     if session.settings.template is None and not session.settings.json and not session.settings.quiet:
         until = f", before {made['expires']}" if made.get("expires") else ""
         session.note(f"run this on the host that should join{session.where}{until}:")

@@ -32,7 +32,7 @@ OTHERWISE = {
 }
 
 
-@click.command("uninstall", cls=CliCommand, examples=("node uninstall", "node leave --yes && node uninstall --yes"))
+@click.command("uninstall", cls=CliCommand, examples=("node uninstall", "node uninstall --yes"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @reach_options()
 @pass_session

@@ -178,7 +178,7 @@ def test_unknown_environment_is_an_error_that_lists_what_there_is(typed: Typed) 
 
 def test_token_is_made_rotated_and_the_old_one_refused_from_then_on(typed: Typed) -> None:
     first = typed("token", "create")
-    assert first.out.startswith("node join http://192.0.2.1:8080 --token corral1_1a5_")
+    assert first.out.startswith("corral join http://192.0.2.1:8080 --token corral1_1a5_")
     assert typed("token", "create", "-q").out.startswith("corral1_1a5_")
     rotated = typed("token", "rotate")
     assert "2 older tokens are refused from now on" in rotated.err

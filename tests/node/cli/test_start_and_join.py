@@ -242,26 +242,26 @@ def test_daemon_finds_the_code_that_started_it_and_no_other(tmp_path: Path) -> N
 
 def test_welcome_tells_where_to_go_how_to_sign_in_and_how_others_join() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "ACCESS", "S3CRET", is_open=False)
-    text = render_welcome(cluster, program="corral", colour=False)
+    text = render_welcome(cluster, colour=False)
     assert "Web pages      http://192.0.2.1:8080\n" in text
     assert "first login" in text
     assert "ACCESS" in text
     assert "S3CRET" in text
-    assert f"corral join http://192.0.2.1:8080 --token {TOKEN}\n" in text
+    assert f"corral join http://192.0.2.1:8080 --token {TOKEN} --detach\n" in text
     assert "ACCESS CONTROL IS OFF" not in text
     assert "S3CRET" not in repr(cluster)
 
 
 def test_welcome_speaks_of_https_where_keys_can_be_read_on_the_way() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "A", "S", is_open=False)
-    assert "https" not in render_welcome(cluster, program="node", colour=False)
-    assert "https" in render_welcome(replace(cluster, is_clear=True), program="node", colour=False)
+    assert "https" not in render_welcome(cluster, colour=False)
+    assert "https" in render_welcome(replace(cluster, is_clear=True), colour=False)
 
 
 def test_welcome_warns_in_red_of_open_access() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "A", "S", is_open=True)
-    assert "\x1b[1;31mACCESS CONTROL IS OFF" in render_welcome(cluster, program="node", colour=True)
-    text = render_welcome(cluster, program="node", colour=False)
+    assert "\x1b[1;31mACCESS CONTROL IS OFF" in render_welcome(cluster, colour=True)
+    text = render_welcome(cluster, colour=False)
     assert "!! ACCESS CONTROL IS OFF" in text
     assert "first login" not in text
 

@@ -178,7 +178,7 @@ test("the command names what it has no option for", () => {
   const wish = { stack: "web", isNewStack: true, name: "nginx", description: "", scale: 2, retainIp: true };
   const simple = { imageUuid: "docker:nginx:1.8", ports: ["10086:80"], environment: { A: "b c" }, tty: false };
   assert.deepEqual(createCommand({ ...wish, config: simple }), {
-    line: "node service create web/nginx nginx:1.8 --create-stack --scale 2 --retain-ip --port 10086:80 --env 'A=b c'",
+    line: "corral service create web/nginx nginx:1.8 --create-stack --scale 2 --retain-ip --port 10086:80 --env 'A=b c'",
     missing: [],
   });
   const { missing } = createCommand({ ...wish, config: { ...simple, tty: true, healthCheck: FULL["healthCheck"] } });

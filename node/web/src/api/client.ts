@@ -1,5 +1,6 @@
 /** Requests to the API of the node that served this page. */
 import { signal } from "@preact/signals";
+import { parseAnswer } from "./parse.ts";
 
 /** Why a request failed; `status` 0 means that this node did not answer. */
 export class ApiError extends Error {
@@ -64,7 +65,10 @@ export async function request<T>(
       await new Promise<void>((resolve) => waiting.push(resolve));
       continue;
     }
-    const content: unknown = await response.json().catch(() => null);
+    const content: unknown = await response
+      .text()
+      .then(parseAnswer)
+      .catch(() => null);
     if (!response.ok) throw marked(errorOf(response, content), method, path);
     return { body: content as T, index: Number(response.headers.get("X-Corral-Index") ?? 0) };
   }

@@ -1,6 +1,7 @@
 /** The websocket with the changes of an environment.  Connects again after a break; never reloads the page. */
 import { signal } from "@preact/signals";
 import { clusterNow, noteTime } from "./clock.ts";
+import { parseAnswer } from "./parse.ts";
 
 /** What the connection says of itself and of the cluster; times in milliseconds. */
 export interface Standing {
@@ -82,7 +83,7 @@ export class Live {
 
   #read(text: string): void {
     this.#listen();
-    const frame = JSON.parse(text) as Frame | Ping;
+    const frame = parseAnswer(text) as Frame | Ping;
     if (frame.name !== "ping") {
       this.#onFrame(frame as Frame);
       return;

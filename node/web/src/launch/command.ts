@@ -74,7 +74,7 @@ export function createCommand(wish: ServiceWish): { readonly line: string; reado
     ...(milliCpuReservation ? ["--reserve-cpu", String(Number(milliCpuReservation) / 1000)] : []),
   ];
   const image = String(imageUuid ?? "").replace(/^docker:/, "");
-  const words = ["node", "service", "create", `${wish.stack}/${wish.name}`, image, ...options];
+  const words = ["corral", "service", "create", `${wish.stack}/${wish.name}`, image, ...options];
   const line = [...words.map(quote), ...(Array.isArray(command) ? ["--", joinWords(command)] : [])].join(" ");
   const unsaid = Object.keys(others).filter((name) => others[name] !== null && !isSame(others[name], DEFAULTS[name]));
   return { line, missing: [...unsaid, ...(health === null ? ["healthCheck"] : [])].sort() };

@@ -13,7 +13,7 @@ const words = speak(
     title: "Log in",
     ended: "Your session has ended. Log in again to go on where you were.",
     noLogin:
-      "There is no login yet. Make the first one, for an administrator: with the access key and the secret key that “node start” printed, or with “node access-control enable” on a host. In a container: docker exec corral cat /run/corral/welcome",
+      "There is no login yet. Make the first one, for an administrator: with the access key and the secret key that “corral start” printed, or with “corral access-control enable” on a host. In a container: docker exec corral cat /run/corral/welcome",
     first: "Make the first login",
     login: "Login",
     password: "Password",
@@ -24,7 +24,7 @@ const words = speak(
     title: "登录",
     ended: "会话已结束。重新登录后可继续之前的操作。",
     noLogin:
-      "还没有任何账号。用 “node start” 显示的 access key 和 secret key 创建第一个管理员账号，或在主机上运行 “node access-control enable”。若以容器运行：docker exec corral cat /run/corral/welcome",
+      "还没有任何账号。用 “corral start” 显示的 access key 和 secret key 创建第一个管理员账号，或在主机上运行 “corral access-control enable”。若以容器运行：docker exec corral cat /run/corral/welcome",
     first: "创建第一个账号",
     login: "用户名",
     password: "密码",
