@@ -14,6 +14,7 @@ pytestmark = pytest.mark.tier(4)
 
 FILES = "find /opt /usr/local/bin /etc/systemd/system /run/corral /var/lib/corral -mindepth 1 -not -name '*.wants'"
 HELPERS = "pgrep -f 'dns[.]server|^wireguard[-]go'"
+INSIDE = "docker exec r-near sh -c 'cat /run/secrets/word && printf 1234 >/data/file && ping -c 1 -w 20 far'"
 
 
 @pytest.fixture
@@ -28,6 +29,26 @@ def shown(host: SystemdHost, name: str) -> str:
 
 def wait_active(host: SystemdHost) -> None:
     eventually(lambda: shown(host, "StatusText") == "this host is active", "the service says that it is active")
+
+
+def fail_and_hang(host: SystemdHost) -> None:
+    """A unit that fails is an error, one that hangs is replaced, and names and tunnel outlive both."""
+    helpers = host.run(HELPERS).stdout
+    host.run("systemctl stop corral")
+    assert "sesame" in host.run(INSIDE).stdout
+    host.run("mv /var/lib/corral/identity /var/lib/corral/good && echo broken >/var/lib/corral/identity")
+    failed = host.run("corral install --now", check=False)
+    assert (failed.returncode, "identity cannot be read" in failed.stdout) == (1, True), failed.stdout
+    host.run("mv /var/lib/corral/good /var/lib/corral/identity")
+    host.run(
+        "cd /etc/systemd/system; mkdir corral.service.d; printf '[Service]\\nWatchdogSec=15' >corral.service.d/a.conf"
+    )
+    host.run("corral install --now")
+    hung = shown(host, "MainPID")
+    host.run(f"kill -STOP {hung}")
+    eventually(lambda: shown(host, "MainPID") not in ("0", hung), "the watchdog has replaced it")
+    wait_active(host)
+    assert host.run(HELPERS).stdout == helpers
 
 
 def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_trace(cluster: Cluster) -> None:
@@ -47,35 +68,19 @@ def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_tra
     cluster.lab.exec("h1", ["node", "secret", "create", "word", "-"], input="sesame")
     cluster.node("h1", "container", "create", "far", "corral-test/glibc", "--host", "h1")
     host.run("corral container create near corral-test/glibc --host h2 --secret word,uid=33,mode=400 -v kept:/data")
-    inside = "docker exec r-near sh -c 'cat /run/secrets/word && printf 1234 >/data/file && ping -c 1 -w 20 far'"
-    assert "sesame" in host.run(inside).stdout
+    assert "sesame" in host.run(INSIDE).stdout
     assert "10.42.0." in host.run("corral dns lookup far --from near").stdout
     assert "FAIL" not in host.run("corral doctor").stdout
     sizes = "corral volume ls --format '{{.name}} {{.sizeBytes}}'"
     eventually(lambda: "kept 4" in host.run(sizes).stdout, "the size of the volume is known")
 
-    helpers = host.run(HELPERS).stdout
-    host.run("systemctl stop corral")
-    assert "sesame" in host.run(inside).stdout
-    host.run("mv /var/lib/corral/identity /var/lib/corral/good && echo broken >/var/lib/corral/identity")
-    failed = host.run("corral install --now", check=False)
-    assert (failed.returncode, "identity cannot be read" in failed.stdout) == (1, True), failed.stdout
-    host.run("mv /var/lib/corral/good /var/lib/corral/identity")
-    host.run(
-        "cd /etc/systemd/system; mkdir corral.service.d; printf '[Service]\\nWatchdogSec=15' >corral.service.d/a.conf"
-    )
-    host.run("corral install --now")
-    hung = shown(host, "MainPID")
-    host.run(f"kill -STOP {hung}")
-    eventually(lambda: shown(host, "MainPID") not in ("0", hung), "the watchdog has replaced it")
-    wait_active(host)
-    assert host.run(HELPERS).stdout == helpers
+    fail_and_hang(host)
 
     cluster.lab.kill("h2")
     cluster.lab.start("h2")
     host.boot()
     wait_active(host)
-    eventually(lambda: host.run(inside), "the container runs again, with its secret")
+    eventually(lambda: host.run(INSIDE), "the container runs again, with its secret")
 
     refused = host.run("corral uninstall --yes", check=False)
     assert (refused.returncode, "`corral leave` first" in refused.stdout) == (1, True), refused.stdout
