@@ -4,6 +4,7 @@ Imports no command; node.cli.lazy does when one is called.
 """
 
 import contextlib
+import io
 import os
 import sys
 from typing import NoReturn
@@ -146,9 +147,8 @@ def run_args(args: list[str] | None) -> int:
     except (click.Abort, KeyboardInterrupt):
         return _say_interrupted()
     except click.ClickException as error:
-        error.message = typed(error.message)
         with contextlib.suppress(BrokenPipeError):
-            error.show()
+            _show(error)
         return error.exit_code
     except BrokenPipeError:
         # Python flushes again at exit; discard the rest, because the pipe is closed.
@@ -164,6 +164,15 @@ def run_args(args: list[str] | None) -> int:
         return FAILED
     # click returns the code if a command ended with `Exit`, as --help does.
     return code if isinstance(code, int) else DONE
+
+
+def _show(error: click.ClickException) -> None:
+    if isinstance(error, CliError):
+        error.show()
+        return
+    text = io.StringIO()
+    error.show(text)
+    click.echo(typed(text.getvalue()), nl=False, err=True)
 
 
 def _say_interrupted() -> int:

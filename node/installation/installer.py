@@ -86,7 +86,7 @@ def link_commands(place: InstallDir, folder: Path, search_path: str) -> str:
             _link(place.path / "bin" / name, place.current / "bin" / name)
     folder.mkdir(parents=True, exist_ok=True)
     _link(folder / "corral", place.program)
-    nodes = [Path(each, "node") for each in (folder, *filter(None, search_path.split(":")))]
+    nodes = [folder / "node", *(Path(each, "node") for each in search_path.split(":") if each)]
     other = next((each for each in nodes if each.is_file() and not place.has(each)), None)
     if other is None:
         _link(folder / "node", place.current / "bin" / "node")

@@ -15,6 +15,32 @@ PACKAGED = (Path("/usr/lib/systemd/system") / NAME, Path("/lib/systemd/system") 
 SYSTEMD = Path("/run/systemd/system")
 """Exists only if systemd runs (sd_booted(3))."""
 CONDITION = "ConditionPathExists="
+_HARDENING = """\
+# The overlay and port 53; secrets' files and Docker's folders; lookups from inside a container's network.
+CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
+CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH
+CapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE
+NoNewPrivileges=yes
+# /run, /var and /opt stay the host's own: Docker mounts files from there, and upgrades write there.
+ProtectSystem=full
+ProtectHome=read-only
+ProtectKernelTunables=yes
+ProtectKernelModules=yes
+ProtectKernelLogs=yes
+ProtectControlGroups=yes
+ProtectClock=yes
+ProtectHostname=yes
+DevicePolicy=closed
+DeviceAllow=/dev/net/tun rw
+RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
+RestrictNamespaces=net
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+LockPersonality=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallErrorNumber=EPERM
+"""
 
 
 def render_unit(command: Sequence[str], folders: Folders | None = None) -> str:
@@ -49,31 +75,7 @@ LimitNOFILE=65536
 # A core dump would have the cluster's keys.
 LimitCORE=0
 
-# The overlay and port 53; secrets' files and Docker's folders; lookups from inside a container's network.
-CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
-CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH
-CapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE
-NoNewPrivileges=yes
-# /run, /var and /opt stay the host's own: Docker mounts files from there, and upgrades write there.
-ProtectSystem=full
-ProtectHome=read-only
-ProtectKernelTunables=yes
-ReadWritePaths={writable}
-ProtectKernelModules=yes
-ProtectKernelLogs=yes
-ProtectControlGroups=yes
-ProtectClock=yes
-ProtectHostname=yes
-DevicePolicy=closed
-DeviceAllow=/dev/net/tun rw
-RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
-RestrictNamespaces=net
-RestrictRealtime=yes
-RestrictSUIDSGID=yes
-LockPersonality=yes
-SystemCallArchitectures=native
-SystemCallFilter=@system-service
-SystemCallErrorNumber=EPERM
+{_HARDENING}ReadWritePaths={writable}
 
 [Install]
 WantedBy=multi-user.target

@@ -51,7 +51,7 @@ def command(session: ApiSession, yes: bool) -> None:
     leftovers = trio.run(_find_leftovers, folders)
     _refuse_member(folders, leftovers)
     paths = _own_paths(folders)
-    names = [*map(str, paths), *filter(None, [leftovers and leftovers.describe()])]
+    names = [str(each) for each in (*paths, leftovers.describe() if leftovers else "") if each]
     if names:
         session.confirm(f"Remove {', '.join(names)}?", yes=yes)
     if leftovers is not None:
