@@ -24,13 +24,17 @@ from node.consensus.driver import SNAPSHOT_EVERY, Consensus
 from node.consensus.ports import Storage
 from node.failpoints import entries_per_snapshot
 from node.host.claims import Place, find_place
+from node.host.container_path import StandIn
 from node.host.health_checks import check_health
 from node.host.machine import Machine
 from node.host.names import ZoneServer
+from node.host.overlay_loop import BRIDGE
 from node.host.resolvers import HostResolvers
 from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
+from node.joining.preflight import FindFirewall, find_no_firewall
 from node.model import HealthCheck
 from node.overlay.docker_firewall import has_lost_rules
+from node.overlay.firewall import find_firewall
 from node.peers.credentials import TlsContexts
 from node.peers.datagrams import Datagrams, UdpDatagrams
 from node.peers.invalid_input import InvalidInputLog
@@ -93,6 +97,9 @@ class Adapters:
     """The same for an address in the overlay."""
     has_lost_rules: Callable[[], bool] | None = None
     """Whether Docker's firewall rules are gone; blocks."""
+    find_firewall: FindFirewall = find_no_firewall
+    stand_in: StandIn | None = None
+    """Acts as a container on the overlay's bridge."""
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
     machine: Machine = field(default_factory=Machine)
@@ -141,10 +148,17 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
 
 
 def _with_overlay(adapters: Adapters) -> Adapters:
+    from node.overlay.bridge_probe import BridgeProbe
     from node.overlay.overlay import Overlay
 
     return replace(
-        adapters, overlay=Overlay(), find_address=_find_address, host_answers=answers, has_lost_rules=has_lost_rules
+        adapters,
+        overlay=Overlay(),
+        find_address=_find_address,
+        host_answers=answers,
+        has_lost_rules=has_lost_rules,
+        find_firewall=find_firewall,
+        stand_in=BridgeProbe(BRIDGE),
     )
 
 

@@ -30,6 +30,7 @@ from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
+from node.host.container_path import ContainerPath
 from node.host.disk_watch import DiskWatch
 from node.host.doctor import Doctor
 from node.host.engine_health import EngineHealth
@@ -49,6 +50,7 @@ from node.host.usage import Usages
 from node.host.volumes import Volumes
 from node.installation.container import launcher
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
+from node.joining.preflight import check_host_firewall
 from node.joining.probes import ProbeService
 from node.model import Change, Host, State, host_of_node
 from node.operations import NodeOperations
@@ -65,6 +67,7 @@ from node.plan.host.waking import changed_topics
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
 from protocol.ids import Incarnation, NodeId
+from protocol.join import Finding
 from protocol.seal import Keyring
 from protocol.swim.events import Event
 from protocol.swim.messages import Meta
@@ -108,6 +111,7 @@ class Node:
             self._leader_loop.part,
             *([self._overlay_loop.part] if self._overlay_loop else []),
             *([TunnelHealth(me, consensus, adapters.tunnel_answers, rng).part] if adapters.overlay else []),
+            *([Part("stand-in", adapters.stand_in.run)] if adapters.stand_in else []),
             self._agent.part,
             EngineHealth(me, consensus, engine, self._agent, self._has_lost_rules).part,
             DiskWatch(me, consensus, engine).part,
@@ -234,6 +238,7 @@ class Node:
             limit=trio.Semaphore(MAX_JOINS_AT_ONCE),
             audit=self.audit_writer.note,
             rng=adapters.rng,
+            describe_firewall=self._describe_firewall,
         )
         self._renewal = CertificateRenewal(
             self.identity, consensus, link, self._admission, self._credentials, self._now
@@ -335,6 +340,8 @@ class Node:
             names_alarms=lambda: self._names.alarms,
             ask_names=partial(ask_names, self._options.dns_listen),
             part_alarms=lambda: (*self._removal_alarms(), *adapters.supervisor.alarms),
+            path=self._make_container_path(),
+            describe_firewall=self._describe_firewall,
         )
         remove_overlay = [self._overlay_loop.remove] if self._overlay_loop else []
         self.operations = NodeOperations(
@@ -349,6 +356,16 @@ class Node:
             now_ms=adapters.now_ms,
             stop=self.stop,
         )
+
+    def _make_container_path(self) -> ContainerPath | None:
+        adapters = self._adapters
+        if adapters.stand_in is None:
+            return None
+        return ContainerPath(adapters.stand_in, lambda: self.consensus.state, adapters.find_firewall)
+
+    async def _describe_firewall(self) -> tuple[Finding, ...]:
+        me = self.identity.current
+        return await check_host_firewall(self._adapters.find_firewall, me.api_port, me.peer_port, me.overlay_port)
 
     def _make_api_certificate(self, identity: Identity, folder: DataFolder) -> SignedByCluster | OwnFiles:
         if identity.api_tls.certificate is not None and identity.api_tls.key is not None:

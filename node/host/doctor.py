@@ -1,7 +1,7 @@
 """Checks this host and its paths to all other hosts, in both directions, and names the pair that fails.
 
-Each member is asked over the peer link to answer probes and to probe back.  The findings include Docker, the overlay
-and gossip.  Changes nothing.
+Each member is asked over the peer link to answer probes and to probe back.  The findings include Docker, the overlay,
+gossip, and the path of containers (node.host.container_path).  Changes nothing that lasts.
 """
 
 import secrets
@@ -12,14 +12,18 @@ import msgspec
 import trio
 
 from node.consensus.driver import Consensus, Transport
+from node.host import container_path
+from node.host.container_path import ContainerPath
 from node.host.overlay_loop import OverlayLoop
-from node.joining.preflight import ProbeTarget, ask_docker, check_certificate, merge_ways, probe_pair
+from node.joining.preflight import ProbeTarget, ask_docker, check_certificate, merge_ways, no_firewall, probe_pair
 from node.joining.probes import ProbeService
 from node.logs import describe_error
 from node.model import Host, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.engine_health import explain_engine, hosts_without_engine
+from node.plan.host import firewall_advice
+from node.plan.host.firewall_advice import advise_ports
 from node.plan.host.problems import host_problems
 from node.ports import Engine
 from node.store.identity import Identity
@@ -31,7 +35,7 @@ from protocol.pki import certificate_from_pem
 from protocol.probe import derive_probe_key
 
 PROBE_SECONDS = 20.0
-PAIR_TIMEOUT = 15.0
+PAIR_TIMEOUT = 18.0
 PAIRS_AT_ONCE = 4
 NONCE_BYTES = 16
 STALE_HANDSHAKE = 300.0
@@ -70,9 +74,12 @@ class Doctor:
     names_alarms: Callable[[], Sequence[str]] = tuple
     """Returns problems with the DNS names of this host's containers."""
     ask_names: Callable[[], Awaitable[Finding]] | None = None
-    """Asks this host's DNS server a question, as a container does."""
+    """Asks this host's DNS server a question, from the host itself."""
     part_alarms: Callable[[], Sequence[str]] = tuple
     """Returns the failing parts of this daemon."""
+    path: ContainerPath | None = None
+    """None without an overlay."""
+    describe_firewall: Callable[[], Awaitable[tuple[Finding, ...]]] = no_firewall
 
     @property
     def part(self) -> Part:
@@ -80,7 +87,8 @@ class Doctor:
 
     async def examine(self) -> tuple[Finding, ...]:
         """Return all findings, first those about this host."""
-        findings = [*await self._examine_self()]
+        firewall = await self.describe_firewall()
+        findings = [*await self._examine_self(), *firewall]
         me = self.identity().node
         others = [h for h in self.consensus.state.hosts.values() if h.state != "removed" and h.node != me]
         found: dict[NodeId, tuple[Finding, ...]] = {}
@@ -88,7 +96,7 @@ class Doctor:
 
         async def one(host: Host) -> None:
             async with limit:
-                found[host.node] = await self._examine_pair(host)
+                found[host.node] = await self._examine_pair(host, firewall)
 
         async with trio.open_nursery() as nursery:
             for host in others:
@@ -109,7 +117,33 @@ class Doctor:
             raise DecodeError(f"expected a probe request: {describe_error(error)}") from None
         self.probes.expect(key, PROBE_SECONDS)
         report = await probe_pair(self.identity().name, self._target(host), key)
-        return msgspec.msgpack.encode(ProbeReply(report.findings, self.now()))
+        findings = (*report.findings, *await self._answer_path(host), *await self.describe_firewall())
+        return msgspec.msgpack.encode(ProbeReply(findings, self.now()))
+
+    async def _answer_path(self, host: Host) -> tuple[Finding, ...]:
+        """Send to the bridge of the host that asks.  Also a success has this host's advice, for the way back."""
+        if self.path is None or (me := self._me_as_neighbour(host)) is None:
+            return ()
+        if (warning := await self.path.prepare(me)) is not None:
+            return (warning,)
+        return (msgspec.structs.replace(await self.path.reach(me, host), try_=await self.path.advise()),)
+
+    def _me_as_neighbour(self, host: Host) -> Host | None:
+        """Return this host if its containers should reach those of `host`, and that host's doctor can try it."""
+        me, member = host_of_node(self.consensus.state, self.identity().node), self.consensus.members.get(host.node)
+        if me is None or member is None or member.feature_level < container_path.SINCE:
+            return None
+        return me if me.environment_id == host.environment_id and me.subnet and host.subnet else None
+
+    async def _examine_names(self) -> list[Finding]:
+        """Ask from the host, which shows whether the server works, and then from the bridge."""
+        found = [await self.ask_names()] if self.ask_names else []
+        me = host_of_node(self.consensus.state, self.identity().node)
+        if self.path is None or me is None or not me.subnet:
+            return found
+        if (warning := await self.path.prepare(me)) is not None:
+            return [*found, warning]
+        return [await self.path.ask_names()] if all(each.ok for each in found) else found
 
     async def _examine_self(self) -> list[Finding]:
         docker, version = await ask_docker(self.engine.version)
@@ -121,7 +155,7 @@ class Doctor:
             for alarm in self.consensus.snapshot_alarms
         ]
         findings += [Finding("quota", "warn", each.detail, each.advice) for each in self.consensus.quotas.alarms]
-        findings += [await self.ask_names()] if self.ask_names else []
+        findings += await self._examine_names()
         findings += [Finding("names", "fail", alarm[:1000], "see the daemon's log") for alarm in self.names_alarms()]
         findings += [Finding("daemon", "fail", alarm, "see the daemon's log") for alarm in self.part_alarms()]
         if self.overlay_loop is not None:
@@ -183,10 +217,13 @@ class Doctor:
                 findings.append(Finding(f"tunnel to {name}", "ok", f"handshake {peer.handshake_age:.0f} s ago"))
         return findings
 
-    async def _examine_pair(self, host: Host) -> tuple[Finding, ...]:
+    async def _examine_pair(self, host: Host, firewall: tuple[Finding, ...]) -> tuple[Finding, ...]:
         nonce = secrets.token_bytes(NONCE_BYTES)
         key = self._key(nonce)
         self.probes.expect(key, PROBE_SECONDS)
+        me = self._me_as_neighbour(host)
+        if self.path is None or me is None or await self.path.prepare(me) is not None:
+            me = None
         request = msgspec.msgpack.encode(ProbeRequest(nonce, self.now()))
         try:
             reply = _replies.decode(await self.transport.request(host.node, Kind.PROBE, request, timeout=PAIR_TIMEOUT))
@@ -198,7 +235,23 @@ class Doctor:
         skew = abs(reply.clock - self.now())
         mine = await probe_pair(self.identity().name, self._target(host), key)
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
-        return _named(host, (*merge_ways(mine.findings, reply.findings), clock))
+        ports = [each for each in reply.findings if each.check not in (container_path.CHECK, firewall_advice.CHECK)]
+        there = advise_ports(mine.findings, reply.findings, host.name)
+        back = advise_ports(ports, firewall, self.identity().name)
+        path = await self._examine_path(me, host, reply.findings) if me else ()
+        return _named(host, (*merge_ways(there, back), *path, clock))
+
+    async def _examine_path(self, me: Host, host: Host, said: tuple[Finding, ...]) -> tuple[Finding, ...]:
+        """Send to the bridge of a host that has just sent to this one.  A failure gets the advice of both hosts."""
+        back = next((each for each in said if each.check == container_path.CHECK), None)
+        if self.path is None or back is None or back.level == "warn":
+            return (back,) if back else ()
+        there = await self.path.prepare(me) or await self.path.reach(me, host)
+        if there.ok and back.ok:
+            return merge_ways((there,), (back,))
+        ours, theirs = f"on {me.name}: {await self.path.advise()}", f"on {host.name}: {back.try_}"
+        ways = ((there, f"{theirs}; else {ours}"), (back, f"{ours}; else {theirs}"))
+        return tuple(msgspec.structs.replace(each, try_="" if each.ok else advice[:1000]) for each, advice in ways)
 
     def _target(self, host: Host) -> ProbeTarget:
         member = self.consensus.members.get(host.node)

@@ -1,10 +1,10 @@
-"""Asks this host's DNS server for its own name, as a container asks, and judges who answered.
+"""Asks this host's DNS server for its own name, and judges who answered.
 
 Finds what the server's status cannot show: a server that hangs, and another program or a firewall rule that answers in
 its place.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from ipaddress import ip_address
 from random import SystemRandom
 
@@ -21,24 +21,29 @@ ANSWER_TIMEOUT = 2.0
 MAX_ANSWER = 4096
 SEE_HOLDER = "see who has the port with `ss -lntup 'sport = :53'` and stop that, or have it listen on other addresses"
 
+Ask = Callable[[tuple[str, int], bytes], Awaitable[bytes]]
 
-async def ask_names(listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT) -> Finding:
-    """Ask each address on which the DNS server should listen; return the first failure, or how fast it was."""
+
+async def ask_names(listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT, ask: Ask | None = None) -> Finding:
+    """Ask each address on which the DNS server should listen; return the first failure, or how fast it was.
+
+    Without `ask`, the question comes from the host itself.
+    """
     slowest = 0.0
     for text in listen:
         began = trio.current_time()
-        if (failed := await _ask(text, timeout)) is not None:
+        if (failed := await _ask(text, timeout, ask or _ask_by_datagram)) is not None:
             return failed
         slowest = max(slowest, trio.current_time() - began)
     return Finding("names", "ok", f"{', '.join(listen)} answers in {slowest * 1000:.1f} ms")
 
 
-async def _ask(text: str, timeout: float) -> Finding | None:
+async def _ask(text: str, timeout: float, ask: Ask) -> Finding | None:
     server = parse_server(text)
     sent = HEADER.pack(SystemRandom().getrandbits(16), RD, 1, 0, 0, 0) + question_for(Zone().nameserver, A)
     try:
         with trio.fail_after(timeout):
-            received = await _ask_by_datagram(server, sent)
+            received = await ask(server, sent)
     except trio.TooSlowError:
         advice = "a DNS server that hangs is replaced within a minute; its log is dns.log in the data folder"
         return Finding("names", "fail", f"{text} does not answer within {timeout:.0f} s", advice)

@@ -15,7 +15,7 @@ import trio
 from node.commands import AdmitHost, SealCaKey
 from node.config import VERSION
 from node.consensus.driver import Consensus, Transport
-from node.joining.preflight import PairReport, ProbeTarget, probe_pair, target_of
+from node.joining.preflight import PairReport, ProbeTarget, no_firewall, probe_pair, target_of
 from node.joining.probes import ProbeService
 from node.logs import describe_error
 from node.model import AuditEntry, HostFacts, JoinToken, RefusedError, State, host_of_node
@@ -32,6 +32,7 @@ from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId, parse_node_id
 from protocol.join import (
     Endpoint,
+    Finding,
     GossipKey,
     JoinInfo,
     JoinRefused,
@@ -120,6 +121,7 @@ class Admission:
     """Called with an audit entry for each host that joined, and for each refused token."""
     probe: Callable[[str, ProbeTarget, bytes], Awaitable[PairReport]] = probe_pair
     rng: Random = field(default_factory=SystemRandom)
+    describe_firewall: Callable[[], Awaitable[tuple[Finding, ...]]] = no_firewall
 
     @property
     def part(self) -> Part:
@@ -168,6 +170,7 @@ class Admission:
             if not any(each.check == "address" and not each.ok for each in findings):
                 # Probe only if the address is usable.
                 findings += (await self.probe(self.identity.name, target_of(request.facts), key)).findings
+            findings += await self.describe_firewall()
         log.info("pre-flight of %s at %s", request.facts.name, caller.address)
         return encode_join(PreflightReply(self.identity.name, findings, self.overlay_port))
 

@@ -4,7 +4,7 @@ Decides nothing; `node.joining.join` does.  Simulated hosts replace JoinHostIO.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random, SystemRandom
 from typing import Protocol
 
@@ -12,6 +12,7 @@ import trio
 
 from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, check_local, probe_pair
 from node.joining.probes import ProbeListener
+from node.overlay.firewall import find_firewall
 from node.peers.credentials import stranger_context
 from node.peers.outbox import NETWORK_ERRORS
 from node.store.identity import DataFolder, Identity
@@ -65,7 +66,7 @@ class JoinHostIO:
 
     async def look(self, local: Local, ask_version: AskVersion) -> tuple[Finding, ...]:
         """Run the checks that need only this host."""
-        return await check_local(local, ask_version)
+        return await check_local(replace(local, find_firewall=find_firewall), ask_version)
 
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
         """Return a verified connection to the first member that answers; DecodeError when none does."""

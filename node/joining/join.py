@@ -20,6 +20,8 @@ from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, Ap
 from node.joining.host_io import THIS_HOST, Conversation, JoinHostIO
 from node.joining.preflight import Local, PairReport, ProbeTarget, ask_docker, merge_ways
 from node.peers.outbox import NETWORK_ERRORS
+from node.plan.host import firewall_advice
+from node.plan.host.firewall_advice import advise_ports
 from node.ports import EngineVersion
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
@@ -239,7 +241,9 @@ class _Attempt:
         # "Free on this host" and "reachable from the member" have the same title; the second is news.
         said -= {(finding.check, "ok") for finding in report.findings}
         news = [finding for finding in reply.findings if (finding.check, finding.level) not in said or not finding.ok]
-        return merge_ways(news, report.findings)
+        news = [finding for finding in news if finding.check != firewall_advice.CHECK]
+        here = advise_ports(news, self.own, self.joining.name)
+        return merge_ways(here, advise_ports(report.findings, reply.findings, reply.name))
 
     async def _exchange(
         self, conversation: Conversation, request: PreflightRequest, key: bytes

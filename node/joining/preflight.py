@@ -21,6 +21,7 @@ from dns.listen import bind_socket
 from dns.upstream import parse_server
 from node.joining.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
 from node.logs import describe_error
+from node.plan.host.firewall_advice import Firewall, describe_firewall
 from node.ports import EngineVersion
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
 from protocol.join import Finding, JoinFacts, KernelFeatures
@@ -38,6 +39,11 @@ DAY_SECONDS = 86400.0
 _PATH_MTU = "path MTU"
 
 AskVersion = Callable[[], Awaitable[EngineVersion]]
+FindFirewall = Callable[[], Awaitable[Firewall | None]]
+
+
+async def find_no_firewall() -> None:
+    """Stand for node.overlay.firewall.find_firewall where the host's rules do not matter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +72,8 @@ class Local:
     dns_socket: Path | None = None
     """The control socket of a DNS server that may run already: it outlives the daemon."""
 
+    find_firewall: FindFirewall = find_no_firewall
+
 
 async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, ...]:
     """Run the checks that need no other host."""
@@ -85,8 +93,21 @@ async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, .
             check_firewall(local.kernel),
             check_range(local.range_in_use, local.overlay_network),
             *[await check_names(each, local.dns_socket) for each in local.dns_listen],
+            *await check_host_firewall(local.find_firewall, local.api_port, local.peer_port, local.overlay_port),
         ]
     return tuple(findings)
+
+
+async def check_host_firewall(
+    find: FindFirewall, api_port: int, peer_port: int, overlay_port: int
+) -> tuple[Finding, ...]:
+    """Name this host's firewall, if it has one, with the commands that open its ports to other hosts."""
+    return describe_firewall(await find(), api_port, peer_port, overlay_port)
+
+
+async def no_firewall() -> tuple[Finding, ...]:
+    """Stand for `check_host_firewall` on a host without an overlay."""
+    return ()
 
 
 def check_root(euid: int) -> Finding:

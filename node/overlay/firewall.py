@@ -1,4 +1,4 @@
-"""Loads, reads and removes the overlay's packet rules with `nft`, and its rules in Docker's chain with `iptables`.
+"""Loads, reads and removes the overlay's packet rules with `nft`, `iptables` and `firewall-cmd`; finds the firewall.
 
 The table itself contains the digest of its script, and that of its listing right after it was loaded.  So a later check
 finds out, without any saved state, whether it is the wanted table and whether another program has changed it.
@@ -7,11 +7,15 @@ finds out, without any saved state, whether it is the wanted table and whether a
 import re
 import subprocess
 
-from node.plan.host.overlay_rules import COMMENT, TABLE, digest
+import trio
 
-DOCKER_CHAIN = "DOCKER-USER"
+from node.plan.host.firewall_advice import Firewall
+from node.plan.host.overlay_model import TRUSTED_ZONE, TUNNELS
+from node.plan.host.overlay_rules import CHAINS, COMMENT, TABLE, digest
+
 PROGRAM_TIMEOUT = 30.0
 
+_DROPS_THE_REST = ("-A INPUT -j DROP", "-A INPUT -j REJECT")
 _SCRIPT = re.compile(r"^\tchain script_([0-9a-f]{16}) \{$", re.MULTILINE)
 _LISTING = re.compile(r"(?<!\n)\n*\tchain listing_([0-9a-f]{16}) \{\n\t\}\n", re.MULTILINE)
 
@@ -59,24 +63,61 @@ def check_nftables() -> str | None:
     return None
 
 
-def read_docker_rules() -> tuple[str, ...] | None:
-    """Return our rules in Docker's chain, or None without that chain or without iptables."""
+def read_iptables() -> dict[str, tuple[str, ...]]:
+    """Return our rules in each of our chains that iptables has."""
+    found = {}
+    for chain in CHAINS:
+        if (lines := _read_chain(chain)) is not None:
+            rules = (line.removeprefix(f"-A {chain} ") for line in lines if line.startswith("-A "))
+            found[chain] = tuple(rule for rule in rules if COMMENT in rule.split())
+    return found
+
+
+def put_iptables_rule(chain: str, rule: str) -> None:
+    """Insert a rule at the beginning of a chain."""
+    _run(["iptables", "-w", "10", "-I", chain, *rule.split()])
+
+
+def remove_iptables_rule(chain: str, rule: str) -> None:
+    """Delete a rule from a chain."""
+    _run(["iptables", "-w", "10", "-D", chain, *rule.split()])
+
+
+def read_firewalld() -> tuple[str, ...] | None:
+    """Return our tunnels that firewalld has in a zone, or None without its table; `firewall-cmd` is slow to start."""
     try:
-        listing = _run(["iptables", "-w", "10", "-S", DOCKER_CHAIN])
+        listing = _run(["nft", "--terse", "list", "table", "inet", "firewalld"])
     except FirewallError:
         return None
-    rules = (line.removeprefix(f"-A {DOCKER_CHAIN} ") for line in listing.splitlines() if line.startswith("-A "))
-    return tuple(rule for rule in rules if COMMENT in rule.split())
+    return tuple(link for link in TUNNELS.values() if f'"{link}"' in listing)
 
 
-def put_docker_rule(rule: str) -> None:
-    """Insert a rule at the beginning of Docker's chain."""
-    _run(["iptables", "-w", "10", "-I", DOCKER_CHAIN, *rule.split()])
+def set_trusted(link: str, is_trusted: bool) -> None:
+    """Have firewalld change its running rules, and those that a reload brings back; it may lock its table."""
+    change = [f"--zone={TRUSTED_ZONE}", f"--{'add' if is_trusted else 'remove'}-interface={link}"]
+    _run(["firewall-cmd", *change])
+    _run(["firewall-cmd", "--permanent", *change])
 
 
-def remove_docker_rule(rule: str) -> None:
-    """Delete a rule from Docker's chain."""
-    _run(["iptables", "-w", "10", "-D", DOCKER_CHAIN, *rule.split()])
+async def find_firewall() -> Firewall | None:
+    """Return the firewall that filters what comes to this host, judged by its rules; None if there is no known one."""
+    return await trio.to_thread.run_sync(_find_firewall)
+
+
+def _find_firewall() -> Firewall | None:
+    if read_firewalld() is not None:
+        return "firewalld"
+    lines = _read_chain("INPUT") or []
+    if "-P INPUT DROP" not in lines and not any(line.startswith(_DROPS_THE_REST) for line in lines):
+        return None
+    return "ufw" if "-A INPUT -j ufw-before-input" in lines else "iptables"
+
+
+def _read_chain(chain: str) -> list[str] | None:
+    try:
+        return _run(["iptables", "-w", "10", "-S", chain]).splitlines()
+    except FirewallError:
+        return None
 
 
 def _listing() -> str | None:

@@ -4,6 +4,7 @@ Each read and each round of steps is one call in a worker thread, since a netlin
 opened it.  Only one round runs at a time.
 """
 
+import logging
 import socket
 import subprocess
 import sys
@@ -40,17 +41,18 @@ from node.plan.host.overlay_steps import (
     LoadRules,
     PeerChange,
     PutAddress,
-    PutDockerRule,
     PutForwarding,
+    PutIptablesRule,
     PutNeighbour,
     PutRoute,
     RemoveAddress,
-    RemoveDockerRule,
     RemoveForwarding,
+    RemoveIptablesRule,
     RemoveNeighbour,
     RemoveRoute,
     RemoveTunnel,
     SetLink,
+    SetTrusted,
     StopChecksumOffload,
 )
 
@@ -79,6 +81,8 @@ FAILURES = (
     wireguard.WireGuardError,
 )
 
+log = logging.getLogger("corral.overlay")
+
 
 class Overlay:
     """The only writer of this host's tunnel, routes and packet rules."""
@@ -89,6 +93,7 @@ class Overlay:
         self._turn = trio.Lock()
         self._config: OverlayConfig | None = None
         self._told: dict[bytes, tuple[str, int]] = {}
+        self._warned = ""
 
     async def apply(self, config: OverlayConfig | None) -> OverlayReport:
         """Make the host match `config`, or remove everything if it is None; idempotent.
@@ -107,7 +112,7 @@ class Overlay:
                 return _blind(error)
             plan = plan_overlay(self._config, facts, self._told, self._clock())
             report = report_overlay(self._config, facts, self._clock())
-            owed = tuple(f"owed: {action.why}" for action in plan.actions) if self._config else ()
+            owed = tuple(_owed(plan)) if self._config else ()
             return replace(report, failures=owed, warnings=plan.warnings)
 
     async def watch(
@@ -121,7 +126,7 @@ class Overlay:
 
         Ignores the links of containers, on which the overlay does not depend.
 
-        Removed rules in Docker's chains are noticed only if iptables writes nft rules and the kernel reports them;
+        Removed rules of iptables are noticed only if iptables writes nft rules and the kernel reports them;
         otherwise the next regular `apply` finds out.
         """
         async with trio.open_nursery() as nursery:
@@ -151,7 +156,7 @@ class Overlay:
             if plan.actions:
                 facts = read_facts(config)
                 left = plan_overlay(config, facts, self._told, self._clock())
-                failures += [f"owed: {action.why}" for action in left.actions] if not failures else []
+                failures += _owed(left) if not failures else []
                 warnings = left.warnings
         except FAILURES as error:
             return _blind(error)
@@ -175,12 +180,20 @@ class Overlay:
                 try:
                     hands.carry_out(action)
                 except FAILURES as error:
+                    if isinstance(action, SetTrusted):
+                        self._warn(f"{action.why}: {error}")
+                        continue
                     failures.append(f"{action.why}: {error}")
                     if action.is_vital:
                         break
                 else:
                     done.append(action.why)
         return done, failures
+
+    def _warn(self, text: str) -> None:
+        if text != self._warned:
+            log.warning("%s; `node doctor` shows whether containers need that, and what to type", text)
+        self._warned = text
 
 
 async def _watch_family(
@@ -254,10 +267,15 @@ def read_facts(config: OverlayConfig | None) -> Facts:
         forwarding=forwarding,
         wireguard=_read_wireguard(tunnel),
         table=firewall.read_table(),
-        docker_rules=firewall.read_docker_rules(),
+        iptables=firewall.read_iptables(),
+        firewalld=firewall.read_firewalld(),
         sockets=wireguard.list_sockets({link.name for link in links.values()}),
         ip_forward=IP_FORWARD.read_text().strip() != "0",
     )
+
+
+def _owed(plan: OverlayPlan) -> list[str]:
+    return [f"owed: {action.why}" for action in plan.actions if not isinstance(action, SetTrusted)]
 
 
 def _blind(error: Exception) -> OverlayReport:
@@ -310,10 +328,12 @@ class _Hands:
                 firewall.load_rules(script)
             case DropRules():
                 firewall.drop_rules()
-            case PutDockerRule(rule=rule):
-                firewall.put_docker_rule(rule)
-            case RemoveDockerRule(rule=rule):
-                firewall.remove_docker_rule(rule)
+            case PutIptablesRule(chain=chain, rule=rule):
+                firewall.put_iptables_rule(chain, rule)
+            case RemoveIptablesRule(chain=chain, rule=rule):
+                firewall.remove_iptables_rule(chain, rule)
+            case SetTrusted(link=link, is_trusted=is_trusted):
+                firewall.set_trusted(link, is_trusted)
             case CreateTunnel() | SetLink() | StopChecksumOffload() | RemoveTunnel() | ConfigureWireGuard():
                 self._change_tunnel(action)
             case _:

@@ -20,17 +20,18 @@ from node.plan.host.overlay_steps import (
     LoadRules,
     PeerChange,
     PutAddress,
-    PutDockerRule,
     PutForwarding,
+    PutIptablesRule,
     PutNeighbour,
     PutRoute,
     RemoveAddress,
-    RemoveDockerRule,
     RemoveForwarding,
+    RemoveIptablesRule,
     RemoveNeighbour,
     RemoveRoute,
     RemoveTunnel,
     SetLink,
+    SetTrusted,
     StopChecksumOffload,
 )
 
@@ -60,13 +61,17 @@ class OverlayHost:
             case DropRules():
                 assert self.facts.table is not None
                 self._set(table=None)
-            case PutDockerRule(rule=rule):
-                assert self.facts.docker_rules is not None
-                self._set(docker_rules=(rule, *self.facts.docker_rules))
-            case RemoveDockerRule(rule=rule):
-                assert self.facts.docker_rules is not None
-                assert rule in self.facts.docker_rules
-                self._set(docker_rules=tuple(old for old in self.facts.docker_rules if old != rule))
+            case PutIptablesRule(chain=chain, rule=rule):
+                self._set(iptables={**self.facts.iptables, chain: (rule, *self.facts.iptables[chain])})
+            case RemoveIptablesRule(chain=chain, rule=rule):
+                assert rule in self.facts.iptables[chain]
+                left = tuple(old for old in self.facts.iptables[chain] if old != rule)
+                self._set(iptables={**self.facts.iptables, chain: left})
+            case SetTrusted(link=link, is_trusted=is_trusted):
+                assert self.facts.firewalld is not None
+                assert self.facts.table or not is_trusted, "the guard of the host's ports comes first"
+                others = tuple(old for old in self.facts.firewalld if old != link)
+                self._set(firewalld=(*others, link) if is_trusted else others)
 
     def _obey_links(self, action: Action) -> None:
         match action:

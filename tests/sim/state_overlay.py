@@ -18,6 +18,7 @@ from node.plan.host.overlay_model import (
     OverlayConfig,
     gateway_of,
 )
+from node.plan.host.overlay_rules import CHAINS
 from node.plan.host.peers import render_overlay
 from protocol.ids import NodeId
 from tests.fakes.overlay_host import OverlayHost
@@ -90,7 +91,10 @@ class Overlays:
             routes=tuple(route for route in facts.routes if self.rng.random() < 0.7),
             neighbours=tuple(each for each in facts.neighbours if self.rng.random() < 0.7),
             forwarding=tuple(each for each in facts.forwarding if self.rng.random() < 0.7),
-            docker_rules=tuple(rule for rule in facts.docker_rules or () if self.rng.random() < 0.7),
+            iptables={
+                chain: tuple(rule for rule in rules if self.rng.random() < 0.7)
+                for chain, rules in facts.iptables.items()
+            },
             table=self.rng.choice([facts.table, "", None]),
         )
         if self.rng.random() < MEDDLED:
@@ -112,7 +116,7 @@ class Overlays:
             case 2:
                 kernel.facts = replace(facts, sockets=(*facts.sockets, "corral9"))
             case 3:
-                kernel.facts = replace(facts, docker_rules=None)
+                kernel.facts = replace(facts, iptables={})
             case _:
                 proto = rng.choice([ROUTE_PROTOCOL, STATIC])
                 ways = (replace(way, via=ELSEWHERE, proto=proto) if rng.random() < 0.3 else way for way in facts.routes)
@@ -150,4 +154,4 @@ def _bare(seat: Seat) -> Facts:
     if host is not None:
         addresses.append(InterfaceAddress("corral0", gateway_of(host.subnet), 24, "corral0"))
     links = (Interface("eth0", "", 1500, True), Interface("corral0", "bridge", 1440, True))
-    return Facts(links, tuple(addresses), docker_rules=(), ip_forward=False)
+    return Facts(links, tuple(addresses), iptables=dict.fromkeys(CHAINS, ()), ip_forward=False)

@@ -195,6 +195,7 @@ async def _check_host(place: DaemonSettings, settings: "ClusterSettings") -> "Ho
     """Print what was found out about this host, a line each, and return what it is; CliError if it cannot be a node."""
     from dns.control import LISTEN
     from node.joining.preflight import Local, ask_docker, check_local
+    from node.overlay.firewall import find_firewall
 
     asks = version_asker(place)
     network, leftovers = settings.overlay_network, await look_for_leftovers(place)
@@ -213,6 +214,7 @@ async def _check_host(place: DaemonSettings, settings: "ClusterSettings") -> "Ho
         address=place.bind or "0.0.0.0",
         dns_listen=place.dns_listen or LISTEN,
         dns_socket=place.folders.dns_socket,
+        find_firewall=find_firewall,
     )
     former = leftovers.check(place.folders.data, is_joining=False) if leftovers else None
     findings = (*await check_local(local, asks), *((former,) if former else ()))

@@ -31,7 +31,7 @@ from node.plan.host.overlay_model import (
     WireGuardPeer,
     vxlan_mac,
 )
-from node.plan.host.overlay_rules import docker_rules, render_script, script_digest
+from node.plan.host.overlay_rules import iptables_rules, render_script, script_digest
 from node.plan.host.overlay_steps import (
     Action,
     ConfigureWireGuard,
@@ -41,17 +41,18 @@ from node.plan.host.overlay_steps import (
     LoadRules,
     PeerChange,
     PutAddress,
-    PutDockerRule,
     PutForwarding,
+    PutIptablesRule,
     PutNeighbour,
     PutRoute,
     RemoveAddress,
-    RemoveDockerRule,
     RemoveForwarding,
+    RemoveIptablesRule,
     RemoveNeighbour,
     RemoveRoute,
     RemoveTunnel,
     SetLink,
+    SetTrusted,
     StopChecksumOffload,
 )
 
@@ -90,7 +91,7 @@ def find_traces(facts: Facts) -> Traces:
     """Return what the removal of the overlay would have to do."""
     vxlan = next((link.vxlan for link in facts.links if link.vxlan and _is_ours(link)), None)
     port = facts.wireguard.listen_port if facts.wireguard else vxlan.port if vxlan else None
-    return Traces(port, bool(_plan_removal(facts).actions))
+    return Traces(port, any(not isinstance(step, SetTrusted) for step in _plan_removal(facts).actions))
 
 
 def plan_overlay(config: OverlayConfig | None, facts: Facts, told: Told, now: float) -> OverlayPlan:
@@ -117,7 +118,7 @@ def plan_overlay(config: OverlayConfig | None, facts: Facts, told: Told, now: fl
     if config.mode == "vxlan":
         actions += [*_plan_neighbours(config, left), *_plan_forwarding(config, left)]
     actions += [action for action in route_actions if action not in backstop]
-    actions += _plan_docker(config, left)
+    actions += [*_plan_iptables(config, left), *_plan_firewalld(config, left)]
     return OverlayPlan(tuple(actions), (*warnings, *_warnings(config, facts)))
 
 
@@ -212,12 +213,12 @@ def _without(facts: Facts, gone: set[str], tunnel: str) -> Facts:
 
 
 def _plan_rules(config: OverlayConfig, facts: Facts) -> list[Action]:
-    if facts.table == script_digest(config):
+    has_firewalld = facts.firewalld is not None
+    if facts.table == script_digest(config, has_firewalld=has_firewalld):
         return []
     reasons = {None: "is absent", "": "was changed by another program"}
-    return [
-        LoadRules(render_script(config), f"the nft table {reasons.get(facts.table, 'is for another configuration')}")
-    ]
+    why = f"the nft table {reasons.get(facts.table, 'is for another configuration')}"
+    return [LoadRules(render_script(config, has_firewalld=has_firewalld), why)]
 
 
 def _wanted_vxlan(config: OverlayConfig) -> Vxlan:
@@ -362,28 +363,35 @@ def _plan_forwarding(config: OverlayConfig, facts: Facts) -> list[Action]:
     ]
 
 
-def _plan_docker(config: OverlayConfig | None, facts: Facts) -> list[Action]:
-    if facts.docker_rules is None:
+def _plan_iptables(config: OverlayConfig | None, facts: Facts) -> list[Action]:
+    wanted = iptables_rules(config) if config else {}
+    actions: list[Action] = []
+    for chain, have in facts.iptables.items():
+        want = wanted.get(chain, ())
+        stale, lacking = (
+            f"{chain} has a rule of ours that is not wanted",
+            f"{chain} must let containers pass",
+        )
+        actions += [RemoveIptablesRule(chain, rule, stale) for rule in have if rule not in want]
+        actions += [PutIptablesRule(chain, rule, lacking) for rule in want if rule not in have]
+    return actions
+
+
+def _plan_firewalld(config: OverlayConfig | None, facts: Facts) -> list[Action]:
+    """Docker puts the bridge into a zone of its own.  A tunnel that is in some zone already stays there."""
+    if facts.firewalld is None:
         return []
-    wanted = docker_rules(config) if config else ()
+    wanted = (config.tunnel,) if config else ()
     return [
-        *(
-            RemoveDockerRule(rule, "Docker's chain has a rule of ours that is not wanted")
-            for rule in facts.docker_rules
-            if rule not in wanted
-        ),
-        *(
-            PutDockerRule(rule, "Docker drops what is forwarded, tunnel and bridge are to talk")
-            for rule in wanted
-            if rule not in facts.docker_rules
-        ),
+        *(SetTrusted(link, False, f"firewalld trusts {link}") for link in facts.firewalld if link not in wanted),
+        *(SetTrusted(link, True, f"firewalld is to trust {link}") for link in wanted if link not in facts.firewalld),
     ]
 
 
 def _plan_removal(facts: Facts) -> OverlayPlan:
     """Return the steps that leave nothing; the rules go last, so that nothing leaks while routes go."""
     doomed = _doomed_tunnels(None, facts)
-    actions: list[Action] = [*_plan_docker(None, facts)]
+    actions: list[Action] = [*_plan_iptables(None, facts), *_plan_firewalld(None, facts)]
     actions += [RemoveTunnel(name, why) for name, why in sorted(doomed.items())]
     left = _without(facts, set(doomed), "")
     for route in left.routes:

@@ -25,6 +25,9 @@ LABEL_SUFFIX = ":dns"
 TUNNELS: Mapping[str, str] = {"wireguard": "corral-wg", "vxlan": "corral-vx"}
 """The usual names of the tunnel, by mode."""
 
+TRUSTED_ZONE = "trusted"
+"""The zone of firewalld that the tunnel is put into."""
+
 Mode = Literal["wireguard", "vxlan"]
 Kind = Literal["wireguard kernel", "wireguard-go", "vxlan"]
 
@@ -109,6 +112,8 @@ class OverlayConfig:
     tunnel: str = ""
     """Empty: the mode's usual name."""
     vni: int = 42
+    peer_port: int = 8090
+    """Where other hosts try the tunnel: node.host.tunnel_health."""
 
     def __post_init__(self) -> None:
         """Refuse what no kernel would take, naming the field."""
@@ -234,8 +239,10 @@ class Facts:
     """The tunnel's; None where it is absent or does not answer."""
     table: str | None = None
     """Digest of the script that the nft table was loaded from; empty if it was altered since, None without a table."""
-    docker_rules: tuple[str, ...] | None = None
-    """Our rules in Docker's own chain; None where Docker has none."""
+    iptables: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Our rules in chains of iptables; a chain that is absent or cannot be read is left out."""
+    firewalld: tuple[str, ...] | None = None
+    """Our tunnels that firewalld has in a zone; None where it does not run."""
     sockets: tuple[str, ...] = ()
     """Tunnels for which a wireguard-go socket exists."""
     ip_forward: bool = True

@@ -1,4 +1,4 @@
-"""The overlay's packet rules as text: the nft table, and what goes into Docker's own chain.
+"""The overlay's packet rules as text: the nft table, and what goes into chains of iptables.
 
 Fail closed: an overlay address may come in only from the bridge or the tunnel and go out only there, whatever the
 routes say at that moment.  `node/overlay/firewall.py` loads the text; nothing here runs a program.
@@ -12,7 +12,13 @@ from protocol.probe import MAGIC
 TABLE = "inet corral"
 DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
-"""Marks our rules among those of Docker's chain."""
+"""Marks our rules among those of others in iptables."""
+CHAINS = ("INPUT", "DOCKER-USER")
+OFFERED = (
+    ("udp", 53),
+    ("tcp", 53),
+)
+"""What containers may ask their host at the address of the DNS server, whatever its firewall says."""
 
 
 def digest(text: str) -> str:
@@ -25,22 +31,32 @@ def script_chain(text: str) -> str:
     return f"script_{digest(text)}"
 
 
-def render_script(config: OverlayConfig) -> str:
+def render_script(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
     """Return the whole script: it removes a table of that name and creates it again, in one transaction."""
-    body = "\n".join([*_members(config), *_guard_in(config), *_guard_out(config), *_mss(config), *_nat(config)])
+    lines = [*_members(config), *_guard_in(config), *_guard_out(config), *_mss(config), *_nat(config)]
+    body = "\n".join([*lines, *_guard_host(config)] if has_firewalld else lines)
     return f"table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\nchain {script_chain(body)} {{ }}\n{body}\n}}\n"
 
 
-def script_digest(config: OverlayConfig) -> str:
+def script_digest(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
     """Return the digest that the table has once the script for `config` is loaded."""
-    script = render_script(config)
+    script = render_script(config, has_firewalld=has_firewalld)
     return script.split("chain script_", 1)[1].split(" ", 1)[0]
 
 
-def docker_rules(config: OverlayConfig) -> tuple[str, ...]:
-    """Return the rules that let tunnel and bridge talk where Docker drops what is forwarded, as `iptables -S` does."""
-    ways = ((config.tunnel, config.bridge), (config.bridge, config.tunnel))
-    return tuple(f"-i {source} -o {target} -m comment --comment {COMMENT} -j ACCEPT" for source, target in ways)
+def iptables_rules(config: OverlayConfig) -> dict[str, tuple[str, ...]]:
+    """Return by chain what must pass where Docker, ufw or a script drop the rest, as `iptables -S` prints it.
+
+    Our own table cannot do that: a packet that it accepts is still dropped by any other.
+    """
+    wanted = [(config.dns_address, link, *port) for link in (config.bridge, DOCKER_BRIDGE) for port in OFFERED]
+    wanted.append((config.gateway, config.tunnel, "tcp", config.peer_port))
+    asked = [f"-d {address}/32 -i {link} -p {kind} -m {kind} --dport {port}" for address, link, kind, port in wanted]
+    forwarded = [f"-i {config.tunnel} -o {config.bridge}", f"-i {config.bridge} -o {config.tunnel}"]
+    return {
+        chain: tuple(f"{match} -m comment --comment {COMMENT} -j ACCEPT" for match in matches)
+        for chain, matches in zip(CHAINS, (asked, forwarded), strict=True)
+    }
 
 
 def _members(config: OverlayConfig) -> list[str]:
@@ -86,6 +102,18 @@ def _guard_out(config: OverlayConfig) -> list[str]:
             f"ip saddr {config.network} oifname != {ours} counter drop",
         ],
     )
+
+
+def _guard_host(config: OverlayConfig) -> list[str]:
+    """firewalld's trusted zone lets the tunnel reach the bridge, but would also open all ports of the host to it."""
+    rules = [
+        f'iifname != "{config.tunnel}" accept',
+        "ct state established,related accept",
+        "ip protocol icmp accept",
+        f"tcp dport {config.peer_port} accept",
+        "counter drop",
+    ]
+    return _chain("guard_host", "filter hook input priority 0", rules)
 
 
 def _mss(config: OverlayConfig) -> list[str]:

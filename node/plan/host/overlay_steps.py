@@ -160,18 +160,32 @@ class RemoveForwarding(msgspec.Struct, frozen=True):
     is_vital: ClassVar[bool] = False
 
 
-class PutDockerRule(msgspec.Struct, frozen=True):
-    """Insert a rule at the head of DOCKER-USER."""
+class PutIptablesRule(msgspec.Struct, frozen=True):
+    """Insert a rule at the head of a chain of iptables."""
 
+    chain: str
     rule: str
     why: str
     is_vital: ClassVar[bool] = False
 
 
-class RemoveDockerRule(msgspec.Struct, frozen=True):
-    """Delete a rule of ours from DOCKER-USER."""
+class RemoveIptablesRule(msgspec.Struct, frozen=True):
+    """Delete a rule of ours from a chain of iptables."""
 
+    chain: str
     rule: str
+    why: str
+    is_vital: ClassVar[bool] = False
+
+
+class SetTrusted(msgspec.Struct, frozen=True):
+    """Put a tunnel into firewalld's trusted zone, or take it out.
+
+    Its failure is only a warning: Docker 27 and later have firewalld forward to their bridges anyway.
+    """
+
+    link: str
+    is_trusted: bool
     why: str
     is_vital: ClassVar[bool] = False
 
@@ -193,6 +207,7 @@ Action = (
     | RemoveNeighbour
     | PutForwarding
     | RemoveForwarding
-    | PutDockerRule
-    | RemoveDockerRule
+    | PutIptablesRule
+    | RemoveIptablesRule
+    | SetTrusted
 )

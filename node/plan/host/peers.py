@@ -37,4 +37,5 @@ def render_overlay(state: State, host: Host, private_key: bytes, listen_address:
         underlay_address=listen_address,
         private_key=private_key,
         peers=peers,
+        peer_port=host.peer_port,
     )

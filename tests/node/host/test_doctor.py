@@ -16,12 +16,14 @@ from node.commands import CreateStack, SetSetting
 from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
+from node.host.container_path import ContainerPath
 from node.host.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest
 from node.host.overlay_loop import OverlayLoop
-from node.joining.preflight import ALARM_DAYS, DAY_SECONDS
+from node.joining.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
 from node.joining.probes import ProbeListener, ProbeService
 from node.model import State
 from node.peers.link import LinkDownError, PeerCaller
+from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import OverlayReport, PeerReport
 from node.plan.leader.quotas.limits import SETTING
 from node.ports import MemberView
@@ -242,6 +244,71 @@ async def test_hosts_whose_docker_is_in_trouble_are_named() -> None:
         assert told["h2: docker"].detail == "Docker hangs"
         assert told["h1: docker"].detail == "Docker's firewall rules are gone"
         assert told["h1: docker"].try_.startswith("restart Docker")
+
+
+@dataclass(eq=False)
+class DeafStandIn:
+    """A stand-in that hears nothing; without a device it cannot even listen."""
+
+    has_device: bool = True
+    bridge: str = "corral0"
+
+    async def run(self, *, task_status: trio.TaskStatus[None]) -> None:
+        task_status.started()
+
+    async def plug(self, address: str) -> None:
+        if not self.has_device:
+            raise OSError("no device")
+
+    async def ask(self, server: tuple[str, int], sent: bytes) -> bytes:
+        await trio.sleep_forever()
+        raise AssertionError
+
+    async def echo(self, address: str) -> None:
+        await trio.sleep_forever()
+
+
+@pytest.mark.parametrize(
+    ("without_device", "level", "expected"),
+    [
+        (0, 4, {"h2: containers": "fail"}),
+        (0, 3, {}),
+        (1, 4, {"containers": "warn"}),
+        (2, 4, {"h2: containers": "warn"}),
+    ],
+)
+async def test_path_of_containers_fails_only_if_both_hosts_could_try_it(
+    without_device: int, level: int, expected: dict[str, str], autojump_clock: MockClock
+) -> None:
+    autojump_clock.autojump_threshold = IDLE
+    async with ward() as hosts:
+        for number in (1, 2):
+            doctor = hosts.doctor(number)
+            replica = cast(FakeReplica, doctor.consensus)
+            port = next(iter(replica.state.hosts.values())).peer_port
+            replica.known = {
+                node_id(each): msgspec.structs.replace(
+                    member(each), feature_level=level, address=f"127.0.9.{each}", peer_port=port
+                )
+                for each in (1, 2)
+            }
+            stand_in = DeafStandIn(has_device=number != without_device)
+            doctor.path = ContainerPath(stand_in, partial(getattr, replica, "state"), find_no_firewall)
+        told = levels(await hosts.doctor(1).examine())
+        assert {check: level for check, level in told.items() if "containers" in check} == expected
+
+
+async def test_port_that_fails_gets_the_commands_of_the_firewall_of_its_own_host(autojump_clock: MockClock) -> None:
+    async def find_ufw() -> Firewall:
+        return "ufw"
+
+    autojump_clock.autojump_threshold = IDLE
+    async with ward(mute=3) as hosts:
+        hosts.doctor(3).describe_firewall = partial(check_host_firewall, find_ufw, 1, 2, 3)
+        for number in (1, 3):
+            failed = [each for each in await hosts.doctor(number).examine() if not each.ok]
+            assert failed
+            assert all(each.try_.startswith("on h3: `ufw allow 1/tcp && ufw allow 2/tcp") for each in failed)
 
 
 async def test_nearly_full_host_is_named() -> None:

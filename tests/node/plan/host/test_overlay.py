@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from random import Random
+from typing import cast
 
 import pytest
 from hypothesis import given, settings, strategies as st
@@ -18,6 +19,7 @@ from node.plan.host.overlay import (
 )
 from node.plan.host.overlay_model import (
     MARK,
+    TUNNELS,
     Facts,
     Interface,
     InterfaceAddress,
@@ -36,7 +38,7 @@ from node.plan.host.overlay_model import (
     subnet_of_host,
     vxlan_mac,
 )
-from node.plan.host.overlay_rules import docker_rules, render_script, script_digest
+from node.plan.host.overlay_rules import CHAINS, iptables_rules, render_script, script_digest
 from node.plan.host.overlay_steps import ConfigureWireGuard, LoadRules, PutRoute, RemoveTunnel
 from protocol.probe import MAGIC
 from tests.fakes.overlay_host import OverlayHost
@@ -79,7 +81,7 @@ def bare_host(has_docker: bool = True) -> Facts:
         return Facts(links, addresses, ip_forward=False)
     bridge = Interface("corral0", "bridge", 1440, True)
     at_bridge = InterfaceAddress("corral0", "10.42.1.1", 24, "corral0")
-    return Facts((*links, bridge), (*addresses, at_bridge), docker_rules=(), ip_forward=True)
+    return Facts((*links, bridge), (*addresses, at_bridge), iptables=dict.fromkeys(CHAINS, ()), ip_forward=True)
 
 
 def settled(config: OverlayConfig, kind: str = "tun") -> OverlayHost:
@@ -137,11 +139,38 @@ def test_whatever_is_lost_comes_back_in_one_round(mode: Mode, data: st.DataObjec
         routes=tuple(route for route in facts.routes if data.draw(st.booleans())),
         neighbours=tuple(at for at in facts.neighbours if data.draw(st.booleans())),
         forwarding=tuple(at for at in facts.forwarding if data.draw(st.booleans())),
-        docker_rules=tuple(rule for rule in facts.docker_rules or () if data.draw(st.booleans())),
+        iptables={
+            chain: tuple(rule for rule in rules if data.draw(st.booleans())) for chain, rules in facts.iptables.items()
+        },
         table=data.draw(st.sampled_from([facts.table, "", None])),
     )
     host.carry_out(plan_overlay(config, host.facts, {}, NOW).actions)
     assert plan_overlay(config, host.facts, {}, NOW).actions == ()
+
+
+def test_tunnel_is_trusted_by_firewalld_for_forwarding_only_and_until_the_host_leaves() -> None:
+    before = replace(bare_host(), firewalld=())
+    host = OverlayHost(before, "tun")
+    for mode, tunnel in TUNNELS.items():
+        config = make_config(cast(Mode, mode))
+        plan = plan_overlay(config, host.facts, {}, NOW)
+        assert ["chain guard_host" in step.script for step in plan.actions if isinstance(step, LoadRules)] == [True]
+        host.carry_out(plan.actions)
+        assert host.facts.firewalld == (tunnel,)
+        assert plan_overlay(config, host.facts, {}, NOW).actions == ()
+    host.carry_out(plan_overlay(None, host.facts, {}, NOW).actions)
+    assert host.facts == before
+    assert "guard_host" not in render_script(make_config())
+
+
+def test_zone_that_was_prepared_for_the_tunnel_is_no_trace_of_a_former_membership() -> None:
+    assert find_traces(replace(bare_host(), firewalld=("corral-wg",))) == Traces()
+
+
+def test_firewalls_are_opened_only_for_our_own_links() -> None:
+    rules = [rule for rules in iptables_rules(make_config()).values() for rule in rules]
+    assert {rule.partition("-i ")[2].split()[0] for rule in rules} == {"corral0", "docker0", "corral-wg"}
+    assert all("--dport" in rule and "/32" in rule for rule in iptables_rules(make_config())["INPUT"])
 
 
 def test_rules_and_backstop_come_before_any_link() -> None:
@@ -285,7 +314,7 @@ def test_script_differs_by_its_digest_when_any_input_does() -> None:
     assert len({script_digest(config) for config in scripts}) == 4
     assert "members" not in render_script(make_config())
     assert "192.0.2.2, 192.0.2.3" in render_script(make_config("vxlan"))
-    assert docker_rules(make_config())[0].startswith("-i corral-wg -o corral0 ")
+    assert iptables_rules(make_config())["DOCKER-USER"][0].startswith("-i corral-wg -o corral0 ")
 
 
 @pytest.mark.parametrize(

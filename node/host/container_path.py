@@ -1,0 +1,86 @@
+"""The doctor's checks from a container's place on the bridge: its DNS server, and the bridges of other hosts.
+
+node.overlay.bridge_probe sends the packets.  Where that cannot be done, a warning says so.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+import trio
+
+from dns.control import LISTEN
+from node.host.names_check import ask_names
+from node.logs import describe_error
+from node.model import Host, State
+from node.plan.host.bridge_frames import pick_probe_address
+from node.plan.host.firewall_advice import Firewall, advise_bridge
+from node.plan.host.overlay_model import TUNNELS
+from protocol.join import Finding
+
+CHECK = "containers"
+TIMEOUT = 4.0
+SINCE = 4
+"""The feature level of hosts that take part."""
+
+
+class StandIn(Protocol):
+    """The part of node.overlay.bridge_probe.BridgeProbe that this module needs."""
+
+    bridge: str
+
+    async def run(self, *, task_status: trio.TaskStatus[None]) -> None: ...
+
+    async def plug(self, address: str) -> None: ...
+
+    async def ask(self, server: tuple[str, int], sent: bytes) -> bytes: ...
+
+    async def echo(self, address: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerPath:
+    """Makes findings from what the stand-in hears."""
+
+    stand_in: StandIn
+    state: Callable[[], State]
+    find_firewall: Callable[[], Awaitable[Firewall | None]]
+
+    async def prepare(self, me: Host) -> Finding | None:
+        """Put the stand-in on the bridge for some seconds; return a warning if that is impossible."""
+        try:
+            if (address := self._address_on(me)) is None:
+                raise OSError("all addresses of its subnet are in use")
+            await self.stand_in.plug(address)
+        except OSError as error:
+            detail = f"their path is not tried, since {me.name} cannot act as one: {describe_error(error)}"
+            return Finding(CHECK, "warn", detail[:1000], "`modprobe tun` there, if /dev/net/tun is missing")
+        return None
+
+    async def ask_names(self) -> Finding:
+        """Ask the DNS server from the bridge."""
+        found = await ask_names(LISTEN, timeout=TIMEOUT, ask=self.stand_in.ask)
+        if found.ok:
+            return Finding("names", "ok", f"{found.detail}, asked from {self.stand_in.bridge}")
+        detail = f"for containers, {found.detail}; the host itself gets answers"
+        return Finding("names", "fail", detail, await self.advise())
+
+    async def reach(self, me: Host, other: Host) -> Finding:
+        """Send from this host's bridge to that of another, whose stand-in must be there."""
+        began, address = trio.current_time(), self._address_on(other)
+        if address is None:
+            return Finding(CHECK, "warn", f"their path is not tried, since {other.name} has no free address")
+        with trio.move_on_after(TIMEOUT):
+            await self.stand_in.echo(address)
+            return Finding(CHECK, "ok", f"{me.name} → {other.name}, {(trio.current_time() - began) * 1000:.1f} ms")
+        return Finding(CHECK, "fail", f"those of {me.name} cannot reach those of {other.name}")
+
+    async def advise(self) -> str:
+        """Return what to do on this host if its firewall is in the way of containers."""
+        tunnel = TUNNELS[self.state().cluster.overlay_mode]
+        return advise_bridge(await self.find_firewall(), self.stand_in.bridge, tunnel)
+
+    def _address_on(self, host: Host) -> str | None:
+        rows = [row for row in self.state().containers.values() if row.host_id == host.id]
+        used = [row.address for row in sorted(rows, key=lambda row: row.id) if row.address]
+        return pick_probe_address(host.subnet, used)

@@ -1,0 +1,67 @@
+"""The address and the Ethernet frames of the doctor's stand-in for a container: ARP (RFC 826) and UDP over IPv4.  Pure.
+
+Frames come from containers, so anything unexpected is ignored.
+"""
+
+import struct
+from collections.abc import Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address
+
+from node.plan.host.overlay_model import address_text, container_addresses
+
+MAC = bytes.fromhex("0a44636f7272")
+ARP_REQUEST = bytes.fromhex("0806 0001 0800 0604 0001")
+ARP_REPLY = bytes.fromhex("0806 0001 0800 0604 0002")
+IP_WITHOUT_OPTIONS = bytes.fromhex("0800 45")
+UDP = 17
+HEADERS_BYTES = 42
+"""Ethernet, IP and UDP; an ARP frame has the same length."""
+
+
+@dataclass(frozen=True, slots=True)
+class UdpPacket:
+    """A UDP datagram between two pairs of address and port."""
+
+    source: tuple[str, int]
+    target: tuple[str, int]
+    payload: bytes
+
+
+def pick_probe_address(subnet: str, used: Sequence[str]) -> str | None:
+    """Return a free address that no container gets soon, or None; `used` ends with that of the newest container.
+
+    Addresses are given out in a circle, so take the last free one of the half in which the newest is not.
+    """
+    every = [address_text(number) for number in container_addresses(subnet)]
+    lower, upper = every[: len(every) // 2], every[len(every) // 2 :]
+    taken = set(used)
+    order = upper + lower if used and used[-1] in upper else every
+    return next((address for address in reversed(order) if address not in taken), None)
+
+
+def answer_arp(frame: bytes, address: str) -> bytes | None:
+    """Return the reply if the frame asks who has `address`."""
+    ours, asker = IPv4Address(address).packed, frame[22:32]
+    if frame[12:22] != ARP_REQUEST or frame[38:42] != ours:
+        return None
+    return asker[:6] + MAC + ARP_REPLY + MAC + ours + asker
+
+
+def parse_datagram(frame: bytes) -> UdpPacket | None:
+    """Return the datagram in a frame, or None if it has none."""
+    if len(frame) < HEADERS_BYTES or frame[12:15] != IP_WITHOUT_OPTIONS or frame[23] != UDP:
+        return None
+    source, target, source_port, target_port, length = struct.unpack_from("!4s4sHHH", frame, 26)
+    payload = frame[HEADERS_BYTES : HEADERS_BYTES - 8 + length]
+    return UdpPacket((str(IPv4Address(source)), source_port), (str(IPv4Address(target)), target_port), payload)
+
+
+def render_datagram(datagram: UdpPacket, next_hop: bytes) -> bytes:
+    """Return the frame that takes a datagram to a link address; UDP's checksum is optional, and left out."""
+    (source, source_port), (target, target_port) = datagram.source, datagram.target
+    udp = struct.pack("!HHHH", source_port, target_port, 8 + len(datagram.payload), 0) + datagram.payload
+    before = struct.pack("!BBHHHBB", 0x45, 0, 20 + len(udp), 0, 0x4000, 64, UDP)
+    after = IPv4Address(source).packed + IPv4Address(target).packed
+    checksum: int = -sum(struct.unpack("!9H", before + after)) % 0xFFFF
+    return next_hop + MAC + IP_WITHOUT_OPTIONS[:2] + before + checksum.to_bytes(2, "big") + after + udp

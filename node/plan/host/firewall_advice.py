@@ -1,0 +1,70 @@
+"""What to type for the firewall that a host has: for the ports that other hosts need, and for containers.  Pure.
+
+Corral never opens a port to the outside itself.  A host tells others of its firewall by a finding with the commands.
+"""
+
+import re
+from collections.abc import Iterable
+from typing import Literal
+
+import msgspec
+
+from node.plan.host.overlay_model import TRUSTED_ZONE
+from protocol.join import Finding
+
+Firewall = Literal["ufw", "firewalld", "iptables"]
+
+CHECK = "firewall"
+_COMMANDS = re.compile(r"`.+`")
+_PORT_CHECK = re.compile(r"(peer|overlay) port ")
+
+
+def describe_firewall(firewall: Firewall | None, api: int, peer: int, overlay: int) -> tuple[Finding, ...]:
+    """Return the finding that names the firewall and the commands that open these ports; none without a firewall."""
+    ports = [(api, "tcp"), (peer, "tcp"), (peer, "udp"), (overlay, "udp")]
+    match firewall:
+        case None:
+            return ()
+        case "ufw":
+            commands = " && ".join(f"ufw allow {port}/{kind}" for port, kind in ports)
+        case "firewalld":
+            commands = _firewall_cmd(" ".join(f"--add-port={port}/{kind}" for port, kind in ports))
+        case "iptables":
+            commands = " && ".join(f"iptables -I INPUT -p {kind} --dport {port} -j ACCEPT" for port, kind in ports)
+    return (Finding(CHECK, "ok", f"{firewall} is active; other hosts need `{commands}`"),)
+
+
+def advise_ports(findings: Iterable[Finding], of_target: Iterable[Finding], target: str) -> tuple[Finding, ...]:
+    """Return the findings of probes to `target`; failed ones get the commands from that host's own findings."""
+    commands = next((_COMMANDS.search(each.detail) for each in of_target if each.check == CHECK), None)
+
+    def advise(finding: Finding) -> Finding:
+        if commands is None or finding.ok or not _PORT_CHECK.match(finding.check):
+            return finding
+        return msgspec.structs.replace(finding, try_=f"on {target}: {commands[0]}; or {finding.try_}"[:1000])
+
+    return tuple(map(advise, findings))
+
+
+def advise_bridge(firewall: Firewall | None, bridge: str, tunnel: str) -> str:
+    """Return what lets containers of this host reach their DNS server and the tunnel."""
+    match firewall:
+        case "firewalld":
+            trust = _firewall_cmd(f"--zone={TRUSTED_ZONE} --change-interface={tunnel}")
+            return f"`{trust}`; if `firewall-cmd --get-active-zones` lacks {bridge}, restart Docker"
+        case "ufw":
+            ways = (
+                f"allow in on {bridge} to any port 53",
+                f"route allow in on {tunnel}",
+                f"route allow in on {bridge}",
+            )
+            return "`" + " && ".join(f"ufw {way}" for way in ways) + "`"
+    return (
+        f"let {bridge} reach port 53, and forward between {bridge} and {tunnel}: "
+        "see which rule drops with `nft list ruleset` and `iptables -S`"
+    )
+
+
+def _firewall_cmd(options: str) -> str:
+    """Change the running and the saved rules; a reload would drop what others have not saved."""
+    return f"firewall-cmd {options} && firewall-cmd --permanent {options}"
