@@ -8,10 +8,11 @@ import fcntl
 import logging
 import os
 import signal
+import socket
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
@@ -20,6 +21,7 @@ from dns.messages import (
     LENGTH_BYTES,
     Ack,
     FrameError,
+    LendSockets,
     NeedFull,
     Request,
     Response,
@@ -48,6 +50,7 @@ TAKEN_TIMEOUT = 15.0
 """How long a server that does not answer may hold the lock."""
 STOP_TIMEOUT = 5.0
 RETRY_INTERVAL = 0.1
+MAX_SOCKETS = 64
 EX_RUNNING = 75
 """Exit status of a server that found another one running."""
 
@@ -134,6 +137,14 @@ class ControlClient:
             raise ControlError(f"expected a status, the DNS server said {response}")
         return response
 
+    async def borrow_sockets(self) -> list[socket.socket]:
+        """Return the server's listening sockets, which it goes on using; none from release 0.3, or one that hangs."""
+        with trio.move_on_after(STATUS_TIMEOUT), suppress(OSError, trio.BrokenResourceError):
+            await self._stream.send_all(encode_frame(LendSockets()))
+            _, rights, _, _ = await self._stream.socket.recvmsg(4096, socket.CMSG_SPACE(4 * MAX_SOCKETS))
+            return [socket.socket(fileno=each) for _, _, packed in rights for each in memoryview(packed).cast("i")]
+        return []
+
     async def stop(self) -> None:
         """Tell the server to stop, and wait until it closes the connection."""
         _serial_of(await self._ask(StopServer(), STATUS_TIMEOUT))
@@ -192,6 +203,8 @@ class ServerOptions:
     bind_any_free: bool = True
     launcher: tuple[str, ...] = ()
     """A program that runs the server elsewhere, and ends once it listens; without one the server detaches itself."""
+    replaces: bool = False
+    """Whether it takes the place, and the sockets, of a server that runs."""
 
     def environment(self) -> dict[str, str]:
         """Return the environment in which the command finds this package, and no other one of this name."""
@@ -207,6 +220,7 @@ class ServerOptions:
             command += ["--listen", address]
         command += ["--state", str(self.state)] if self.state else []
         command += ["--log", str(self.log)] if self.log else []
+        command += ["--replace"] if self.replaces else []
         return command + (["--bind-any-free"] if self.bind_any_free else [])
 
 
@@ -223,9 +237,22 @@ async def ensure_server(options: ServerOptions) -> ControlClient:
     with suppress(ControlError):
         if (await client.status()).version == options.release:
             return client
+        # A launcher has one place for a server, so the old one must end first.
+        options = replace(options, replaces=not options.launcher)
     await client.aclose()
-    await end_server(options.control)
+    if not options.replaces:
+        await end_server(options.control)
     return await _start_server(options)
+
+
+async def take_over(control: Path) -> list[socket.socket]:
+    """Stop the server behind `control`, and return its sockets: queries wait in them, so none is lost."""
+    sockets = []
+    with suppress(ControlError):
+        async with await ControlClient.connect(control) as client:
+            sockets = await client.borrow_sockets()
+    await end_server(control)
+    return sockets
 
 
 async def end_server(control: Path) -> None:

@@ -7,6 +7,7 @@ overlay's bridge may appear later than the server.
 import logging
 import socket
 from collections import Counter
+from collections.abc import Iterable
 from time import perf_counter
 from typing import Any
 
@@ -34,44 +35,67 @@ logger = logging.getLogger("corral.dns")
 class Listeners:
     """All addresses that are bound, or should be."""
 
-    def __init__(self, responder: Responder, addresses: list[Address], *, bind_any_free: bool) -> None:
+    def __init__(
+        self,
+        responder: Responder,
+        addresses: list[Address],
+        *,
+        bind_any_free: bool,
+        borrowed: Iterable[socket.socket] = (),
+    ) -> None:
+        """`borrowed` are the sockets of the server before this one."""
         self._responder = responder
         self._addresses = addresses
         self._bind_any_free = bind_any_free
         self._streams: Counter[str] = Counter()
         self.bound: dict[str, str] = {}
         """`udp 169.254.169.250:53` → why it is not bound, empty if it is."""
+        self.sockets = {(each.type, each.getsockname()[:2]): each for each in borrowed}
+        self._taking = trio.CancelScope()
+        for kind, address in [*self.sockets]:
+            if address not in addresses:
+                self.sockets.pop((kind, address)).close()
 
     async def run(self) -> None:
-        """Serve every address by datagram and by stream until cancelled."""
-        async with trio.open_nursery() as nursery:
-            for address in self._addresses:
-                nursery.start_soon(self._run_datagrams, address)
-                nursery.start_soon(self._run_streams, address)
+        """Serve every address by datagram and by stream until cancelled, or until all is answered after `finish`."""
+        try:
+            async with trio.open_nursery() as answering:
+                with self._taking:
+                    async with trio.open_nursery() as nursery:
+                        for address in self._addresses:
+                            nursery.start_soon(self._run_datagrams, address, answering)
+                            nursery.start_soon(self._run_streams, address, answering)
+        finally:
+            for each in self.sockets.values():
+                each.close()
+
+    def finish(self) -> None:
+        """Take no more queries."""
+        self._taking.cancel()
 
     async def _bind(self, kind: socket.SocketKind, address: Address) -> socket.socket:
         """Return a bound non-blocking socket, as soon as that is possible."""
         label = f"{'udp' if kind == socket.SOCK_DGRAM else 'tcp'} {address[0]}:{address[1]}"
         while True:
             try:
-                bound = bind_socket(kind, address, any_free=self._bind_any_free)
+                bound = self.sockets.get((kind, address)) or bind_socket(kind, address, any_free=self._bind_any_free)
             except OSError as refused:
                 if self.bound.get(label) != str(refused):
                     logger.warning("cannot listen on %s yet, trying again every second: %s", label, refused)
                 self.bound[label] = str(refused)
                 await trio.sleep(RETRY_INTERVAL)
             else:
-                self.bound[label] = ""
+                bound.setblocking(False)
+                self.bound[label], self.sockets[kind, address] = "", bound
                 logger.info("listening on %s", label)
                 return bound
 
-    async def _run_datagrams(self, address: Address) -> None:
-        with await self._bind(socket.SOCK_DGRAM, address) as sock:
-            async with trio.open_nursery() as nursery:
-                while True:
-                    # Waiting is a checkpoint even if there is work: other tasks run after each batch.
-                    await trio.lowlevel.wait_readable(sock)
-                    self._drain(sock, nursery)
+    async def _run_datagrams(self, address: Address, nursery: trio.Nursery) -> None:
+        sock = await self._bind(socket.SOCK_DGRAM, address)
+        while True:
+            # Waiting is a checkpoint even if there is work: other tasks run after each batch.
+            await trio.lowlevel.wait_readable(sock)
+            self._drain(sock, nursery)
 
     def _drain(self, sock: socket.socket, nursery: trio.Nursery) -> None:
         """Answer up to DRAIN_MESSAGES waiting datagrams."""
@@ -116,18 +140,16 @@ class Listeners:
         except OSError:
             self._responder.counts["dropped"] += 1
 
-    async def _run_streams(self, address: Address) -> None:
-        bound = await self._bind(socket.SOCK_STREAM, address)
-        with trio.socket.from_stdlib_socket(bound) as sock:
-            async with trio.open_nursery() as nursery:
-                while True:
-                    try:
-                        accepted, asker = await sock.accept()
-                    except OSError as failed:
-                        logger.warning("cannot accept a stream, waiting a second: %s", failed)
-                        await trio.sleep(RETRY_INTERVAL)
-                        continue
-                    self._admit(accepted, asker[0], nursery)
+    async def _run_streams(self, address: Address, nursery: trio.Nursery) -> None:
+        sock = trio.socket.from_stdlib_socket(await self._bind(socket.SOCK_STREAM, address))
+        while True:
+            try:
+                accepted, asker = await sock.accept()
+            except OSError as failed:
+                logger.warning("cannot accept a stream, waiting a second: %s", failed)
+                await trio.sleep(RETRY_INTERVAL)
+                continue
+            self._admit(accepted, asker[0], nursery)
 
     def _admit(self, accepted: trio.socket.SocketType, asker: str, nursery: trio.Nursery) -> None:
         if self._streams.total() >= MAX_STREAMS or self._streams[asker] >= MAX_STREAMS_PER_ASKER:

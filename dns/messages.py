@@ -27,8 +27,8 @@ from dns.zone import (
 )
 
 VERSION = 3
-TIMELESS = ("Status", "Stop", "Ack")
-"""Accepted in any version: a daemon must be able to stop a server of another release."""
+TIMELESS = ("Status", "Stop", "Ack", "LendSockets")
+"""Accepted in any version: a daemon must be able to replace a server of another release."""
 
 MAX_FRAME_BYTES = 256 << 10
 """The size that one step of the server's loop can read; larger content is sent in parts."""
@@ -57,6 +57,11 @@ class Status:
 @dataclass(frozen=True, slots=True)
 class StopServer:
     """Stop."""
+
+
+@dataclass(frozen=True, slots=True)
+class LendSockets:
+    """Send your listening sockets along with the Ack: I will take your place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +102,7 @@ class StatusReply:
 
 
 Update = Full | ZoneChange
-Request = Full | ZoneChange | Status | StopServer
+Request = Full | ZoneChange | Status | StopServer | LendSockets
 Response = Ack | NeedFull | ZoneRefused | StatusReply
 Message = Request | Response
 _KINDS: Mapping[type[Message], str] = {ZoneChange: "Change", StopServer: "Stop", ZoneRefused: "Refused"}
@@ -179,7 +184,7 @@ def _fields_of(message: Message) -> list[Any]:
         case StatusReply():
             counts, listening = dict(message.counts), list(message.listening)
             return [message.serial, message.pid, message.version, message.queries, counts, listening, message.problem]
-        case Status() | StopServer():
+        case Status() | StopServer() | LendSockets():
             return []
 
 
@@ -246,6 +251,7 @@ _READERS: dict[str, Callable[[list[Any]], Message]] = {
     "Change": _read_change,
     "Status": lambda fields: Status(),
     "Stop": lambda fields: StopServer(),
+    "LendSockets": lambda fields: LendSockets(),
     "Ack": lambda fields: Ack(fields[0]),
     "NeedFull": lambda fields: NeedFull(*fields),
     "Refused": lambda fields: ZoneRefused(*fields),

@@ -7,7 +7,9 @@ ask for the status.  The latest connection that sends a zone or a change is the 
 import gc
 import logging
 import os
-from collections.abc import Callable
+import socket
+from array import array
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import trio
@@ -17,6 +19,7 @@ from dns.messages import (
     Ack,
     FrameError,
     Full,
+    LendSockets,
     NeedFull,
     Response,
     Status,
@@ -44,10 +47,23 @@ logger = logging.getLogger("corral.dns")
 class ControlPort:
     """Serves the control socket."""
 
-    def __init__(self, responder: Responder, release: str, bound: Callable[[], dict[str, str]]) -> None:
+    def __init__(
+        self,
+        responder: Responder,
+        release: str,
+        bound: Callable[[], dict[str, str]],
+        sockets: Callable[[], Iterable[socket.socket]] = tuple,
+    ) -> None:
         self.stop = trio.Event()
         self.changed = trio.Event()
         """Set when the zone has changed; a waiting task replaces it by a new one."""
+
+        self.has_lent = False
+        """Whether another server has got the sockets."""
+
+        self._sockets = sockets
+        self._lent = array("i")
+        """Descriptors that go with the next response."""
 
         self._stopping = False
         self._responder = responder
@@ -115,8 +131,11 @@ class ControlPort:
         except FrameError as broken:
             logger.warning("refused a control frame: %s", broken)
             response = ZoneRefused(str(broken))
+        frame, lent, self._lent = encode_frame(response), self._lent, array("i")
         with trio.fail_after(REPLY_TIMEOUT):
-            await stream.send_all(encode_frame(response))
+            sent = await stream.socket.sendmsg([frame], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, lent)]) if lent else 0
+            if sent < len(frame):
+                await stream.send_all(frame[sent:])
         await self._free_replaced()
         if self._stopping:
             # Only now, so that the client that asked for the stop has its answer.
@@ -130,6 +149,9 @@ class ControlPort:
                 return self._take(request)
             case Status():
                 return self._status()
+            case LendSockets():
+                self.has_lent, self._lent = True, array("i", (each.fileno() for each in self._sockets()))
+                return Ack(self._responder.zone.serial)
             case StopServer():
                 self._stopping = True
                 return Ack(self._responder.zone.serial)

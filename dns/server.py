@@ -14,13 +14,13 @@ import resource
 import signal
 import socket
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from random import Random, SystemRandom
 
 import trio
 
-from dns.control import EX_RUNNING, lock_of
+from dns.control import EX_RUNNING, ControlError, lock_of, take_over
 from dns.keep import StateError, encode_kept, load_in_steps, write_kept
 from dns.listen import Listeners
 from dns.port import ControlPort
@@ -29,6 +29,9 @@ from dns.upstream import Upstreams, parse_server
 from dns.zone import Zone
 
 OPEN_FILES = 2048
+LINGER = 10.0
+"""Seconds for the last answers of a server that was replaced."""
+
 SAVE_DELAY = 1.0
 """Changes come in bursts: the zone file is written at most once in this many seconds."""
 
@@ -47,9 +50,10 @@ def main(argv: list[str] | None = None) -> int:
     """Run the server until it is told to stop; return its exit status."""
     options = _parse(argv)
     try:
+        borrowed = trio.run(take_over, options.control) if options.replace else []
         lock = _take_lock(options.control)
         listener = _open_control(options.control)
-    except (AlreadyRunningError, OSError) as refused:
+    except (AlreadyRunningError, ControlError, OSError) as refused:
         sys.stderr.write(f"dns.server: {refused}\n")
         return EX_RUNNING
     if options.detach and not _detach(options.log):
@@ -58,11 +62,15 @@ def main(argv: list[str] | None = None) -> int:
     _raise_open_files()
     # If the daemon cannot talk to us, it uses this number to stop us.
     os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
-    with open(lock, "wb"), listener:
-        trio.run(_serve, options, listener)
+
+    def make_way() -> None:
+        listener.close()
         options.control.unlink(missing_ok=True)
         # Remove our process id; the file itself stays for processes that wait for the lock.
         os.ftruncate(lock, 0)
+        os.close(lock)
+
+    trio.run(_serve, options, listener, borrowed, make_way)
     return 0
 
 
@@ -75,6 +83,7 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--release", default="unknown", help="said as version in the status")
     parser.add_argument("--bind-any-free", action="store_true", help="listen on addresses that do not exist yet")
     parser.add_argument("--detach", action="store_true", help="go on in the background once the control socket is open")
+    parser.add_argument("--replace", action="store_true", help="stop the server that runs, and take its sockets")
     return parser.parse_args(argv)
 
 
@@ -131,28 +140,38 @@ def _raise_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
-async def _serve(options: argparse.Namespace, listener: socket.socket) -> None:
+async def _serve(
+    options: argparse.Namespace, listener: socket.socket, borrowed: list[socket.socket], make_way: Callable[[], None]
+) -> None:
     """Run all parts until a signal or the control socket stops them.
 
-    Saving stops last, so that the file has the last zone that was in use.
+    Saving stops last, so that the file has the last zone that was in use.  If another server takes the sockets, this
+    one still answers the queries that it has read.
     """
     responder = Responder(Upstreams(options.listen, SystemRandom()), Random())
-    listeners = Listeners(responder, options.listen, bind_any_free=options.bind_any_free)
-    port = ControlPort(responder, options.release, lambda: dict(listeners.bound))
+    listeners = Listeners(responder, options.listen, bind_any_free=options.bind_any_free, borrowed=borrowed)
+    port = ControlPort(responder, options.release, lambda: dict(listeners.bound), listeners.sockets.values)
     listener.setblocking(False)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(port.run, trio.socket.from_stdlib_socket(listener))
-        nursery.start_soon(_stop_on_signal, port.stop)
-        await _start_from_state(options.state, responder)
-        # Not earlier: a client that has to ask again a second later is better off than one that was told "no such
-        # name".
-        nursery.start_soon(listeners.run)
-        if options.state:
-            nursery.start_soon(_keep, options.state, responder, port)
-        await port.stop.wait()
-        nursery.cancel_scope.cancel()
-    if options.state and responder.zone.serial:
-        _save(options.state, encode_kept(responder.zone))
+    async with trio.open_nursery() as answering:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(port.run, trio.socket.from_stdlib_socket(listener))
+            nursery.start_soon(_stop_on_signal, port.stop)
+            await _start_from_state(options.state, responder)
+            # Not earlier: a client that has to ask again a second later is better off than one that was told "no such
+            # name".
+            answering.start_soon(listeners.run)
+            if options.state:
+                nursery.start_soon(_keep, options.state, responder, port)
+            await port.stop.wait()
+            nursery.cancel_scope.cancel()
+        if options.state and responder.zone.serial:
+            _save(options.state, encode_kept(responder.zone))
+        listeners.finish()
+        answering.cancel_scope.relative_deadline = LINGER if port.has_lent else 0
+        if port.has_lent:
+            make_way()
+    if not port.has_lent:
+        make_way()
     logger.info("stopped at serial %d", responder.zone.serial)
 
 

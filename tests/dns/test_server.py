@@ -8,13 +8,14 @@ import socket
 import stat
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 
 from dns import control, wire
-from dns.control import ControlClient, ControlError, NeedFullError, ServerOptions, ensure_server
+from dns.control import ControlClient, ControlError, NeedFullError, ServerOptions, ensure_server, take_over
 from dns.zone import Zone, ZoneChange, make_zone
 from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask, read
@@ -22,6 +23,7 @@ from tests.fakes.loopback import free_port
 
 pytestmark = pytest.mark.tier(2)
 
+NXDOMAIN = 3
 MAX_RSS_KB = 30 * 1024
 
 
@@ -160,6 +162,37 @@ async def test_server_of_another_release_is_replaced_and_starts_with_the_kept_zo
             assert (status.version, status.serial) == ("1.1", 3)
             assert status.pid != old
             assert addresses_in(await exchange(options, ask("web"))) == ["10.42.0.1"]
+
+
+async def test_no_query_is_lost_while_a_server_is_replaced(options: ServerOptions) -> None:
+    async def ask_all_the_time() -> None:
+        while not is_replaced.is_set():
+            assert addresses_in(await exchange(options, ask("web"))) == ["10.42.0.1"]
+            assert addresses_in((await exchange_by_stream(options, ask("web")))[0]) == ["10.42.0.1"]
+
+    is_replaced = trio.Event()
+    async with running(options) as client, trio.open_nursery() as nursery:
+        await client.publish(zone_of(3, "10.42.0.1"))
+        nursery.start_soon(ask_all_the_time)
+        async with running(replace(options, release="1.1")):
+            is_replaced.set()
+            while nursery.child_tasks:
+                await trio.sleep(0.01)
+
+
+async def test_replaced_server_still_relays_the_answer_that_it_waits_for(options: ServerOptions) -> None:
+    async def ask_outside() -> None:
+        assert read(await exchange(options, ask("example.org"))).header.rcode == NXDOMAIN
+
+    with trio.socket.socket(trio.socket.AF_INET, trio.socket.SOCK_DGRAM) as upstream:
+        await upstream.bind(("127.0.0.1", 0))
+        async with running(options) as client, trio.open_nursery() as nursery:
+            await client.publish(zone_of(3, "10.42.0.1", upstreams=(f"127.0.0.1:{upstream.getsockname()[1]}",)))
+            nursery.start_soon(ask_outside)
+            query, asker = await upstream.recvfrom(4096)
+            for each in await take_over(options.control):
+                each.close()
+            await upstream.sendto(query[:2] + bytes((0x81, 0x80 | NXDOMAIN)) + query[4:], asker)
 
 
 async def test_server_that_does_not_answer_is_ended_and_another_starts_with_the_kept_zone(
