@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +31,7 @@ from node.host.machine import Machine
 from node.host.names import ZoneServer
 from node.host.overlay_loop import BRIDGE
 from node.host.resolvers import HostResolvers
+from node.installation.layout import running_release
 from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
 from node.joining.preflight import FindFirewall, find_no_firewall
 from node.model import HealthCheck
@@ -69,6 +71,8 @@ class Options(msgspec.Struct, frozen=True):
     dns_listen: tuple[str, ...] = LISTEN
     voters: int | None = None
     """The number of voters while this node leads; None leaves it to protocol.raft.voters."""
+    is_trial: bool = False
+    """Whether this run only shows that the release works here: node.installation.trial."""
 
 
 def now_ms() -> int:
@@ -102,6 +106,8 @@ class Adapters:
     """Acts as a container on the overlay's bridge."""
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
+    release: Path = field(default_factory=running_release)
+    """The environment that this process runs from."""
     machine: Machine = field(default_factory=Machine)
     resolvers: HostResolvers = field(default_factory=HostResolvers)
     now_ms: Callable[[], int] = now_ms

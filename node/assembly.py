@@ -46,8 +46,10 @@ from node.host.overlay_loop import OverlayLoop
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.tunnel_health import TunnelHealth
+from node.host.upgrader import Upgrader
 from node.host.usage import Usages
 from node.host.volumes import Volumes
+from node.host.wheel_store import WheelStore
 from node.installation.container import launcher
 from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
 from node.joining.preflight import check_host_firewall
@@ -132,6 +134,7 @@ class Node:
             self._comparer.part,
             self._api_certificate.part,
             self._feed.part,
+            self.upgrader.part,
             # Last, so that a node whose API answers is usable.
             api_part(
                 self._make_context(identity),
@@ -297,8 +300,9 @@ class Node:
             listen=options.dns_listen,
             state=folder.zone_file,
             log=folder.path / "dns.log",
-            release=f"{VERSION}+{DNS_PROTOCOL}",
             launcher=launcher("dns", options.folders.dns_socket),
+            # Two builds may have one version, and the folder of the other one is deleted some day.
+            release=f"{VERSION}+{DNS_PROTOCOL}+{adapters.release.name}",
         )
         reachability = adapters.host_answers and HostReachability(self._address_of, adapters.host_answers)
         return Names(
@@ -327,6 +331,17 @@ class Node:
         )
         self._join_secrets = JoinSecrets(me, identity.seal_private, lambda: consensus.state, link)
         self._comparer = SecretComparer(me, identity.seal_private, lambda: consensus.state, link)
+        self._wheels = WheelStore(folder.path / "upgrade", link, adapters.offload)
+        self.upgrader = Upgrader(
+            me,
+            consensus,
+            self._wheels,
+            adapters.release,
+            self._is_healthy,
+            self.stop,
+            adapters.rng,
+            self._options.is_trial,
+        )
         self._api_certificate = self._make_api_certificate(identity, folder)
         self._doctor = Doctor(
             lambda: self.identity.current,
@@ -401,11 +416,19 @@ class Node:
             lost=lambda: self._names.lost,
             usages=self._usages,
             volumes=self._volumes,
+            wheels=self._wheels,
             lookups=self._lookups,
             join_secrets=self._join_secrets,
             comparer=self._comparer,
             logs=MergedLogs(self._streams, consensus),
         )
+
+    def _is_healthy(self) -> bool:
+        """Whether this host is active, has a leader, serves names and the overlay, and has no part that fails."""
+        is_active = self.host_reporter.is_reported.is_set() and self.consensus.stale_since is None
+        has_overlay = self._overlay_loop is None or self._overlay_loop.ready.is_set()
+        has_fault = self.consensus.problem is not None or bool(self._adapters.supervisor.alarms)
+        return is_active and has_overlay and self._names.is_served and not has_fault
 
     def _on_state(self, state: State, changes: Sequence[Change]) -> None:
         before, self._woken_for = self._woken_for, state

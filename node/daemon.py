@@ -28,7 +28,9 @@ from node.adapters import Options, open_adapters
 from node.assembly import Node
 from node.config import DATA_DIR, RUN_DIR, Folders, api_url, sends_keys_in_clear
 from node.error_groups import first_error
+from node.host.upgrader import Upgrader
 from node.installation.container import IS_IMAGE
+from node.installation.trial import PASSED
 from node.logs import name_error, set_up
 from node.ports import EngineError
 from node.store.errors import StoreFailedError
@@ -69,13 +71,26 @@ def main(arguments: Sequence[str] | None = None) -> None:
             chosen.bind,
             tuple(chosen.dns_listen or LISTEN),
             chosen.voters,
+            chosen.trial,
         )
         watchdog = Watchdog()
-        trio.run(run_node, identity, folder, options, welcome, watchdog, instruments=[watchdog])
+        upgrader = trio.run(run_node, identity, folder, options, welcome, watchdog, instruments=[watchdog])
     except* Exception as errors:
         why = why_ended(errors)
     if why is not None:  # Raised inside `except*`, Python 3.11.2 (Debian 12) would wrap it in a group with a traceback.
         raise SystemExit(why)
+    if upgrader.has_passed:
+        raise SystemExit(PASSED)
+    if upgrader.trial is not None:
+        upgrader.trial.begin(_lasting(sys.argv[1:] if arguments is None else arguments))
+
+
+def _lasting(arguments: Sequence[str]) -> Sequence[str]:
+    """Return the arguments for the next daemon in this process, which has no welcome to read."""
+    if "--welcome-fd" not in arguments:
+        return arguments
+    at = arguments.index("--welcome-fd")
+    return (*arguments[:at], *arguments[at + 2 :])
 
 
 def why_ended(errors: ExceptionGroup[Exception]) -> str:
@@ -115,11 +130,14 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--log-format", choices=("text", "json"), default="text")
     parser.add_argument("--log-level", choices=("debug", "info", "warning", "error"), default="info")
     parser.add_argument("--welcome-fd", type=int, help="read a text from here and print it once the node is ready")
+    parser.add_argument("--trial", action="store_true", help=f"end with status {PASSED} once this host is healthy")
     return parser
 
 
-async def run_node(identity: Identity, folder: DataFolder, options: Options, welcome: str, watchdog: Watchdog) -> None:
-    """Run a node until a signal, or until it has left the cluster."""
+async def run_node(
+    identity: Identity, folder: DataFolder, options: Options, welcome: str, watchdog: Watchdog
+) -> Upgrader:
+    """Run a node until a signal, an upgrade, or until it has left the cluster; the result says what follows."""
     async with open_adapters(identity, folder, options) as adapters:
         node = Node(identity, folder, options, adapters)
         # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
@@ -128,6 +146,7 @@ async def run_node(identity: Identity, folder: DataFolder, options: Options, wel
         if node.operations.has_left:
             await _remove_folders(folder, options)
     _report_slow_steps(watchdog)
+    return node.upgrader
 
 
 async def _run_parts(node: Node, welcome: str) -> None:

@@ -58,9 +58,11 @@ class Kind(IntEnum):
     """Ask a host for the volumes on its disk; the reply is a list of node.ports.EngineVolume."""
     REMOVE_VOLUME = 21
     """Have a host remove the named volume; the reply is empty, or says why Docker has refused."""
+    WHEEL = 22
+    """Ask a host for a part of the wheel of an upgrade: node.host.wheel_store."""
 
 
-SINCE: Mapping[Kind, int] = {Kind.VOLUMES: 4, Kind.REMOVE_VOLUME: 4}
+SINCE: Mapping[Kind, int] = {Kind.VOLUMES: 4, Kind.REMOVE_VOLUME: 4, Kind.WHEEL: 4}
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
 

@@ -18,6 +18,7 @@ from node.model import RefusedError, State
 from node.parts import Part
 from node.plan.host.problems import nodes_with_problems, read_only_nodes
 from node.plan.leader.builder import Failure
+from node.plan.leader.cluster_upgrades import plan_cluster_upgrade
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.hosts import next_down_in
 from node.plan.leader.members import drained_nodes, plan_members
@@ -91,7 +92,7 @@ class LeaderLoop:
 
     @property
     def part(self) -> Part:
-        return Part("leader loop", self.run, wakes_on=("any row", "gossip", "group"), wake=self.wakeup.set)
+        return Part("leader loop", self.run, wakes_on=("any row", "cluster", "gossip", "group"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Plan whenever this node leads, until cancelled."""
@@ -126,13 +127,15 @@ class LeaderLoop:
         ages |= {node: now - since for node, since in dead_since.items()}
         lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
-        commands = fitting(self._consensus.quotas.usage, state, (*self._plan_seals(state), *planned.commands))
+        own = (*self._plan_seals(state), *self._plan_upgrade(state))
+        commands = fitting(self._consensus.quotas.usage, state, (*own, *planned.commands))
         if commands:
             await self._submit_round(commands)
             self.wakeup.set()
         elif planned.more:
             return 0
-        is_busy = is_raising or planned.commands or planned.failures or commands
+        is_upgrading = state.cluster.upgrade is not None and state.cluster.upgrade.is_moving
+        is_busy = is_raising or is_upgrading or planned.commands or planned.failures or commands
         if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
             return AT_REST_EVERY
         return min(AT_LEAST_EVERY, max(APART, now + next_down_in(ages, lost) - trio.current_time()))
@@ -177,6 +180,16 @@ class LeaderLoop:
             except (RefusedError, Unavailable) as error:
                 log.info("the cluster's feature level is not raised yet: %s", error)
         return bool(commands)
+
+    def _plan_upgrade(self, state: State) -> Sequence[SingleCommand]:
+        """Return the next step in an upgrade of Corral itself, but none while the voters change."""
+        consensus, now = self._consensus, trio.current_time()
+        if not (state.cluster.is_level_held and consensus.leads_currently and consensus.raft.is_config_committed):
+            return ()
+        peers = consensus.raft.peers(now)
+        missing = missed_since(peers, self._dead_since(), now).keys() | self._read_only_since.keys()
+        well = {self._me, *(node for node, peer in peers.items() if peer.is_caught_up and node not in missing)}
+        return plan_cluster_upgrade(state, consensus.consensus, consensus.members, well, self._now_ms())
 
     async def _plan_state(self, state: State, view: ClusterView) -> Round:
         """Run the planner; after an unexpected error log it and use a new planner."""

@@ -145,6 +145,11 @@ class Names:
         return self._problem.alarms(trio.current_time())
 
     @property
+    def is_served(self) -> bool:
+        """Whether the DNS server has taken the names of this run, and listens."""
+        return self._zone is not None and not self._problem.failures and not self._problem.server
+
+    @property
     def problem(self) -> Literal["names"] | None:
         """What other hosts are told about the names of this host: node.plan.host.problems."""
         return "names" if self._problem.is_serious(trio.current_time()) else None

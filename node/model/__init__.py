@@ -4,6 +4,7 @@ from node.model.accounts import *
 from node.model.audit import *
 from node.model.builds import *
 from node.model.cluster import *
+from node.model.cluster_upgrades import *
 from node.model.containers import *
 from node.model.drain import *
 from node.model.environments import *

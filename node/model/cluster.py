@@ -1,14 +1,17 @@
-"""What was decided about the cluster itself when it was made."""
+"""What is decided about the cluster itself."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
+
+from node.model.cluster_upgrades import ClusterUpgrade
+from node.model.features import Since
 
 OverlayMode = Literal["wireguard", "vxlan"]
 
 
 class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What was decided when the cluster was made."""
+    """What was decided when the cluster was made, and its latest upgrade."""
 
     id: str
     """32 hex digits."""
@@ -21,3 +24,9 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     """Prefix length of each host's own subnet inside `overlay_network`."""
     open_access: bool = False
     """True while access control was turned off with `--access-control none`."""
+    upgrade: Annotated[ClusterUpgrade | None, Since(4)] = None
+
+    @property
+    def is_level_held(self) -> bool:
+        """Whether the feature level must stay, because hosts may still go back to their previous release."""
+        return self.upgrade is not None and self.upgrade.is_open

@@ -1,5 +1,6 @@
 """States for tests: a cluster grown by commands, as in life, with an agent that always succeeds."""
 
+from collections.abc import Sequence
 from random import Random
 from typing import Any
 
@@ -28,9 +29,10 @@ from node.model import (
     State,
 )
 from node.plan.leader.pull_tasks import pulls_of_host
+from node.ports import ConsensusView
 from node.state import apply
 from node.state.tables.drains import as_its_host_runs_it
-from protocol.ids import NodeId, new_node_id
+from protocol.ids import Index, NodeId, Term, new_node_id
 
 CLUSTER_ID = "c0" * 16
 LOADED = ImageBuild(id=f"sha256:{'1' * 64}")
@@ -40,6 +42,21 @@ LOADED = ImageBuild(id=f"sha256:{'1' * 64}")
 def node_id(number: int) -> NodeId:
     """The node of host `h<number>` as made by `grown`."""
     return new_node_id(Random(number))
+
+
+def group_of(leader: NodeId, voters: Sequence[NodeId]) -> ConsensusView:
+    """The group as its leader sees it."""
+    indexes: Any = dict.fromkeys(("commit_index", "applied_index", "last_index"), Index(1))
+    return ConsensusView(
+        node=leader,
+        role="leader",
+        term=Term(1),
+        leader=leader,
+        voters=(*voters,),
+        learners=(),
+        stale_since=None,
+        **indexes,
+    )
 
 
 def launch(**fields: object) -> LaunchConfig:

@@ -51,6 +51,7 @@ async def answer(caller: PeerCaller, payload: bytes) -> bytes:
     [
         ("any row", {"leader loop"}),
         ("own containers", {"agent"}),
+        ("cluster", {"leader loop", "upgrader"}),
         ("stacks", {"names", "health checks"}),
         ("pull_tasks", {"image puller"}),
         ("environment_keys", {"secret keys"}),

@@ -74,6 +74,7 @@ from tests.node.host import (
     test_api_certificate as certificates,
     test_image_puller,
     test_secret_keys,
+    test_upgrader,
 )
 from tests.node.host.test_agent import SharedEngine, until
 from tests.node.host.test_audit_writer import entry, rows
@@ -83,6 +84,7 @@ from tests.node.host.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
+from tests.node.plan.leader.test_cluster_upgrades import START as UPGRADE
 from tests.node.state.tables import test_health
 from tests.node.state.tables.test_pull_tasks import ask as ask_pull
 from tests.node.test_assembly import new_node
@@ -255,6 +257,15 @@ async def pull_that_was_cut_off_begins_again(folder: Path) -> None:
         await strike(fault, image_puller.wakeup)
         await until(lambda: [pull.status for pull in replica.ended()] == ["done"], seconds=200)
         assert engine.pulls == ["nginx"] * 2
+
+
+async def upgrade_is_followed(folder: Path) -> None:
+    fault, replica = Fault(), test_upgrader.Replica(grown(1))
+    upgrader = test_upgrader.upgrader_of(fault.within(replica, "state"), folder, folder)
+    async with supervised("upgrader", upgrader.run):
+        await strike(fault, upgrader.wakeup)
+        replica.apply(UPGRADE)
+        await until(lambda: replica.status == "manual")
 
 
 async def volumes_are_measured(folder: Path) -> None:
@@ -553,6 +564,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "tunnel health": cluster_hears_of_a_tunnel_that_is_down,
     "health checks": health_of_containers_is_told,
     "image puller": pull_that_was_cut_off_begins_again,
+    "upgrader": upgrade_is_followed,
     "names": names_are_published,
     "audit writer": audit_log_is_written,
     "secret keys": environment_is_given_its_key,

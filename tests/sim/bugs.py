@@ -32,8 +32,38 @@ DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
 SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
+SELF_UPGRADE = ("self-upgrade",)
 
 BUGS: tuple[Bug, ...] = (
+    # Upgrades of Corral itself.
+    Bug(
+        "the level rises before an upgrade is finished",
+        "node.model.cluster",
+        "self.upgrade.is_open",
+        "self.upgrade.is_moving",
+        SELF_UPGRADE,
+    ),
+    Bug(
+        "a rollback forgets the host that restarts",
+        "node.state.tables.cluster_upgrades",
+        "is_rollback=True,",
+        "is_rollback=True, turn=None,",
+        SELF_UPGRADE,
+    ),
+    Bug(
+        "a voter restarts while another is missing",
+        "node.plan.leader.cluster_upgrades",
+        "len(missing) - 1)",
+        "len(missing))",
+        SELF_UPGRADE,
+    ),
+    Bug(
+        "a wheel below the cluster's level is taken",
+        "node.state.tables.cluster_upgrades",
+        "if wheel.feature_level < feature_level:",
+        "if False:",
+        SELF_UPGRADE,
+    ),
     # Rights.
     Bug(
         "what a restricted member writes is not judged",

@@ -9,7 +9,7 @@ from tests.sim.faults import Scenario
 
 SCENES = (
     *("cluster", "group", "gossip", "disk", "state", "services"),
-    *("entry", "limits", "noise", "lies", "releases", "copies"),
+    *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade"),
 )
 
 
@@ -40,6 +40,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "lies": _play_lies,
         "releases": _play_releases,
         "copies": _play_copies,
+        "self-upgrade": _play_self_upgrade,
     }
     with quiet("corral", "trio"):
         return players[scenario.scene](scenario, show or (lambda line: None))
@@ -138,6 +139,14 @@ def _play_lies(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     story = LiesStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_self_upgrade(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.self_upgrade_scene import SelfUpgradeStory
+
+    story = SelfUpgradeStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.now / 1000, failure)
 
 
 def _play_releases(scenario: Scenario, show: Callable[[str], None]) -> Outcome:

@@ -116,6 +116,8 @@ OTHERS_SAY = (
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
 """Made by the planners and agents of the scene, and by a confused leader: people do not ask for them."""
+ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__ == "node.commands.cluster_upgrades")
+"""Played in the scene `self-upgrade`."""
 
 
 def deep() -> dict[str, Any]:
@@ -405,5 +407,5 @@ MAKERS: dict[type[Any], Callable[[Wisher], SingleCommand]] = {
 }
 """Commands whose fields must fit each other."""
 
-KINDS: tuple[type[Any], ...] = tuple(kind for kind in get_args(SingleCommand) if kind not in PLANNED)
+KINDS: tuple[type[Any], ...] = tuple(kind for kind in get_args(SingleCommand) if kind not in (*PLANNED, *ELSEWHERE))
 WEIGHTS = tuple(OFTEN.get(kind, USUALLY) for kind in KINDS)

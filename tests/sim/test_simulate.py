@@ -24,6 +24,7 @@ from tests.sim.scenes import Outcome, play, quiet
 from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
 from tests.sim.state_scene import StateStory
+from tests.sim.state_wishes import ELSEWHERE
 from tests.sim.workers import Crew
 from tests.tiers import variants
 
@@ -60,6 +61,7 @@ def test_disk_gives_back_what_was_promised_or_refuses(seed: int) -> None:
 
 def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what() -> None:
     never = {kind.__name__ for kind in get_args(SingleCommand)} - {"RaiseFeatureLevel"}  # The scene `releases` has it.
+    never -= {kind.__name__ for kind in ELSEWHERE}
     # It ends as soon as all have; a command that takes effect in one seed of twenty must not fail it by chance.
     for count, seed in enumerate(dict.fromkeys((*RARE_SEEDS, *range(200)))):
         story = StateStory(seed, lambda line: None)
@@ -92,13 +94,18 @@ def test_hosts_of_two_releases_work_together_until_all_are_upgraded(seed: int) -
     assert played(short(seed, scene="releases")).failure is None
 
 
+@pytest.mark.parametrize("seed", range(12))
+def test_cluster_upgrades_itself_one_host_at_a_time(seed: int) -> None:
+    assert played(short(seed, scene="self-upgrade")).failure is None
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_copied_host_is_one_host(seed: int) -> None:
     assert played(short(seed, scene="copies")).failure is None
 
 
 @pytest.mark.parametrize(
-    "scene", ["disk", "state", "services", "entry", "limits", "noise", "lies", "releases", "copies"]
+    "scene", ["disk", "state", "services", "entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade"]
 )
 def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
     assert played(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace

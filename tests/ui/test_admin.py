@@ -65,6 +65,25 @@ def test_secret_is_typed_replaced_by_a_binary_file_and_deleted(page: Page, clust
     expect(page.get_by_text("No secrets yet")).to_be_visible()
 
 
+def test_upgrade_of_the_cluster_is_followed_and_finished(page: Page, cluster: LightCluster) -> None:
+    hosts = [
+        {"hostId": "1h1", "hostName": "h1", "version": "0.4.0", "status": "restarting", "message": None},
+        {"hostId": "1h2", "hostName": "h2", "version": "0.4.0", "status": "manual", "message": "use `apt install`"},
+    ]
+    upgrade = {"version": "9.0", "state": "upgrading", "message": None, "hosts": hosts}
+    shown = {**cluster.nodes[0].cluster(), "upgrade": upgrade}
+    page.route(re.compile(r"/v1/clusters$"), lambda route: route.fulfill(json={"type": "collection", "data": [shown]}))
+    page.goto(address_of(cluster.nodes[0], "/admin/cluster"))
+    section = page.get_by_role("region", name="Upgrade to 9.0").first
+    expect(section.get_by_role("row", name="h1")).to_contain_text("restarts")
+    expect(section).to_contain_text("h2: use `apt install`")
+    expect(section.get_by_role("button", name="Finish upgrade")).to_have_count(0)
+    upgrade["state"] = "upgraded"
+    section.get_by_role("button", name="Finish upgrade").click()
+    page.get_by_role("dialog").get_by_role("button", name="Finish upgrade").click()
+    expect(page.get_by_role("dialog")).to_contain_text("this cluster has had no upgrade")
+
+
 def test_setting_is_changed_and_gets_its_default_back(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], "/admin/settings"))
     setting = page.get_by_role("form", name="Registration URL")

@@ -15,7 +15,7 @@ from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
 from node.auth.ring import ClusterKeys
 from node.config import PlainHttp
-from node.model import AuditEntry, Container, Host, JoinToken, Secret, State
+from node.model import AuditEntry, Container, Host, JoinToken, Secret, State, Wheel
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.leader.quotas.limits import QuotaAlarm
@@ -92,6 +92,14 @@ class OpensJoinSecrets(Protocol):
         """Have the secrets opened that are not known yet; return soon, even if no host can."""
 
 
+class KeepsWheels(Protocol):
+    """Takes the wheel of an upgrade; both methods raise RefusedError."""
+
+    async def add(self, digest: str, offset: int, part: bytes) -> None: ...
+
+    async def complete(self, digest: str) -> Wheel: ...
+
+
 class Urls(msgspec.Struct, frozen=True):
     """The URLs for an answer, with the address and the scope that the client has used."""
 
@@ -140,6 +148,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     logs: ReadsLogs | None = None
     comparer: ComparesSecrets | None = None
     volumes: HostVolumes | None = None
+    wheels: KeepsWheels | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from node.api.definitions.audit import AUDIT_LOG
 from node.api.definitions.balances import BALANCE
 from node.api.definitions.certificates import CERTIFICATE
 from node.api.definitions.cluster import CLUSTER, CLUSTER_MEMBER, DOCTOR_REPORT, LEAVE_INPUT, TRANSFER_LEADER_INPUT
+from node.api.definitions.cluster_upgrades import CLUSTER_UPGRADES
 from node.api.definitions.composing import COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT
 from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
 from node.api.definitions.definition import Definition, define
@@ -71,7 +72,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
-    *SECRETS,
+    *SECRETS, *CLUSTER_UPGRADES,
 )  # fmt: skip
 
 BY_ID = {definition.id: definition for definition in DEFINITIONS}

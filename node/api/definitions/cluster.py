@@ -6,6 +6,7 @@ from typing import Any
 
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
+from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.model import Cluster, Host
@@ -110,6 +111,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "transitioning": "no",
         "transitioningMessage": None,
         "transitioningProgress": None,
+        "upgrade": upgrade_values(call),
         "uuid": row.id,
         "voters": list(view.voters),
     }
@@ -162,6 +164,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "transitioning": define("enum", options=("yes", "no", "error"), is_filter=False),
     "transitioningMessage": define("string", "N", is_filter=False),
     "transitioningProgress": define("int", "N", is_filter=False),
+    "upgrade": define("clusterUpgrade", "N", description="the latest upgrade of Corral itself; for administrators"),
     "uuid": define("string", "N"),
     "voters": define(_NODES),
 }
@@ -174,6 +177,7 @@ CLUSTER = Definition(
         Action("doctor", _ACTIVE, output="doctorReport", operate=_doctor),
         Action("transferleader", _ACTIVE, input="transferLeaderInput", output="cluster", operate=_transfer),
         Action("leave", _ACTIVE, input="leaveInput", output="cluster", operate=_leave, local_only=True),
+        *UPGRADE_ACTIONS,
     ),
     acl={"admin": "r", "project": "r"},
     rows=lambda call: [call.state.cluster],

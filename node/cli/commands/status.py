@@ -81,6 +81,8 @@ def _features(cluster: Json) -> str:
     level, hosts = cluster["featureLevel"], [each for each in cluster.get("members") or [] if each.get("hostId")]
     if unable := [each for each in hosts if (each.get("featureLevel") or level) < level]:
         return f"level {level}; not all of it is known to {_releases(unable)}: upgrade now"
+    if (state := (cluster.get("upgrade") or {}).get("state")) not in (None, "finished", "rolled-back"):
+        return f"level {level}, held while an upgrade can be rolled back ({state}): see `node upgrade`"
     behind = [each for each in hosts if (each.get("featureLevel") or 0) <= level]
     if len(behind) in (0, len(hosts)):
         return f"level {level}, {'that of all hosts' if behind or not hosts else 'about to rise'}"

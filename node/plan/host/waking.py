@@ -9,20 +9,21 @@ from node.model import Change, State, Table, host_of_node
 from node.plan.host.agent import concerns_host
 from protocol.ids import NodeId
 
-Topic = Table | Literal["any row", "own containers", "gossip", "group", "own address", "overlay"]
-"""A table or any row of the state; what this host's containers depend on; a member in gossip; the leader or members of
-the Raft group; this host's address; the kind or MTU of its tunnel."""
+Topic = Table | Literal["any row", "own containers", "cluster", "gossip", "group", "own address", "overlay"]
+"""A table or any row of the state; what this host's containers depend on; the cluster's own record; a member in
+gossip; the leader or members of the Raft group; this host's address; the kind or MTU of its tunnel."""
 
-WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own containers"))
+WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own containers", "cluster"))
 
 
 def changed_topics(node: NodeId, before: State | None, state: State, changes: Sequence[Change]) -> frozenset[Topic]:
     """Return the topics that `changes` may concern on `node`; without changes, the whole state is new."""
     if not changes:
         return WHOLE_STATE
+    topics: set[Topic] = set() if before is not None and before.cluster is state.cluster else {"cluster"}
     if before is not None and all(_is_reworded(before, state, change) for change in changes):
-        return frozenset()
-    topics: set[Topic] = {"any row", *(change.table for change in changes)}
+        return frozenset(topics)
+    topics.update(("any row",), (change.table for change in changes))
     host = host_of_node(state, node)
     if host is not None and concerns_host(state, host.id, changes):
         topics.add("own containers")

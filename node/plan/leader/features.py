@@ -15,7 +15,7 @@ def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> tu
     """
     hosts = [host for host in state.hosts.values() if host.removed is None]
     common = min((_level_of(host, members) for host in hosts), default=0)
-    if common <= state.feature_level:
+    if common <= state.feature_level or state.cluster.is_level_held:
         return ()
     return (RaiseFeatureLevel(level=common, hosts=tuple(host.id for host in hosts)),)
 
@@ -23,6 +23,8 @@ def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> tu
 def explain_needed_level(state: State, members: Mapping[NodeId, MemberView], level: int) -> str:
     """Say which hosts must be upgraded before the cluster can use what needs `level`."""
     behind = [host for host in state.hosts.values() if host.removed is None and _level_of(host, members) < level]
+    if not behind and state.cluster.is_level_held:
+        return "this is new in a release that can still be rolled back: `node upgrade --finish` turns it on"
     if not behind:
         return "this is new in a release that all hosts run since a moment ago: try again"
     releases = sorted({members[host.node].version for host in behind if host.node in members})

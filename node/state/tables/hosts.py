@@ -70,6 +70,8 @@ def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
         raise RefusedError("Conflict", f"the cluster's feature level is {txn.feature_level} already")
     if {host.id for host in txn.table(Host).values() if host.removed is None} != set(command.hosts):
         raise RefusedError("Conflict", "other hosts belong to the cluster by now")
+    if txn.cluster.is_level_held:
+        raise RefusedError("Conflict", "the cluster's upgrade is not finished")
     txn.raise_feature_level(command.level)
     return Done("cluster", command.level)
 

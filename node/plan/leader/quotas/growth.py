@@ -344,6 +344,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.CreatePullTask: _pull_task,
     c.ReportPull: _reserved(_pull_seen),
     c.GiveUpPull: _reserved(_pull_seen),
+    **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_whole)),
     c.SealCaKey: _reserved(_whole),
     c.CreateRegistryCredential: _login,
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),

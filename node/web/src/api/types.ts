@@ -176,6 +176,7 @@ export interface Cluster extends Resource {
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
+  readonly upgrade: ClusterUpgrade | null;
   readonly uuid: string | null;
   readonly voters: readonly string[];
 }
@@ -192,6 +193,19 @@ export interface ClusterMember extends Resource {
   readonly role: "voter" | "learner" | null;
   readonly status: "alive" | "suspect" | "dead" | "left" | null;
   readonly version: string | null;
+}
+
+export interface ClusterUpgrade extends Resource {
+  readonly digest: string;
+  readonly hosts: readonly HostUpgrade[];
+  readonly message: string | null;
+  readonly number: number;
+  readonly state: "upgrading" | "upgraded" | "finished" | "rolling-back" | "rolled-back" | "failed";
+  readonly version: string;
+}
+
+export interface ClusterUpgradeInput extends Resource {
+  readonly digest: string;
 }
 
 export interface ComposeConfig extends Resource {
@@ -651,6 +665,14 @@ export interface HostData extends Resource {
 
 export interface HostEvacuation extends Resource {
   readonly deadlineMillis: number | null;
+}
+
+export interface HostUpgrade extends Resource {
+  readonly hostId: string;
+  readonly hostName: string;
+  readonly message: string | null;
+  readonly status: "waiting" | "ready" | "restarting" | "done" | "failed" | "manual" | "skipped";
+  readonly version: string | null;
 }
 
 export interface Identity extends Resource {
@@ -1830,4 +1852,10 @@ export interface Volume extends Resource {
 export interface VolumeOptions extends Resource {
   readonly driver: string | null;
   readonly options: Readonly<Record<string, string>> | null;
+}
+
+export interface WheelPart extends Resource {
+  readonly data: string;
+  readonly digest: string;
+  readonly offset: number;
 }

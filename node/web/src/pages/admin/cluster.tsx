@@ -13,6 +13,7 @@ import { formatSpan } from "../../parts/timeline.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { common } from "../../words/common.ts";
 import { formatNumber, speak } from "../../words/index.ts";
+import { UpgradeProgress } from "./cluster-upgrade.tsx";
 
 const words = speak(
   {
@@ -130,6 +131,13 @@ export default function ClusterPage() {
         />
         {leader && <p class="soft">{words.onlyLeader(leader)}</p>}
       </section>
+      {cluster.upgrade && (
+        <UpgradeProgress
+          upgrade={cluster.upgrade}
+          actions={cluster.actions}
+          reload={() => setTurn((known) => known + 1)}
+        />
+      )}
       {cluster.actions["doctor"] && (
         <Doctor url={cluster.actions["doctor"]} host={nameOf(cluster.nodeId) ?? location.host} />
       )}

@@ -1,0 +1,152 @@
+"""The upgrade of Corral itself: actions and a field of `cluster`, for administrators.
+
+Hosts run a wheel as root, so it is taken only from a caller with credentials, and not over plain HTTP from a network.
+"""
+
+import base64
+from collections.abc import Mapping
+from typing import Any, get_args
+
+from node.api.calls.call import Call, KeepsWheels
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.http_server.errors import ApiError
+from node.commands import FinishClusterUpgrade, RollBackClusterUpgrade, UpgradeCluster
+from node.config import is_loopback
+from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
+from node.plan.leader.cluster_upgrades import has_trouble
+
+MAX_PART_CHARS = 768 * 1024
+BY_HAND: Mapping[str, str] = {
+    "deb": "it runs from the .deb: `apt install ./corral_*.deb` there, with the package of {release}",
+    "image": "it runs from the image: `docker stop corral && docker rm corral`, then its `docker run` with {release}",
+    "other": "the installer has not put Corral there: install {release} there, and restart the daemon",
+}
+
+
+def upgrade_values(call: Call) -> Values | None:
+    """Return the latest upgrade with all hosts, if there was one and the caller is an administrator."""
+    upgrade = call.state.cluster.upgrade
+    if upgrade is None or call.caller.kind != "admin":
+        return None
+    return {
+        "type": "clusterUpgrade",
+        "digest": upgrade.wheel.digest,
+        "hosts": [_host_values(call, upgrade, host) for host in call.state.hosts.values() if host.removed is None],
+        "message": upgrade.message or None,
+        "number": upgrade.number,
+        "state": upgrade.state,
+        "version": upgrade.wheel.version,
+    }
+
+
+def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
+    own, member = upgrade.of_host(host.id), call.members.get(host.node)
+    status: str = own.status
+    message = own.message
+    if status == "manual":
+        release = "its previous release" if upgrade.is_rollback else f"release {upgrade.wheel.version}"
+        message = BY_HAND.get(message, BY_HAND["other"]).format(release=release)
+    elif status in ("waiting", "ready") and not upgrade.is_moving and upgrade.state != "failed":
+        again = "node upgrade --rollback" if upgrade.is_rollback else "node upgrade WHEEL"
+        status, message = "skipped", f"it was down, in trouble, or no member yet: run `{again}` again when it is well"
+    elif status in ("waiting", "ready") and (not host.up or has_trouble(host, member)):
+        message = "it is down or in trouble, and is left out if it stays so"
+    return {
+        "type": "hostUpgrade",
+        "hostId": format_id("host", host.id),
+        "hostName": host.name,
+        "message": message or None,
+        "status": status,
+        "version": member.version if member is not None else host.facts.node_version or None,
+    }
+
+
+def _why_no_wheel(call: Call, row: Cluster) -> str | None:
+    if call.caller.is_unproven:
+        return "hosts run a wheel as root, so this needs an administrator's key even while access control is off"
+    if not (call.caller.is_local or is_loopback(call.client) or call.urls.base.startswith("https:")):
+        return "hosts run a wheel as root, so it is not taken over plain HTTP: use https, or run this on a host"
+    return None
+
+
+def _wheels(call: Call) -> KeepsWheels:
+    if call.node.wheels is None:
+        raise ApiError("ActionNotAvailable", "this node takes no wheels while it runs like this")
+    if (upgrade := call.state.cluster.upgrade) is not None and upgrade.is_moving:
+        raise ApiError("Conflict", f"the cluster is {upgrade.state}: `node upgrade` shows how far it is")
+    return call.node.wheels
+
+
+async def _upload(call: Call, row: Cluster, data: Input) -> Cluster:
+    try:
+        part = base64.b64decode(data["data"], validate=True)
+    except ValueError:
+        raise ApiError("InvalidFormat", "data is not base64", field="data") from None
+    await _wheels(call).add(data["digest"], data["offset"], part)
+    return row
+
+
+def _upgrade(call: Call, row: Cluster, data: Input) -> Deferred:
+    wheels = _wheels(call)
+
+    async def command(access: Any) -> UpgradeCluster:
+        return UpgradeCluster(wheel=await wheels.complete(data["digest"]), source=call.consensus.node)
+
+    return command
+
+
+_ACTIVE = frozenset({"active"})
+_DIGEST = define("string", "cR", max_length=64, description="the SHA-256 of the whole wheel, in hex")
+
+UPGRADE_ACTIONS = (
+    Action("upload", _ACTIVE, input="wheelPart", output="cluster", answer=_upload, why_forbidden=_why_no_wheel),
+    Action("upgrade", _ACTIVE, "clusterUpgradeInput", "cluster", command=_upgrade, why_forbidden=_why_no_wheel),
+    Action("rollback", _ACTIVE, output="cluster", command=lambda call, row, data: RollBackClusterUpgrade()),
+    Action("finishupgrade", _ACTIVE, output="cluster", command=lambda call, row, data: FinishClusterUpgrade()),
+)
+CLUSTER_UPGRADES = (
+    Definition(
+        id="wheelPart",
+        plural="wheelParts",
+        fields={
+            "data": define("string", "cR", max_length=MAX_PART_CHARS, is_private=True, description="in base64"),
+            "digest": _DIGEST,
+            "offset": define("int", "c", default=0, min=0, description="in bytes; all parts go to one host, in order"),
+        },
+        acl={"admin": "c"},
+        is_admins=True,
+    ),
+    Definition(
+        id="clusterUpgradeInput",
+        plural="clusterUpgradeInputs",
+        fields={"digest": _DIGEST},
+        acl={"admin": "c"},
+        is_admins=True,
+    ),
+    Definition(
+        id="clusterUpgrade",
+        plural="clusterUpgrades",
+        fields={
+            "digest": define("string", description="the SHA-256 of the wheel"),
+            "hosts": define("array[hostUpgrade]"),
+            "message": define("string", "N", description="why it has failed"),
+            "number": define("int", description="grows with each upgrade and each rollback"),
+            "state": define("enum", options=get_args(ClusterUpgradeState)),
+            "version": define("string", description="the release in the wheel"),
+        },
+        acl={"admin": "", "project": ""},
+    ),
+    Definition(
+        id="hostUpgrade",
+        plural="hostUpgrades",
+        fields={
+            "hostId": define("reference[host]"),
+            "hostName": define("string"),
+            "message": define("string", "N", description="what has gone wrong, or what a person has to do"),
+            "status": define("enum", options=(*get_args(HostUpgradeStatus), "skipped")),
+            "version": define("string", "N", description="the release that it runs"),
+        },
+        acl={"admin": "", "project": ""},
+    ),
+)

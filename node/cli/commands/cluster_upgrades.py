@@ -1,0 +1,154 @@
+"""`upgrade`: brings all hosts to another release of Corral, and follows how far they are.
+
+The cluster does the work, so this command may end at any time.  The node that it asks restarts too.
+"""
+
+import base64
+import hashlib
+import time
+from pathlib import Path
+from typing import Any
+
+import click
+
+from node.cli.errors import CliError, Interrupted, NotConverged, typed
+from node.cli.lazy import CliCommand
+from node.cli.options import one_options, reach_options
+from node.cli.output import Column, clean, render_table
+from node.cli.session import CLUSTER, ApiSession, pass_session
+
+PART_BYTES = 512 * 1024
+POLL = 0.5
+SILENT_FOR = 300.0
+"""Seconds for which the node may not answer: longer than its own restart, with a trial that fails."""
+MOVING = ("upgrading", "rolling-back")
+Json = dict[str, Any]
+
+_DOING = {
+    "waiting": "prepares",
+    "ready": "has the release, and waits for its turn",
+    "restarting": "restarts",
+    "done": "is done",
+    "failed": "has failed",
+    "manual": "is left to you",
+    "skipped": "is left out",
+}
+_NEXT = {
+    "upgraded": "`node upgrade --finish` turns new features on; until then `node upgrade --rollback` goes back",
+    "failed": "`node upgrade WHEEL` tries again, `node upgrade --rollback` brings all hosts back",
+}
+
+
+@click.command(
+    "upgrade",
+    cls=CliCommand,
+    examples=(
+        "node upgrade corral-0.5.0-py3-none-any.whl",
+        "node upgrade",
+        "node upgrade --finish",
+        "node upgrade --rollback",
+    ),
+)
+@click.argument("wheel", required=False, type=click.Path(path_type=Path))
+@click.option("--rollback", is_flag=True, help="Bring all hosts back to the release that they had.")
+@click.option("--finish", is_flag=True, help="Give up the way back, and turn new features on; with WHEEL, at the end.")
+@click.option("--no-wait", is_flag=True, help="Do not follow the progress.")
+@one_options()
+@reach_options()
+@pass_session
+def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: bool, no_wait: bool) -> None:
+    """Upgrade Corral on all hosts to the release in WHEEL; without it, show the progress.
+
+    Each host installs the release beside the running one.  Then they restart one at a time; containers, the overlay
+    and names go on.  A host on which the release does not work goes back, and the upgrade stops.  Ctrl-C only ends
+    this command: the cluster goes on.  For administrators.
+    """
+    if rollback and (wheel is not None or finish):
+        raise click.UsageError("--rollback takes neither a wheel nor --finish")
+    if wheel is not None and finish and no_wait:
+        raise click.UsageError("--finish with a wheel has to wait for the upgrade")
+    session.client.tells_stale = False  # Leaders change on the way.
+    if wheel is not None:
+        cluster = _act(session, "upgrade", {"digest": _upload(session, wheel)})
+    elif rollback or finish:
+        cluster = _act(session, "rollback" if rollback else "finishupgrade")
+    else:
+        cluster = session.client.get(CLUSTER)
+    if cluster.get("upgrade") is None:
+        if "rollback" not in cluster["actions"]:
+            raise CliError("upgrades are for administrators, and need release 0.4", try_="run this as root on a host")
+        session.printer.one({}, "this cluster has had no upgrade")
+        return
+    upgrade = cluster["upgrade"] if no_wait else _follow(session, cluster)
+    if wheel is not None and finish and upgrade["state"] == "upgraded":
+        upgrade = _act(session, "finishupgrade")["upgrade"]
+    _show(session, upgrade)
+
+
+def _act(session: ApiSession, action: str, body: Json | None = None) -> Json:
+    return session.client.post(f"{CLUSTER}/?action={action}", body)
+
+
+def _upload(session: ApiSession, wheel: Path) -> str:
+    """Send the wheel to the node, and return its digest."""
+    try:
+        content = wheel.read_bytes()
+    except OSError as error:
+        try_ = "name a file from `scripts/build wheel`; for a service: `node service upgrade STACK/NAME IMAGE`"
+        raise CliError(f"{wheel} cannot be read", error.strerror, try_) from None
+    digest = hashlib.sha256(content).hexdigest()
+    for offset in range(0, len(content), PART_BYTES):
+        part = base64.b64encode(content[offset : offset + PART_BYTES]).decode()
+        _act(session, "upload", {"digest": digest, "offset": offset, "data": part})
+    session.note(f"sent {wheel.name}, sha256 {digest}")
+    return digest
+
+
+def _follow(session: ApiSession, cluster: Json) -> Json:
+    """Print each step of a host until the upgrade stands still, and return it then."""
+    told: dict[str, str] = {}
+    upgrade: Json = cluster["upgrade"]
+    index, heard_at = cluster["appliedIndex"], time.monotonic()
+    try:
+        while upgrade["state"] in MOVING:
+            for host in upgrade["hosts"]:
+                if told.get(host["hostId"]) != host["status"]:
+                    told[host["hostId"]] = host["status"]
+                    session.note(clean(f"{host['hostName']} {_DOING.get(host['status'], host['status'])}"))
+            time.sleep(POLL)
+            try:
+                cluster = session.client.ask("GET", CLUSTER, is_patient=False)
+            except CliError as error:
+                if time.monotonic() > heard_at + SILENT_FOR:
+                    raise NotConverged(error.message, error.why, "`node upgrade` on another host") from None
+                continue
+            heard_at = time.monotonic()
+            # A node that has just started shows older states, while it reads its log.
+            if cluster["appliedIndex"] >= index:
+                upgrade, index = cluster["upgrade"], cluster["appliedIndex"]
+    except KeyboardInterrupt:
+        raise Interrupted("the cluster goes on by itself", try_="`node upgrade` shows how far it is") from None
+    return upgrade
+
+
+def _show(session: ApiSession, upgrade: Json) -> None:
+    columns = [
+        Column("HOST", lambda row: row["hostName"]),
+        Column("VERSION", lambda row: row["version"]),
+        Column("STATUS", lambda row: row["status"], is_state=True),
+    ]
+    printer, state = session.printer, upgrade["state"]
+    lines = [
+        clean(f"Upgrade to {upgrade['version']} ({upgrade['digest'][:12]}): {state}"),
+        render_table(columns, upgrade["hosts"], colour=printer.colour, width=printer.width),
+        *(
+            typed(clean(f"{host['hostName']}: {host['message']}"))
+            for host in upgrade["hosts"]
+            if host["message"] and host["status"] != "failed"
+        ),
+    ]
+    printer.one({"id": upgrade["digest"], **upgrade}, "\n".join(lines))
+    if state == "failed":
+        raise CliError("the upgrade has stopped", clean(upgrade["message"]), _NEXT[state])
+    if state in _NEXT:
+        session.note(_NEXT[state])

@@ -1,0 +1,65 @@
+"""Commands for the upgrade of Corral itself on all hosts."""
+
+from typing import Literal
+
+from node.commands.command import Command
+from node.model import Wheel
+from protocol.ids import NodeId
+
+
+class UpgradeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Bring all hosts to the release in a wheel, which the host of `source` has."""
+
+    BY = "people"
+    SINCE = 4
+
+    wheel: Wheel
+    source: NodeId
+
+
+class RollBackClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Bring all hosts back to the releases that they had."""
+
+    BY = "people"
+    SINCE = 4
+
+
+class FinishClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Give up the way back, so that the feature level may rise."""
+
+    BY = "people"
+    SINCE = 4
+
+
+class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host says how far it is."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    number: int
+    status: Literal["ready", "done", "failed", "manual"]
+    running: str = ""
+    """The folder of the release that it runs."""
+    message: str = ""
+
+
+class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: this host restarts now."""
+
+    BY = "leader"
+    SINCE = 4
+
+    number: int
+    host_id: int
+
+
+class EndClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: no host is left, or it cannot go on (`error`)."""
+
+    BY = "leader"
+    SINCE = 4
+
+    number: int
+    error: str = ""

@@ -1,0 +1,107 @@
+"""The wheel of an upgrade on this host's disk: it comes in parts, from a client or another host, and goes to others.
+
+A file has its final name only after its digest was checked.  There is one wheel at a time.
+"""
+
+import hashlib
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from node.installation.offered_wheel import describe_wheel
+from node.model import RefusedError, Wheel
+from node.peers.link import PeerCaller
+from node.ports import AsksPeers, Offload
+from node.state.tables.cluster_upgrades import DIGEST, MAX_WHEEL_BYTES
+from protocol.errors import DecodeError
+from protocol.ids import Index, NodeId
+from protocol.messages import Kind, decode_index, encode_index
+
+PART_BYTES = 128 * 1024
+"""Between hosts; small, since heartbeats share the connection."""
+PART_TIMEOUT = 10.0
+
+
+@dataclass(slots=True, eq=False)
+class WheelStore:
+    """A folder with at most one wheel."""
+
+    folder: Path
+    link: AsksPeers
+    offload: Offload
+    _writing: trio.Lock = field(default_factory=trio.Lock)
+
+    def path(self, digest: str) -> Path:
+        """Return where a complete wheel is; RefusedError if this is no digest."""
+        if not DIGEST.fullmatch(digest):
+            raise RefusedError("InvalidFormat", "a digest is a SHA-256 in 64 hex digits, in lower case", "digest")
+        return self.folder / f"{digest}.whl"
+
+    async def add(self, digest: str, offset: int, part: bytes) -> None:
+        """Write a part; offset 0 begins again.  RefusedError for a gap, too many bytes, or a disk that fails."""
+        if offset + len(part) > MAX_WHEEL_BYTES:
+            raise RefusedError("MaxLimitExceeded", f"a wheel has at most {MAX_WHEEL_BYTES >> 20} MiB", "data")
+        try:
+            async with self._writing:
+                await self.offload(_write, self.path(digest).with_suffix(".part"), offset, part)
+        except OSError as error:
+            raise RefusedError("Conflict", f"the wheel cannot be saved in {self.folder}: {error.strerror}") from None
+
+    async def complete(self, digest: str) -> Wheel:
+        """Check what has come, and describe it; RefusedError unless it is a wheel of Corral with this digest."""
+        async with self._writing:
+            wheel: Wheel = await self.offload(_complete, self.path(digest))
+        return wheel
+
+    async def fetch(self, wheel: Wheel, node: NodeId) -> None:
+        """Copy a wheel from another host; raises the errors of the link, and RefusedError for other bytes."""
+        for offset in range(0, wheel.size, PART_BYTES):
+            asked = encode_index(Index(offset)) + wheel.digest.encode()
+            await self.add(wheel.digest, offset, await self.link.request(node, Kind.WHEEL, asked, timeout=PART_TIMEOUT))
+        await self.complete(wheel.digest)
+
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.WHEEL: the payload is an offset of 8 bytes and the digest."""
+        offset = min(decode_index(payload[:8]), MAX_WHEEL_BYTES)
+        try:
+            part: bytes = await self.offload(_read, self.path(payload[8:].decode("latin-1")), offset)
+        except (OSError, RefusedError):
+            raise DecodeError("this host does not have that wheel") from None
+        return part
+
+
+def _read(path: Path, offset: int) -> bytes:
+    with path.open("rb") as file:
+        file.seek(offset)
+        return file.read(PART_BYTES)
+
+
+def _write(path: Path, offset: int, part: bytes) -> None:
+    if offset == 0:
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        for other in (*path.parent.glob("*.whl"), *path.parent.glob("*.part")):
+            other.unlink()
+        path.touch()
+    if not path.exists() or path.stat().st_size < offset:
+        raise RefusedError("Conflict", "the parts before this one are not here: send all parts to one host", "offset")
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(part)
+
+
+def _complete(path: Path) -> Wheel:
+    found = path if path.exists() else path.with_suffix(".part")
+    try:
+        with found.open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError:
+        raise RefusedError("Conflict", "this host has no wheel with this digest: upload it first", "digest") from None
+    if digest != path.stem:
+        found.unlink()
+        raise RefusedError("Conflict", f"the bytes that have come have another digest: {digest}", "digest")
+    if (wheel := describe_wheel(found, digest)) is None:
+        found.unlink()
+        raise RefusedError("InvalidFormat", "this is no wheel of Corral: `scripts/build wheel` makes one", "data")
+    found.replace(path)
+    return wheel

@@ -1,0 +1,68 @@
+"""The upgrade of Corral itself on all hosts: which release, and how far each host is."""
+
+from typing import Literal
+
+import msgspec
+
+HostUpgradeStatus = Literal["waiting", "ready", "restarting", "done", "failed", "manual"]
+"""`waiting`: it has said nothing yet.  `ready`: the release is installed beside the running one.  `restarting`: it is
+its turn.  `manual`: Corral was installed there in a way that only a person can upgrade."""
+ClusterUpgradeState = Literal["upgrading", "upgraded", "finished", "rolling-back", "rolled-back", "failed"]
+
+
+class Wheel(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A release as a file; its bytes go from host to host, not through the log."""
+
+    digest: str
+    """SHA-256, in hex."""
+    size: int
+    """In bytes."""
+    version: str
+    feature_level: int
+
+
+class HostUpgrade(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """How far one host is."""
+
+    status: HostUpgradeStatus = "waiting"
+    message: str = ""
+    """Why it has failed; for `manual`, what has installed Corral there."""
+    previous: str = ""
+    """The folder of the release that a rollback returns to; empty until the host has reported."""
+
+
+class ClusterUpgrade(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """The latest upgrade, or its rollback."""
+
+    number: int
+    """Grows with each upgrade and each rollback, so that late reports of an earlier one do not count."""
+    wheel: Wheel
+    source: int
+    """The host that got the wheel from the client."""
+    from_level: int
+    """The cluster's feature level before."""
+    since: int
+    """When it last made progress."""
+    state: ClusterUpgradeState = "upgrading"
+    is_rollback: bool = False
+    hosts: dict[str, HostUpgrade] = {}
+    """By their ids, as text: the digest of the state sorts no other keys."""
+    turn: int | None = None
+    """The one host that may be away for a restart; it may have got its turn before a rollback began."""
+    message: str = ""
+    """Why it has failed."""
+
+    @property
+    def is_moving(self) -> bool:
+        return self.state in ("upgrading", "rolling-back")
+
+    @property
+    def is_open(self) -> bool:
+        """Whether hosts may still go back: so long they keep their previous release, and the feature level stays."""
+        return self.state not in ("finished", "rolled-back")
+
+    def of_host(self, host_id: int) -> HostUpgrade:
+        """Return how far a host is, also one that has joined meanwhile."""
+        return self.hosts.get(str(host_id)) or HostUpgrade()

@@ -1,0 +1,32 @@
+"""What a host does next in an upgrade of Corral itself.  Pure."""
+
+from typing import Literal
+
+from node.model import ClusterUpgrade
+
+UpgradeStep = Literal["rest", "tidy", "decline", "confirm", "fail", "install", "restart"]
+"""`tidy`: delete what only the upgrade needed.  `decline`, `confirm` and `fail` are reports."""
+
+
+def plan_own_upgrade(
+    upgrade: ClusterUpgrade, host_id: int, *, is_managed: bool, runs_target: bool, was_tried: bool
+) -> UpgradeStep:
+    """Return the next step.
+
+    `is_managed`: the installer has put Corral here.  `was_tried`: this host has restarted for this upgrade before.
+    """
+    status = upgrade.of_host(host_id).status
+    if status == "restarting" and runs_target:
+        return "confirm"
+    if status == "restarting" and was_tried:
+        return "fail"
+    if status == "restarting" and upgrade.is_moving and upgrade.turn == host_id:
+        return "restart"
+    if not upgrade.is_open:
+        # A host that has missed a rollback still needs its previous release.
+        return "rest" if upgrade.is_rollback and status != "done" else "tidy"
+    if status != "waiting" or not upgrade.is_moving:
+        return "rest"
+    if not is_managed:
+        return "decline"
+    return "confirm" if runs_target else "install"

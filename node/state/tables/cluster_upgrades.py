@@ -1,0 +1,124 @@
+"""What commands mean for the upgrade of Corral itself: one at a time, one host at a time, and back until it is
+finished."""
+
+import re
+
+from msgspec.structs import replace
+
+from node.commands import (
+    EndClusterUpgrade,
+    FinishClusterUpgrade,
+    GiveUpgradeTurn,
+    ReportHostUpgrade,
+    RollBackClusterUpgrade,
+    UpgradeCluster,
+)
+from node.model import ClusterUpgrade, Done, Host, HostUpgrade, RefusedError, Wheel
+from node.state.handlers import handles
+from node.state.tables.hosts import host_by_node
+from node.state.txn import Txn
+
+MAX_WHEEL_BYTES = 32 * 1024 * 1024
+MAX_MESSAGE = 500
+DIGEST = re.compile(r"[0-9a-f]{64}")
+_NAME = re.compile(r"[0-9][0-9A-Za-z.+-]{0,99}")
+"""A version, or the folder of a release: hosts make paths of both."""
+
+
+@handles(UpgradeCluster)
+def upgrade_cluster(txn: Txn, command: UpgradeCluster) -> Done:
+    """Begin an upgrade; on top of one that is not finished, the way back still leads to the releases before that."""
+    _check_wheel(command.wheel, txn.feature_level)
+    last = txn.cluster.upgrade
+    if last is not None and last.is_moving:
+        raise RefusedError("Conflict", f"the cluster is {last.state}: `node upgrade` shows how far it is")
+    upgrade = ClusterUpgrade(
+        number=1 if last is None else last.number + 1,
+        wheel=command.wheel,
+        source=host_by_node(txn, command.source).id,
+        from_level=txn.feature_level,
+        since=txn.at,
+        hosts=_ways_back(txn, last) if last is not None and last.is_open else {},
+        turn=None if last is None else last.turn,
+    )
+    return _put(txn, upgrade)
+
+
+def _check_wheel(wheel: Wheel, feature_level: int) -> None:
+    if not (DIGEST.fullmatch(wheel.digest) and _NAME.fullmatch(wheel.version) and 0 < wheel.size <= MAX_WHEEL_BYTES):
+        raise RefusedError("InvalidFormat", "this is no digest, version or size of a wheel", "digest")
+    if wheel.feature_level < feature_level:
+        why = f"release {wheel.version} has feature level {wheel.feature_level}, and the cluster uses {feature_level}"
+        raise RefusedError("Conflict", f"{why}: it could not read the cluster's state; take a later release")
+
+
+def _ways_back(txn: Txn, last: ClusterUpgrade) -> dict[str, HostUpgrade]:
+    hosts = txn.table(Host)
+    return {each: HostUpgrade(previous=own.previous) for each, own in last.hosts.items() if int(each) in hosts}
+
+
+@handles(RollBackClusterUpgrade)
+def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done:
+    """Begin a rollback; it may be repeated, for hosts that were down."""
+    last = _latest(txn)
+    if last.state == "finished" or txn.feature_level > last.from_level:
+        raise RefusedError("Conflict", f"the upgrade to {last.wheel.version} is finished: there is no way back")
+    back = replace(last, number=last.number + 1, state="rolling-back", is_rollback=True, message="")
+    return _put(txn, replace(back, hosts=_ways_back(txn, last)))
+
+
+@handles(FinishClusterUpgrade)
+def finish_cluster_upgrade(txn: Txn, command: FinishClusterUpgrade) -> Done:
+    upgrade = _latest(txn)
+    if upgrade.state != "upgraded":
+        raise RefusedError("Conflict", f"an upgrade is finished when it is upgraded; this one is {upgrade.state}")
+    return _put(txn, replace(upgrade, state="finished"))
+
+
+@handles(ReportHostUpgrade)
+def report_host_upgrade(txn: Txn, command: ReportHostUpgrade) -> Done:
+    """Note how far a host is; any report ends its turn, and the first failure ends the upgrade."""
+    upgrade, host = _latest(txn, command.number), host_by_node(txn, command.node)
+    if command.running and not _NAME.fullmatch(command.running):
+        raise RefusedError("InvalidFormat", "this is no folder of a release", "running")
+    previous = upgrade.of_host(host.id).previous or command.running
+    own = HostUpgrade(status=command.status, message=command.message[:MAX_MESSAGE], previous=previous)
+    turn = None if upgrade.turn == host.id else upgrade.turn
+    upgrade = replace(upgrade, hosts={**upgrade.hosts, str(host.id): own}, turn=turn)
+    if command.status == "failed" and upgrade.is_moving:
+        upgrade = replace(upgrade, state="failed", message=f"{host.name}: {own.message}")
+    return _put(txn, upgrade)
+
+
+@handles(GiveUpgradeTurn)
+def give_upgrade_turn(txn: Txn, command: GiveUpgradeTurn) -> Done:
+    upgrade = _latest(txn, command.number)
+    own = upgrade.of_host(command.host_id)
+    if not upgrade.is_moving or upgrade.turn is not None or own.status != "ready":
+        raise RefusedError("Conflict", f"host 1h{command.host_id} cannot restart now")
+    hosts = {**upgrade.hosts, str(command.host_id): replace(own, status="restarting")}
+    return _put(txn, replace(upgrade, hosts=hosts, turn=command.host_id))
+
+
+@handles(EndClusterUpgrade)
+def end_cluster_upgrade(txn: Txn, command: EndClusterUpgrade) -> Done:
+    upgrade = _latest(txn, command.number)
+    if not upgrade.is_moving:
+        raise RefusedError("Conflict", f"the upgrade is {upgrade.state} already")
+    if command.error:
+        return _put(txn, replace(upgrade, state="failed", message=command.error[:MAX_MESSAGE], turn=None))
+    return _put(txn, replace(upgrade, state="rolled-back" if upgrade.is_rollback else "upgraded", turn=None))
+
+
+def _latest(txn: Txn, number: int | None = None) -> ClusterUpgrade:
+    upgrade = txn.cluster.upgrade
+    if upgrade is None:
+        raise RefusedError("Conflict", "this cluster has had no upgrade: `node upgrade WHEEL` begins one")
+    if number not in (None, upgrade.number):
+        raise RefusedError("Conflict", "another upgrade or rollback has begun meanwhile")
+    return upgrade
+
+
+def _put(txn: Txn, upgrade: ClusterUpgrade) -> Done:
+    txn.set_cluster(replace(txn.cluster, upgrade=replace(upgrade, since=txn.at)))
+    return Done("cluster", upgrade.number)

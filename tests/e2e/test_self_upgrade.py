@@ -1,0 +1,186 @@
+"""`node upgrade` on three hosts, while containers on each ask for names and pages of the others."""
+
+import hashlib
+import json
+import signal
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.config import FEATURE_LEVEL
+from node.installation.layout import InstallDir
+from node.installation.releases import install_release
+from scripts.demolib.cluster import Cluster, eventually
+from tests.e2e.day import deploy
+from tests.fakes.releases import CANNOT_START, write_wheel
+from tests.labs import own_lab
+
+HOSTS = ("h1", "h2", "h3")
+PLACE = "/var/lib/opt-corral"
+"""Each lab host has its own /var/lib."""
+CORRAL = f"{PLACE}/current/bin/corral"
+PATIENCE = 600
+LOAD = """
+import itertools, socket, sys, time
+from dnslib import DNSRecord
+question = DNSRecord.question("web.shop.rancher.internal")
+for turn in itertools.count():
+    try:
+        found = sorted(str(each.rdata) for each in DNSRecord.parse(question.send("169.254.169.250", timeout=20)).rr)
+        assert len(found) == 3, found
+        with socket.create_connection((found[turn % 3], 80), timeout=20) as web:
+            web.sendall(b"GET / HTTP/1.0\\r\\n\\r\\n")
+            assert b" 200 " in web.recv(100)
+        print("ok", flush=True)
+    except Exception as error:
+        print("failed", repr(error), flush=True)
+    time.sleep(0.05)
+"""
+"""Each question is sent once, unlike those of a resolver: a lost one is a failure."""
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """Three hosts that run release 1.0 as the installer leaves it, with a web server on each."""
+
+    cluster: Cluster
+    wheels: Path
+
+    def upgrade(self, host: str, *words: str | Path) -> "subprocess.CompletedProcess[str]":
+        return self.cluster.lab.exec(host, [CORRAL, "upgrade", *map(str, words)], check=False, timeout=PATIENCE)
+
+    def each_host(self, line: str) -> list[str]:
+        return [self.cluster.lab.exec(host, ["sh", "-c", line]).stdout.strip() for host in HOSTS]
+
+    def versions(self) -> set[str]:
+        """Return the versions that run, and those that the hosts would start with."""
+        current = {Path(each).name.partition("-")[0] for each in self.each_host(f"readlink {PLACE}/current")}
+        return current | {each["version"] for each in self.cluster.cluster("h1")["members"]}
+
+    def stage(self, version: str, hosts: Sequence[str], **more: Any) -> Path:
+        """Return a wheel, which these hosts have as if they had installed it: that takes longer than all else here."""
+        wheel = write_wheel(self.wheels, version, **more)
+        release = InstallDir(Path(PLACE)).release(version, hashlib.sha256(wheel.read_bytes()).hexdigest())
+        for host in hosts:
+            self.cluster.lab.exec(host, ["cp", "-al", f"{PLACE}/current/.", str(release)])
+            there = self.cluster.lab.space(host).path(str(release))
+            _relocate(there)
+            with zipfile.ZipFile(wheel) as archive:
+                for name in ("node/config.py", "node/daemon.py"):
+                    [file] = there.glob(f"lib/*/site-packages/{name}")
+                    file.unlink()
+                    file.write_bytes(archive.read(name))
+        return wheel
+
+    def level(self) -> Any:
+        return self.cluster.cluster("h1")["featureLevel"]
+
+
+def _relocate(release: Path) -> None:
+    """Let the command in the copy of a release run that copy."""
+    program = release / "bin" / "corral"
+    program.unlink()
+    program.write_text(f'#!/bin/sh\nexec {PLACE}/releases/{release.name}/bin/python -P -m node "$@"\n')
+    program.chmod(0o755)
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
+    """Release 1.0, installed once for all hosts."""
+    folder = tmp_path_factory.mktemp("original")
+    place = InstallDir(folder / "opt")
+    release = install_release(place, write_wheel(folder, "1.0"))
+    place.make_current(release)
+    _relocate(release)
+    return place
+
+
+@pytest.fixture
+def installed(original: InstallDir, tmp_path: Path) -> Iterator[Installed]:
+    with own_lab("upgrade", len(HOSTS)) as lab:
+        cluster = Cluster(lab)
+        for host in HOSTS:
+            subprocess.run(["cp", "-a", original.path, lab.space(host).path(PLACE)], check=True)
+        cluster.launch("h1", [CORRAL, "start"])
+        join = [CORRAL, "join", "h1", "--token", cluster.node("h1", "token", "create", "-q").strip()]
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda host: cluster.launch(host, join), HOSTS[1:]))
+        deploy(cluster, "shop/web", "nginx:1.8-alpine", "--scale", "3")
+        eventually(lambda: len(cluster.cluster("h1")["voters"]) == 3, "all hosts vote")
+        yield Installed(cluster, tmp_path)
+        print(*(cluster.printed(host) for host in HOSTS), sep="\n\n")
+
+
+@contextmanager
+def undisturbed(installed: Installed) -> Iterator[None]:
+    """Check that no request from a container's network fails, and that no container restarts."""
+    lab, started = installed.cluster.lab, "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -aq)"
+    before = installed.each_host(started)
+    pids = installed.each_host("docker inspect -f '{{.State.Pid}}' $(docker ps -q)")
+    loads = [
+        lab.spawn(host, ["nsenter", "-n", "-t", pid, sys.executable, "-c", LOAD], lab.log_path(host, "load"))
+        for host, pid in zip(HOSTS, pids, strict=True)
+    ]
+    try:
+        eventually(lambda: all(load.output().endswith("ok\n" * 6) for load in loads), "the service answers everywhere")
+        marks = [len(load.output()) for load in loads]
+        yield
+        ends = [len(load.output()) for load in loads]
+        eventually(lambda: all(len(load.output()) > end for load, end in zip(loads, ends, strict=True)), "it goes on")
+    finally:
+        for load in loads:
+            load.kill()
+            load.wait(PATIENCE)
+    answers = [line for load, mark in zip(loads, marks, strict=True) for line in load.output()[mark:].splitlines()]
+    print(f"{len(answers)} names and pages were asked for")
+    assert set(answers) == {"ok"}
+    assert installed.each_host(started) == before
+
+
+def test_broken_release_is_taken_back_and_a_good_one_reaches_all_hosts_without_a_failed_request(
+    installed: Installed,
+) -> None:
+    cluster = installed.cluster
+    broken = installed.stage("1.1", HOSTS, edits=CANNOT_START)
+    good = installed.stage("1.2", HOSTS[1:], level=FEATURE_LEVEL + 1)
+    with undisturbed(installed):
+        stopped = installed.upgrade("h2", broken)
+        assert stopped.returncode == 1, stopped.stderr
+        assert "this release is broken" in stopped.stderr
+        assert sorted(host["status"] for host in cluster.cluster("h2")["upgrade"]["hosts"]) == [
+            "failed",
+            *["ready"] * 2,
+        ]
+        assert installed.versions() == {"1.0"}
+
+        terminal = cluster.lab.spawn("h3", [CORRAL, "upgrade", str(good)], cluster.lab.log_path("h3", "terminal"))
+        eventually(lambda: "prepares" in terminal.output(), "the upgrade has begun")
+        terminal.send_signal(signal.SIGINT)
+        terminal.wait(PATIENCE)
+        assert "the cluster goes on by itself" in terminal.output()
+        followed = installed.upgrade("h1", "--json")
+        assert json.loads(followed.stdout)["state"] == "upgraded", followed.stderr
+        assert (installed.versions(), installed.level()) == ({"1.2"}, FEATURE_LEVEL)
+
+        assert installed.upgrade("h1", "--finish").returncode == 0
+        eventually(lambda: installed.level() == FEATURE_LEVEL + 1, "the level rises")
+        eventually(lambda: installed.each_host(f"ls {PLACE}/releases | wc -l") == ["1"] * 3, "old releases are gone")
+        assert "no way back" in installed.upgrade("h1", "--rollback").stderr
+    assert all("+1.2-" in line for line in installed.each_host("pgrep -af 'dns[.]server'"))
+
+
+@pytest.mark.tier(4)
+def test_rollback_brings_all_hosts_back_without_a_failed_request(installed: Installed) -> None:
+    with undisturbed(installed):
+        assert installed.upgrade("h1", write_wheel(installed.wheels, "1.2", level=FEATURE_LEVEL + 1)).returncode == 0
+        assert installed.versions() == {"1.2"}
+        assert "rolled-back" in installed.upgrade("h2", "--rollback").stdout
+        assert (installed.versions(), installed.level()) == ({"1.0"}, FEATURE_LEVEL)

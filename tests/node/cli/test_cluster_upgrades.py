@@ -1,0 +1,37 @@
+"""`node upgrade` against the real API on a replica in memory; tests/e2e/test_self_upgrade.py sends wheels."""
+
+from msgspec.structs import replace
+
+from node import commands as c
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+from tests.node.plan.leader.test_cluster_upgrades import START
+
+
+def begin(served: Served, report: c.ReportHostUpgrade) -> None:
+    node = served.replica.state.hosts[1].node
+    served.replica.apply(replace(START, source=node))
+    served.replica.apply(replace(report, node=node))
+
+
+def test_without_an_upgrade_there_is_nothing_to_show_or_finish(typed: Typed) -> None:
+    assert typed("upgrade").out == "this cluster has had no upgrade\n"
+    assert "node upgrade WHEEL" in typed("upgrade", "--finish").err
+    assert typed("upgrade", "--finish", "--rollback").code == 2
+    assert "node service upgrade" in typed("upgrade", "web/nginx").err
+
+
+def test_failed_upgrade_says_why_and_can_be_rolled_back(served: Served, typed: Typed) -> None:
+    begin(served, c.ReportHostUpgrade(node=START.source, number=1, status="failed", message="no room"))
+    result = typed("upgrade")
+    assert (result.code, "h1: no room" in result.err, "--rollback" in result.err) == (1, True, True)
+    assert typed("upgrade", "--rollback", "--no-wait", "--json").json["state"] == "rolling-back"
+
+
+def test_hosts_that_are_left_are_named_with_their_command(served: Served, typed: Typed) -> None:
+    begin(served, c.ReportHostUpgrade(node=START.source, number=1, status="manual", message="deb"))
+    served.replica.apply(c.EndClusterUpgrade(number=1))
+    result = typed("upgrade")
+    assert (result.code, "h1: it runs from the .deb: `apt install" in result.out) == (0, True)
+    assert "held while an upgrade can be rolled back" in typed("status").out
+    assert typed("upgrade", "--finish", "--json").json["state"] == "finished"
