@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.config import Folders
+from node.installation.layout import PLACE, InstallDir, find_place
 
 NAME = "corral.service"
 UNIT = Path("/etc/systemd/system") / NAME
@@ -47,8 +48,9 @@ def render_unit(command: Sequence[str], folders: Folders | None = None) -> str:
     """Return the unit that runs a command, for the node in these folders."""
     usual = Folders()
     folders = folders or usual
-    others = [_quoted(f"-{each}") for each in (folders.data, folders.run) if each not in (usual.data, usual.run)]
-    writable = " ".join(["-/proc/sys/net", "-/etc/ufw", *others])
+    written = (folders.data, folders.run, (find_place() or InstallDir()).path)
+    others = [_quoted(f"-{each}") for each in written if each not in (usual.data, usual.run, PLACE)]
+    writable = " ".join(["-/proc/sys/net", *others])
     return f"""\
 [Unit]
 Description=Corral node

@@ -15,6 +15,13 @@ pytestmark = pytest.mark.tier(4)
 FILES = "find /opt /usr/local/bin /etc/systemd/system /run/corral /var/lib/corral -mindepth 1 -not -name '*.wants'"
 HELPERS = "pgrep -f 'dns[.]server|^wireguard[-]go'"
 INSIDE = "docker exec r-near sh -c 'cat /run/secrets/word && printf 1234 >/data/file && ping -c 1 -w 20 far'"
+INSTALL = """
+from pathlib import Path
+from node.installation import layout, releases, wheels
+Path("/run/other.whl").write_bytes(wheels.make_wheel() + bytes(1))
+place = layout.find_place()
+place.make_current(releases.install_release(place, Path("/run/other.whl")))
+"""
 
 
 @pytest.fixture
@@ -51,6 +58,15 @@ def fail_and_hang(host: SystemdHost) -> None:
     assert host.run(HELPERS).stdout == helpers
 
 
+def install_as_the_daemon_would(host: SystemdHost) -> None:
+    """An upgrade installs a release under the unit's restrictions."""
+    edits = "s/^Type=.*/Type=oneshot/; /^Watchdog/d; /^Restart=/d; s|bin/corral start|bin/python /run/install.py|"
+    unit = f"sed '{edits}' /etc/systemd/system/corral.service >/run/units/try.service"
+    host.run(f'echo "$INSTALL" >/run/install.py; {unit}', env={"INSTALL": INSTALL})
+    host.run("systemctl start try || { journalctl -u try; exit 1; }")
+    assert len(host.run("ls /opt/corral/releases").stdout.split()) == 2
+
+
 def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_trace(cluster: Cluster) -> None:
     cluster.start("h1")
     host = SystemdHost(cluster.lab, "h2")
@@ -75,6 +91,7 @@ def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_tra
     eventually(lambda: "kept 4" in host.run(sizes).stdout, "the size of the volume is known")
 
     fail_and_hang(host)
+    install_as_the_daemon_would(host)
 
     cluster.lab.kill("h2")
     cluster.lab.start("h2")

@@ -99,6 +99,7 @@ def test_install_goes_over_a_plain_environment_and_over_itself(tmp_path: Path) -
     assert set(place.releases()) - {first} == {place.current_release()}
     unit = subprocess.check_output([tmp_path / "bin" / "corral", "install", "--print"], text=True)
     assert f"ExecStart={place.program} start\n" in unit
+    assert f"ReadWritePaths=-/proc/sys/net -{place.path}\n" in unit, "upgrades write there, wherever it is"
 
 
 def test_script_is_clean_for_shellcheck() -> None:
