@@ -5,7 +5,7 @@ import trio
 
 from dns.control import ControlError, end_server, remove_lock
 from node.cli.contained import check_container
-from node.cli.errors import CliError
+from node.cli.errors import CliError, typed
 from node.cli.hosting import DaemonSettings, held_folder, load_identity, look_for_leftovers, version_asker
 from node.cli.session import ApiSession
 from node.config import Folders
@@ -34,7 +34,8 @@ def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bo
         # The data goes last: until then the command can be repeated.
         folder.wipe()
         folder.discard_if_fresh()
-    click.echo(f"{identity.name} has left; if other hosts still list it, run `node host rm {identity.name}` on one")
+    then = typed(f"if other hosts still list it, run `node host rm {identity.name}` on one")
+    click.echo(f"{identity.name} has left; {then}")
 
 
 async def _remove_traces(place: DaemonSettings) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from node.cli.errors import CliError
+from node.cli.errors import CliError, typed
 from node.cli.fields import check_filters, matches, render_template, template_columns
 from node.cli.output import Column, render_table
 
@@ -64,7 +64,7 @@ class Printer:
         elif self.json or text is None:
             click.echo(json.dumps(row, indent=2))
         else:
-            click.echo(row["id"] if self.quiet else text, color=True)
+            click.echo(row["id"] if self.quiet else typed(text), color=True)
 
     def _fill(self, template: str, row: Json, text: str | None) -> None:
         try:

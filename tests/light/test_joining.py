@@ -131,7 +131,7 @@ def test_server_that_is_no_corral_is_told_from_one(cluster: LightCluster, newcom
     with answering(NOT_OURS[what]) as other:
         ran = join(newcomer, other.url, cluster.token)
     says(ran, 1, "try:")
-    assert "not a Corral node" in ran.err or "printed by `node token create`" in ran.err
+    assert "not a Corral node" in ran.err or "printed by `python -m node token create`" in ran.err
     assert not newcomer.data.exists()
 
 

@@ -75,7 +75,7 @@ def test_host_whose_daemon_is_stopped_leaves_only_by_force(light: LightCluster) 
     says(run_node(*leave_by_force), 1, "use --yes")
     assert (node.data / "identity").exists()
     ran = run_node(*leave_by_force, "--yes")
-    assert (ran.code, "`node host rm h1`" in ran.out) == (0, True), ran.err
+    assert (ran.code, "`python -m node host rm h1`" in ran.out) == (0, True), ran.err
     assert not node.data.exists()
     assert not node.run.exists(), list(node.run.iterdir())
     says(run_node(*leave_by_force, "--yes"), 1, "belongs to no cluster")

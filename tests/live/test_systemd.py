@@ -83,7 +83,8 @@ def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_tra
     # What the hardening could break: secrets, lookups in a container's network, Docker's folders, the tunnel.
     cluster.lab.exec("h1", ["node", "secret", "create", "word", "-"], input="sesame")
     cluster.node("h1", "container", "create", "far", "corral-test/glibc", "--host", "h1")
-    host.run("corral container create near corral-test/glibc --host h2 --secret word,uid=33,mode=400 -v kept:/data")
+    options = "--host h2 --restart always --secret word,uid=33,mode=400 -v kept:/data"
+    host.run(f"corral container create near corral-test/glibc {options}")
     assert "sesame" in host.run(INSIDE).stdout
     assert "10.42.0." in host.run("corral dns lookup far --from near").stdout
     assert "FAIL" not in host.run("corral doctor").stdout
