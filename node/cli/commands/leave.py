@@ -1,7 +1,6 @@
 """`leave`: remove this host from its cluster, and wait until everything is cleaned up."""
 
 import os
-import select
 import socket
 import struct
 import time
@@ -101,22 +100,30 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
 
 
 def _daemon_behind(path: str) -> int | None:
-    """Return a descriptor that becomes readable when the process behind the socket ends."""
+    """Open the status of the process behind the socket; some builds of Python lack `os.pidfd_open`."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(2.0)
             connection.connect(path)
             credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-        return os.pidfd_open(struct.unpack("3i", credentials)[0])
+        return os.open(f"/proc/{struct.unpack('3i', credentials)[0]}/stat", os.O_RDONLY)
     except OSError:
         return None
+
+
+def _has_ended(daemon: int) -> bool:
+    try:
+        return os.pread(daemon, 1024, 0).rpartition(b") ")[2].startswith((b"Z", b"X"))
+    except ProcessLookupError:
+        return True
 
 
 def _wait_until_ended(daemon: int | None) -> None:
     """Return when the daemon has ended: only then everything is cleaned up."""
     give_up_at = time.monotonic() + END_TIMEOUT
     # In the daemon's container this process would end with it, so the daemon says when it is done.
-    while daemon is not None and not select.select([daemon], [], [], 0.1)[0] and read_membership() != LEFT:
+    while daemon is not None and not _has_ended(daemon) and read_membership() != LEFT:
+        time.sleep(0.1)
         if time.monotonic() > give_up_at:
             raise NotConverged(
                 "this host's node has not ended yet", "it was told to leave", "see its log, and `node status`"
