@@ -102,6 +102,8 @@ class Host(Space):
         self.container.ip(f"route add default via {self.gateway}")
         for rule in ("-N DOCKER-USER", "-A DOCKER-USER -j RETURN", "-I FORWARD -j DOCKER-USER", "-P FORWARD DROP"):
             self.run("iptables", *rule.split())
+        # iptables makes its built-in chains at their first use, and never removes them.
+        self.run("iptables", "-P", "INPUT", "ACCEPT")
         self.run("iptables", *["-A", "FORWARD", "-i", "corral0", "!", "-o", "corral0", "-j", "ACCEPT"])
         answers = "-A FORWARD -o corral0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"
         self.run("iptables", *answers.split())
