@@ -127,8 +127,8 @@ def test_containers_work_behind_firewalld(day: Day, cluster: Cluster, tmp_path: 
     eventually(lambda: works(day), "containers have names and reach each other")
     assert failures(cluster) == []
     gateway = sh(cluster, "ip -4 -o addr show corral0").split()[3].partition("/")[0]
-    assert not fetches(cluster, day.host_of[NGINX_1], NGINX_1, f"{gateway}:8080/ping"), "the host stays closed"
-    assert fetches(cluster, SPARE, VISITOR, f"{gateway}:8080/ping")
+    assert not fetches(cluster, day.host_of[NGINX_1], NGINX_1, f"{gateway}:8080/v1/join"), "the host stays closed"
+    assert fetches(cluster, SPARE, VISITOR, f"{gateway}:8080/v1/join")
 
     day.lab.pause(SPARE)
     try:
