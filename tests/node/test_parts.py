@@ -616,6 +616,15 @@ async def test_each_part_that_runs_has_a_scene(tmp_path: Path) -> None:
 
 
 def test_daemon_starts_nothing_besides_its_parts() -> None:
-    """Except what ends it, and its first lines in the log."""
+    """Except what ends it, what it tells systemd, and its first lines in the log."""
     started = re.findall(r"\w+\.start(?:_soon)?\((\w+)", Path(daemon.__file__).read_text())
-    assert started == ["_stop_on_signal", "_stop_early", "base", "_cancel_at", "work", "_announce"]
+    assert started == [
+        "_stop_on_signal",
+        "report_start",
+        "feed_watchdog",
+        "_stop_early",
+        "base",
+        "_cancel_at",
+        "work",
+        "_announce",
+    ]
