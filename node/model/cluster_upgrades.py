@@ -63,6 +63,10 @@ class ClusterUpgrade(
         """Whether hosts may still go back: so long they keep their previous release, and the feature level stays."""
         return self.state not in ("finished", "rolled-back")
 
+    def may_roll_back(self, feature_level: int) -> bool:
+        """Whether the previous releases can still run in a cluster of this level."""
+        return self.state != "finished" and feature_level <= self.from_level
+
     def of_host(self, host_id: int) -> HostUpgrade:
         """Return how far a host is, also one that has joined meanwhile."""
         return self.hosts.get(str(host_id)) or HostUpgrade()

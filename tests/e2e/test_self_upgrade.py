@@ -135,11 +135,11 @@ def undisturbed(installed: Installed) -> Iterator[None]:
         yield
         ends = [len(load.output()) for load in loads]
         eventually(lambda: all(len(load.output()) > end for load, end in zip(loads, ends, strict=True)), "it goes on")
+        answers = [line for load, mark in zip(loads, marks, strict=True) for line in load.output()[mark:].splitlines()]
     finally:
         for load in loads:
             load.kill()
             load.wait(PATIENCE)
-    answers = [line for load, mark in zip(loads, marks, strict=True) for line in load.output()[mark:].splitlines()]
     print(f"{len(answers)} names and pages were asked for")
     assert set(answers) == {"ok"}
     assert installed.each_host(started) == before
@@ -174,7 +174,8 @@ def test_broken_release_is_taken_back_and_a_good_one_reaches_all_hosts_without_a
         eventually(lambda: installed.level() == FEATURE_LEVEL + 1, "the level rises")
         eventually(lambda: installed.each_host(f"ls {PLACE}/releases | wc -l") == ["1"] * 3, "old releases are gone")
         assert "no way back" in installed.upgrade("h1", "--rollback").stderr
-    assert all("+1.2-" in line for line in installed.each_host("pgrep -af 'dns[.]server'"))
+    servers = installed.each_host("cat /proc/$(cat /run/corral/dns.sock.lock)/cmdline")
+    assert all("+1.2-" in line for line in servers), "the DNS servers were replaced too"
 
 
 @pytest.mark.tier(4)

@@ -72,6 +72,7 @@ def test_upgrade_of_the_cluster_is_followed_and_finished(page: Page, cluster: Li
     ]
     upgrade = {"version": "9.0", "state": "upgrading", "message": None, "hosts": hosts}
     shown = {**cluster.nodes[0].cluster(), "upgrade": upgrade}
+    shown["actions"]["finishupgrade"] = shown["actions"]["doctor"].replace("doctor", "finishupgrade")
     page.route(re.compile(r"/v1/clusters$"), lambda route: route.fulfill(json={"type": "collection", "data": [shown]}))
     page.goto(address_of(cluster.nodes[0], "/admin/cluster"))
     section = page.get_by_role("region", name="Upgrade to 9.0").first
@@ -81,7 +82,7 @@ def test_upgrade_of_the_cluster_is_followed_and_finished(page: Page, cluster: Li
     upgrade["state"] = "upgraded"
     section.get_by_role("button", name="Finish upgrade").click()
     page.get_by_role("dialog").get_by_role("button", name="Finish upgrade").click()
-    expect(page.get_by_role("dialog")).to_contain_text("this cluster has had no upgrade")
+    expect(page.get_by_role("dialog")).to_contain_text("finishupgrade is possible")  # The node knows no upgrade.
 
 
 def test_setting_is_changed_and_gets_its_default_back(page: Page, cluster: LightCluster) -> None:

@@ -102,8 +102,20 @@ _DIGEST = define("string", "cR", max_length=64, description="the SHA-256 of the 
 UPGRADE_ACTIONS = (
     Action("upload", _ACTIVE, input="wheelPart", output="cluster", answer=_upload, why_forbidden=_why_no_wheel),
     Action("upgrade", _ACTIVE, "clusterUpgradeInput", "cluster", command=_upgrade, why_forbidden=_why_no_wheel),
-    Action("rollback", _ACTIVE, output="cluster", command=lambda call, row, data: RollBackClusterUpgrade()),
-    Action("finishupgrade", _ACTIVE, output="cluster", command=lambda call, row, data: FinishClusterUpgrade()),
+    Action(
+        "rollback",
+        _ACTIVE,
+        output="cluster",
+        command=lambda call, row, data: RollBackClusterUpgrade(),
+        when=lambda call, row: row.upgrade is not None and row.upgrade.may_roll_back(call.state.feature_level),
+    ),
+    Action(
+        "finishupgrade",
+        _ACTIVE,
+        output="cluster",
+        command=lambda call, row, data: FinishClusterUpgrade(),
+        when=lambda call, row: row.upgrade is not None and row.upgrade.state == "upgraded",
+    ),
 )
 CLUSTER_UPGRADES = (
     Definition(

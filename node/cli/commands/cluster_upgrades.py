@@ -68,15 +68,16 @@ def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: boo
     if wheel is not None and finish and no_wait:
         raise click.UsageError("--finish with a wheel has to wait for the upgrade")
     session.client.tells_stale = False  # Leaders change on the way.
+    cluster = session.client.get(CLUSTER)
+    if "upgrade" not in cluster:
+        raise CliError("this node's release has no such upgrades", try_="see Upgrading Corral in docs/operations.md")
+    if "transferleader" not in cluster["actions"]:
+        raise CliError("upgrades are for administrators", try_="run this as root on a host")
     if wheel is not None:
         cluster = _act(session, "upgrade", {"digest": _upload(session, wheel)})
     elif rollback or finish:
-        cluster = _act(session, "rollback" if rollback else "finishupgrade")
-    else:
-        cluster = session.client.get(CLUSTER)
-    if cluster.get("upgrade") is None:
-        if "rollback" not in cluster["actions"]:
-            raise CliError("upgrades are for administrators, and need release 0.4", try_="run this as root on a host")
+        cluster = _end(session, cluster, "rollback" if rollback else "finishupgrade")
+    if cluster["upgrade"] is None:
         session.printer.one({}, "this cluster has had no upgrade")
         return
     upgrade = cluster["upgrade"] if no_wait else _follow(session, cluster)
@@ -87,6 +88,17 @@ def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: boo
 
 def _act(session: ApiSession, action: str, body: Json | None = None) -> Json:
     return session.client.post(f"{CLUSTER}/?action={action}", body)
+
+
+def _end(session: ApiSession, cluster: Json, action: str) -> Json:
+    """Finish the upgrade or roll it back; CliError if it is not in a state for that."""
+    if (upgrade := cluster["upgrade"]) is None:
+        raise CliError("this cluster has had no upgrade", try_="`node upgrade WHEEL` begins one")
+    if action not in cluster["actions"]:
+        what = "there is no way back" if action == "rollback" else "there is nothing to finish"
+        why = clean(f"the upgrade to {upgrade['version']} is {upgrade['state']}")
+        raise CliError(what, why, "`node upgrade` shows it")
+    return _act(session, action)
 
 
 def _upload(session: ApiSession, wheel: Path) -> str:

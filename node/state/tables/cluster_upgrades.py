@@ -61,7 +61,7 @@ def _ways_back(txn: Txn, last: ClusterUpgrade) -> dict[str, HostUpgrade]:
 def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done:
     """Begin a rollback; it may be repeated, for hosts that were down."""
     last = _latest(txn)
-    if last.state == "finished" or txn.feature_level > last.from_level:
+    if not last.may_roll_back(txn.feature_level):
         raise RefusedError("Conflict", f"the upgrade to {last.wheel.version} is finished: there is no way back")
     back = replace(last, number=last.number + 1, state="rolling-back", is_rollback=True, message="")
     return _put(txn, replace(back, hosts=_ways_back(txn, last)))
