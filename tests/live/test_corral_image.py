@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from node.config import Folders
+from node.host.container_path import CHECK
 from node.installation import wheels
 from node.installation.container import IMAGE, run_line
 from scripts.demolib.cluster import Cluster, eventually
@@ -70,7 +71,9 @@ def test_hosts_are_described_as_they_are_outside_the_container(story: Story) -> 
     inside = story.sh("h2", f'docker exec corral python -c "{look}"')
     assert "192.0.2.53" in inside
     assert inside == story.sh("h2", f'python -c "{look}"')
-    assert "FAIL" not in story.corral("h2", "doctor")
+    doctor = story.corral("h2", "doctor")
+    assert "FAIL" not in doctor
+    assert not re.search(rf"warn +\S* *({CHECK}|names)", doctor), doctor
     assert "corral-wg" in story.sh("h2", "iptables -S DOCKER-USER")
 
 
@@ -123,6 +126,12 @@ def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(stor
     story.corral("h1", "service", "rm", "shop/c", "--yes")
     eventually(lambda: volumes["/empty"] not in story.sh("h1", "docker volume ls -q"), "the empty volume is gone")
     assert volumes["/full"] in story.sh("h1", "docker volume ls -q")
+
+
+@pytest.mark.tier(4)
+def test_parts_whose_containers_are_killed_come_back(story: Story) -> None:
+    story.sh("h2", "docker kill $(docker ps -q --filter name=corral-)")
+    eventually(lambda: story.cluster.inside("h2", BOXES["h2"], "ping", "-c1", "-W1", "a"), "the boxes talk")
 
 
 @pytest.mark.tier(4)
