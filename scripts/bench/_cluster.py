@@ -24,15 +24,15 @@ STACK = "bench"
 
 
 @contextmanager
-def lab_hosts() -> Iterator[Lab]:
-    """Bring up three hosts with engines and images, and leave nothing of them behind."""
+def lab_hosts(count: int = len(HOSTS)) -> Iterator[Lab]:
+    """Bring up hosts with engines and images, and leave nothing of them behind."""
     lab = Lab("bench", say=show)
     try:
         lab.down()
         started_at = time.monotonic()
-        lab.up(len(HOSTS))
+        lab.up(count)
         check_program(lab, HOSTS[0])
-        show(f"three hosts with engines after {time.monotonic() - started_at:.1f} s")
+        show(f"the hosts have their engines after {time.monotonic() - started_at:.1f} s")
         yield lab
     except LabError as error:
         sys.exit(f"the lab: {error}")
