@@ -19,6 +19,7 @@ from tests.live.packages import LATER, build, later_package
 
 CORRAL = "/usr/bin/corral"
 ENABLED = "/etc/systemd/system/multi-user.target.wants/corral.service"
+OWN_UNIT = "/etc/systemd/system/corral.service"
 OWN_FOLDERS = """
 for each in usr var/log var/cache; do
     mkdir -p "$0/$each/upper" "$0/$each/work"
@@ -81,10 +82,15 @@ def test_package_is_installed_upgraded_and_purged_without_losing_data(lab: Lab, 
     assert cluster.addresses("h1", "a_db_1", "db.a.rancher.internal") == names
 
     run(f"dpkg --install {deb}; test -L {ENABLED}; {CORRAL} leave --force --yes")
+    run(f"cp {ENABLED} {OWN_UNIT}")  # As `corral start --detach` writes it, to keep options.
     assert "still a member" not in run("dpkg --purge corral")
     assert run(TRACES) == before
     assert run("ls -A /var/lib/corral") == ""
     assert run("find /var/lib/docker/volumes -name file").count("\n") == 1
+
+    run(f"corral install --print >{OWN_UNIT}")  # That of this checkout.
+    assert "starts another installation" in run(f"dpkg --install {deb}; test ! -L {ENABLED}")
+    run(f"ln -s {OWN_UNIT} {ENABLED}; dpkg --purge corral; test -f {OWN_UNIT}; test -L {ENABLED}")
 
 
 def test_scripts_are_clean_for_shellcheck() -> None:
