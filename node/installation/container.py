@@ -18,8 +18,9 @@ from node.installation.layout import installed_by
 
 IS_IMAGE = installed_by() == "image"
 HOST_ROOT = Path("/proc/1/root" if IS_IMAGE else "/")
-IMAGE = f"corral:{VERSION}"
-"""The name that `scripts/build image` gives."""
+IMAGE = f"corral.invalid/corral:{VERSION}"
+"""The name that `scripts/build image` gives.  No registry can have it (RFC 6761): on a host that lacks the image,
+Docker must not pull somebody else's, and give it the host and a join token."""
 DOCKER_SOCKET = "/var/run/docker.sock"
 CAPABILITIES = ("NET_ADMIN", "SYS_ADMIN", "SYS_PTRACE")
 """For the overlay; to ask for names from a container's network; to read the host's files and processes."""

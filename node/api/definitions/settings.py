@@ -107,7 +107,7 @@ def _set(name: str, value: str | None) -> SetSetting:
     if value and name == "api.host" and read_api_host(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
     if value and name == HOST_IMAGE and not _IMAGE.match(value):
-        raise ApiError("InvalidFormat", f"{name} is an image, such as registry.example.org/{IMAGE}", field="value")
+        raise ApiError("InvalidFormat", f"{name} is an image, such as registry.example.org/corral:1", field="value")
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
     return SetSetting(name=name, value=value)

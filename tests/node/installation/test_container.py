@@ -63,3 +63,8 @@ def test_link_to_itself_is_given_up(tmp_path: Path) -> None:
 def test_labels_are_read_as_the_join_script_reads_them() -> None:
     assert read_host_labels("a=b&owner=R%26D&share=5%25&odd=%2526%20") == ("a=b", "owner=R&D", "share=5%", "odd=%26%20")
     assert read_host_labels("") == ()
+
+
+def test_no_registry_can_answer_for_the_image_of_the_line() -> None:
+    registry, _, _ = shlex.split(run_line(["start"], Folders()))[-2].partition("/")
+    assert registry.endswith(".invalid"), "Docker asks its hub for a name without a registry"
