@@ -46,6 +46,16 @@ def refuse_other_unit(folders: Folders) -> None:
         raise CliError(f"{unit.UNIT} starts another node", f"its data is in {identity.parent}", try_)
 
 
+def kept_options() -> list[str]:
+    """Return the options with which the unit starts its member; none without a unit, or after that has left."""
+    text = unit.UNIT.read_text() if unit.UNIT.exists() else ""
+    identity = unit.identity_of(text)
+    try:
+        return unit.options_of(text) if identity is not None and identity.exists() else []
+    except ValueError as error:
+        raise CliError(f"{unit.UNIT} cannot be read", str(error), "mend its ExecStart, or delete it") from None
+
+
 def install_unit(text: str) -> None:
     """Write and enable a unit; a package's own unit is used if it says the same."""
     if any(each.is_file() and each.read_text() == text for each in unit.PACKAGED):
@@ -135,4 +145,4 @@ def systemctl(*words: str) -> str:
         raise CliError("there is no systemctl", why, "install systemd whole") from None
     except subprocess.CalledProcessError as error:
         why = (error.stderr or "").strip()
-        raise CliError(f"systemctl {' '.join(words)} failed", why, "fix that, then `node install --now`") from None
+        raise CliError(f"systemctl {' '.join(words)} failed", why, "fix that, then `node start --detach`") from None

@@ -37,6 +37,7 @@ FOLDER = click.Path(path_type=Path, readable=False)
 """Our own check reports files that cannot be read, with advice."""
 MAX_WELCOME = 60_000
 """Less than the capacity of a pipe, so that writing does not block."""
+_TYPED = click.core.ParameterSource.COMMANDLINE
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,29 @@ def host_options() -> Callable[[F], F]:
 
 def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
     """Return the options of `host_options` in two groups; in the image, CliError if no node may start there."""
-    place = DaemonSettings(
+    place = _settings(flags)
+    if place.detach and IS_IMAGE:
+        raise click.UsageError("the container would end with this command: leave --detach out, and use `docker run -d`")
+    if place.wants_unit:
+        detaching.refuse_other_unit(place.folders)
+        place = _settings(with_kept(click.get_current_context(), detaching.kept_options()))
+    names = ("name", "advertise", "api_port", "peer_port", "overlay_port", "labels")
+    tls = ("api_http", "api_cert", "api_key_file")
+    host = HostFlags(**{name: flags[name] for name in (*names, *tls)})
+    return place, contained.prepare(place.folders, host) if IS_IMAGE else host
+
+
+def with_kept(context: click.Context, kept: list[str]) -> dict[str, Any]:
+    """Return a command's options, with those of the unit for all that were not typed: --bind must not get lost."""
+    earlier = context.command.make_context(context.info_name, kept, resilient_parsing=True)
+    chosen = dict(context.params)
+    for each in (earlier, context):
+        chosen |= {name: each.params[name] for name in chosen if each.get_parameter_source(name) is _TYPED}
+    return chosen
+
+
+def _settings(flags: dict[str, Any]) -> DaemonSettings:
+    return DaemonSettings(
         folders=Folders(flags["data_dir"].absolute(), flags["run_dir"].absolute()),
         engine=flags["engine"],
         bind=flags["bind"],
@@ -143,14 +166,6 @@ def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
         voters=flags["voters"],
         detach=flags["detach"],
     )
-    if place.detach and IS_IMAGE:
-        raise click.UsageError("the container would end with this command: leave --detach out, and use `docker run -d`")
-    if place.wants_unit:
-        detaching.refuse_other_unit(place.folders)
-    names = ("name", "advertise", "api_port", "peer_port", "overlay_port", "labels")
-    tls = ("api_http", "api_cert", "api_key_file")
-    host = HostFlags(**{name: flags[name] for name in (*names, *tls)})
-    return place, contained.prepare(place.folders, host) if IS_IMAGE else host
 
 
 def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
@@ -214,7 +229,8 @@ def held_folder(place: DaemonSettings) -> "Iterator[DataFolder]":
     try:
         folder.acquire()
     except FolderInUseError as error:
-        raise CliError("a node already uses this folder", str(error), "see `node status`") from None
+        stop = "; to start it with other options, `systemctl stop corral` first" if place.wants_unit else ""
+        raise CliError("a node already uses this folder", str(error), f"see `node status`{stop}") from None
     except OSError as error:
         why = f"{folder.path}: {error.strerror or error}"
         raise CliError(

@@ -3,6 +3,7 @@
 The hardening limits accidents and simple exploits.  It is no wall: a process that may use Docker is root on its host.
 """
 
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -88,6 +89,13 @@ def identity_of(unit: str) -> Path | None:
     """Return the identity file of the node that a unit starts."""
     found = [line.removeprefix(CONDITION) for line in unit.splitlines() if line.startswith(CONDITION)]
     return Path(found[0].replace("%%", "%")) if found else None
+
+
+def options_of(unit: str) -> list[str]:
+    """Return the words after `start` in a unit's command; ValueError if a quote is not closed."""
+    line = next((each for each in unit.splitlines() if each.startswith("ExecStart=")), "")
+    words = shlex.split(line.replace("%%", "%").replace("$$", "$"))
+    return words[words.index("start") + 1 :] if "start" in words else []
 
 
 def _quoted(word: str) -> str:

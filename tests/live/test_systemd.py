@@ -58,6 +58,15 @@ def fail_and_hang(host: SystemdHost) -> None:
     assert host.run(HELPERS).stdout == helpers
 
 
+def keep_options(host: SystemdHost) -> None:
+    """No command drops an option of the service that it was not told to change."""
+    assert "`systemctl stop corral` first" in host.run("corral start --detach --voters 1", check=False).stdout
+    for option in ("--voters 1", "--log-format json"):
+        host.run(f"systemctl stop corral && corral start --detach {option}")
+    assert host.run("corral install --now", check=False).returncode == 1
+    assert "corral start --voters=1 --log-format=json" in shown(host, "ExecStart")
+
+
 def install_as_the_daemon_would(host: SystemdHost) -> None:
     """An upgrade installs a release under the unit's restrictions."""
     edits = "s/^Type=.*/Type=oneshot/; /^Watchdog/d; /^Restart=/d; s|bin/corral start|bin/python /run/install.py|"
@@ -93,6 +102,7 @@ def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_tra
 
     fail_and_hang(host)
     install_as_the_daemon_would(host)
+    keep_options(host)
 
     cluster.lab.kill("h2")
     cluster.lab.start("h2")

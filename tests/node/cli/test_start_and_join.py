@@ -12,12 +12,13 @@ from random import Random
 import click
 import pytest
 
+from node.cli.commands import start
 from node.cli.commands.join import read_token
 from node.cli.errors import CliError
-from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, held_folder
+from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, held_folder, with_kept
 from node.cli.welcome import ClusterWelcome, render_joined, render_welcome
 from node.config import Folders, api_url
-from node.installation.unit import SYSTEMD, render_unit
+from node.installation.unit import SYSTEMD, options_of, render_unit
 from node.joining.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import HostFacts
 from node.store.identity import DataFolder
@@ -279,6 +280,15 @@ def test_unit_stops_the_daemon_only_and_quotes_its_program() -> None:
     assert 'ExecStart="/opt/my tools/100%%/node" start\n' in unit
     assert "KillMode=process\n" in unit
     assert "Restart=on-failure\n" in unit
+
+
+def test_options_of_the_unit_stay_unless_they_are_typed_again() -> None:
+    words = ["--bind=10.0.0.1", "--run-dir=/run/a b%$", "--log-level=debug", "--dns-listen=a:1", "--dns-listen=b:1"]
+    kept = options_of(render_unit(("/opt/my tools/corral", "start", *words)))
+    assert kept == words
+    typed = start.command.make_context("start", ["--detach", "--log-level", "info", "--voters", "5"])
+    stays = {"bind": "10.0.0.1", "run_dir": Path("/run/a b%$"), "dns_listen": ("a:1", "b:1")}
+    assert with_kept(typed, kept) == typed.params | stays
 
 
 def test_install_prints_the_unit_and_refuses_where_systemd_does_not_run(away: Typed) -> None:
