@@ -67,7 +67,7 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
     # Docker repeats this command at each restart, and people do for each newer image.
     if IS_IMAGE and member and (read_membership() or _is_token_of(member, read_token(token, token_file))):
         restart(place, host, member, ())
-    _refuse_members(member)
+    _refuse_members(place, member)
     base = parse_url(url).base
     text = read_token(token, token_file)
     joined = _join(place, host, base, text)
@@ -97,10 +97,15 @@ def _is_token_of(identity: "Identity", text: str) -> bool:
     return token.matches_ca(digest) and token.environment_id == f"1a{identity.environment_id}"
 
 
-def _refuse_members(identity: "Identity | None") -> None:
+def _start_line(place: DaemonSettings) -> str:
+    """Who asked for a service, as the pasted line does, must not be led to a node that ends with the terminal."""
+    return "`node start --detach`" if place.detach else "`node start`"
+
+
+def _refuse_members(place: DaemonSettings, identity: "Identity | None") -> None:
     if identity is not None:
         why = f"it is {identity.name} of cluster {identity.cluster_id[:12]}, environment 1a{identity.environment_id}"
-        advice = "start it with `node start`, or `node leave` that cluster first"
+        advice = f"start it with {_start_line(place)}, or `node leave` that cluster first"
         raise CliError("this host is a member of a cluster already", why, advice)
 
 
@@ -172,7 +177,8 @@ def _first_known(group: BaseExceptionGroup[BaseException], place: DaemonSettings
 
 def _interrupted(place: DaemonSettings) -> Interrupted:
     if load_identity(place) is not None:
-        return Interrupted("this host is a member already", try_="`node start` starts it, `node leave` takes it out")
+        advice = f"{_start_line(place)} starts it, `node leave` takes it out"
+        return Interrupted("this host is a member already", try_=advice)
     advice = "join again; should `node host ls` show this host as reconnecting, `node host rm` it first"
     return Interrupted("nothing was written here", try_=advice)
 

@@ -129,6 +129,13 @@ def test_start_beside_a_running_daemon_is_refused(away: Typed, tmp_path: Path) -
     assert "already uses this folder" in result.err
 
 
+def test_member_that_joins_again_for_a_service_is_told_how_to_get_one(away: Typed, tmp_path: Path) -> None:
+    data = member(tmp_path / "data")
+    result = away("join", "h1", "--token", TOKEN, "--detach", *HERE, "--data-dir", str(data.path))
+    assert result.code == 1
+    assert "start it with `node start --detach`" in result.err
+
+
 def test_start_on_a_damaged_identity_says_which_file(away: Typed, tmp_path: Path) -> None:
     data = member(tmp_path / "data")
     data.identity_file.write_bytes(b"torn")
