@@ -1,6 +1,6 @@
 """This host's part in an upgrade of Corral itself: installs the release, restarts on its turn, and reports.
 
-Level-triggered; node.plan.host.upgrade decides.  `current` moves only when the new release runs here and is healthy, so
+Level-triggered; node.plan.host.upgrade decides.  `current` moves only when the new release has run here for a while, so
 until then each start, also after a power loss, is one of the old release.  node.installation.trial does the restart.
 """
 
@@ -37,6 +37,8 @@ FETCH_ATTEMPTS = 30
 POLL = 0.1
 STEADY = 1.0
 """Seconds for which a release on trial must be healthy."""
+PROVEN_AFTER = 10.0
+"""Seconds for which it must then be healthy, before it is the one that this host starts with."""
 
 log = logging.getLogger("corral.upgrade")
 
@@ -89,13 +91,18 @@ class Upgrader:
 
     async def _stand_trial(self, *, task_status: trio.TaskStatus[None]) -> None:
         task_status.started()
-        healthy_since = trio.current_time()
-        while trio.current_time() < healthy_since + STEADY:
+        while not await self._stays_healthy(STEADY):
             await trio.sleep(POLL)
-            if not self.is_healthy():
-                healthy_since = trio.current_time()
         self.has_passed = not self.stop.is_set()
         self.stop.set()
+
+    async def _stays_healthy(self, seconds: float) -> bool:
+        until = trio.current_time() + seconds
+        while self.is_healthy():
+            if trio.current_time() >= until:
+                return True
+            await trio.sleep(POLL)
+        return False
 
     @property
     def _marker(self) -> Path:
@@ -149,7 +156,7 @@ class Upgrader:
         elif step == "fail":
             why = self._verdict(upgrade).read_text(errors="replace")
             await self._report(upgrade, "failed", f"it runs {self.running.name} again, because {target.name} {why}")
-        elif not self.is_healthy():
+        elif not await self._stays_healthy(0 if place.current_release() == target else PROVEN_AFTER):
             raise Unavailable("this host is not active yet")
         else:
             await self.wheels.offload(place.make_current, target)

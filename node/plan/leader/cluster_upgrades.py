@@ -1,7 +1,8 @@
 """Which host restarts next in an upgrade of Corral itself, and when the upgrade is over.
 
 Pure.  No host restarts before all have installed the release; then one at a time: learners, voters, the leader.  Hosts
-that are down are left out.  All that it knows is in the state, so another leader goes on where this one was.
+that are down are left out, but one that fails with the new release stops the upgrade.  All that it knows is in the
+state, so another leader goes on where this one was.
 """
 
 from collections.abc import Collection, Mapping
@@ -36,6 +37,10 @@ def plan_cluster_upgrade(
     able = [host for host in able if not has_trouble(host, members.get(host.node))]
     if slow := [host for host in able if upgrade.of_host(host.id).status == "waiting"]:
         return _wait(upgrade, now, PATIENCE_MS, f"{slow[0].name} has not installed the release in time: see its log")
+    done = [host for host in hosts if upgrade.of_host(host.id).status == "done" and not upgrade.is_rollback]
+    if lost := [host for host in done if host.node not in well or host not in able]:
+        why = f"{lost[0].name} is down or in trouble since it has the new release: see its log"
+        return _wait(upgrade, now, WELL_WITHIN_MS, why)
     ready = [host for host in able if upgrade.of_host(host.id).status == "ready"]
     if not ready:
         return (EndClusterUpgrade(number=upgrade.number),)

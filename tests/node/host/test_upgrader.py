@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from node import commands as c
-from node.host.upgrader import Upgrader
+from node.host.upgrader import PROVEN_AFTER, Upgrader
 from node.host.wheel_store import PART_BYTES, WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir
 from node.model import RefusedError
@@ -90,8 +90,11 @@ async def test_current_moves_once_the_new_release_is_healthy_and_the_old_one_goe
     async with daemon(replica, new, is_healthy=False):
         await trio.sleep(60)
     assert (replica.status, place.current_release()) == ("restarting", old)
+    async with daemon(replica, new):  # It crashes soon after its start.
+        await trio.sleep(PROVEN_AFTER - 1)
+    assert (replica.status, place.current_release()) == ("restarting", old)
     async with daemon(replica, new):
-        await until(lambda: replica.status == "done")
+        await until(lambda: replica.status == "done", seconds=60)
         replica.apply(c.EndClusterUpgrade(number=1))
         await trio.sleep(60)
         assert (place.current_release(), place.releases()) == (new, [old, new])

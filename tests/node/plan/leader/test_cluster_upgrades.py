@@ -101,6 +101,14 @@ def test_host_that_does_not_come_back_stops_the_upgrade() -> None:
     assert "h2 has not come back" in upgrade_of(done(state, end)).message
 
 
+@pytest.mark.parametrize("upgraded", [(4,), (4, 2, 3, 1)])
+def test_host_that_fails_after_its_turn_stops_the_upgrade(upgraded: tuple[int, ...]) -> None:
+    state = reported(ready(4), "done", *upgraded)
+    assert plan(state, unwell=(4,)) == ()
+    [end] = plan(state, unwell=(4,), now=NOW + WELL_WITHIN_MS + 1)
+    assert "h4 is down or in trouble since" in upgrade_of(done(state, end)).message
+
+
 def test_level_is_held_until_the_finish_and_then_there_is_no_way_back() -> None:
     state, _ = played(ready(3))
     rise = c.RaiseFeatureLevel(level=WHEEL.feature_level, hosts=(1, 2, 3))
