@@ -42,6 +42,12 @@ def plan_cluster_upgrade(
         why = f"{lost[0].name} is down or in trouble since it has the new release: see its log"
         return _wait(upgrade, now, WELL_WITHIN_MS, why)
     ready = [host for host in able if upgrade.of_host(host.id).status == "ready"]
+    if not ready and upgrade.is_rollback:
+        # Their trouble may be the reason for the rollback.  They come last, since they may fail with any release.
+        rest = {host.id: upgrade.of_host(host.id).status for host in hosts if host.node in well}
+        ready = [host for host in hosts if rest.get(host.id) == "ready"]
+        if not ready and "waiting" in rest.values() and abs(now - upgrade.since) <= WELL_WITHIN_MS:
+            return ()
     if not ready:
         return (EndClusterUpgrade(number=upgrade.number),)
     host = min(ready, key=lambda host: (host.node == group.leader, host.node in group.voters, host.id))
@@ -51,7 +57,7 @@ def plan_cluster_upgrade(
 
 
 def has_trouble(host: Host, member: MemberView | None) -> bool:
-    """Whether a host would fail the trial of any release."""
+    """Whether a host would fail a trial, unless its release is the cause."""
     return host.engine_trouble in SILENT_ENGINE or (member is not None and member.problem not in ("", "copy"))
 
 

@@ -10,12 +10,14 @@ from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Refused, State, Wheel
 from node.plan.authorization import authorize_command
 from node.plan.leader.cluster_upgrades import PATIENCE_MS, WELL_WITHIN_MS, Step, plan_cluster_upgrade
+from node.ports import MemberView
 from node.state import apply, decode_state, encode_state, state_digest
 from tests.fakes.states import admit, done, group_of, grown, node_id
 
 WHEEL = Wheel(digest="ab" * 32, size=10, version="9.0", feature_level=FEATURE_LEVEL + 1)
 START = c.UpgradeCluster(wheel=WHEEL, source=node_id(1))
 NOW = 1000
+Hosts = tuple[int, ...]
 
 
 def upgrade_of(state: State) -> ClusterUpgrade:
@@ -31,17 +33,19 @@ def reported(state: State, status: Any, *hosts: int, running: str = "1.0-old", m
     return state
 
 
-def plan(state: State, *, unwell: tuple[int, ...] = (), now: int = NOW) -> tuple[Step, ...]:
+def plan(state: State, *, unwell: Hosts = (), troubled: Hosts = (), now: int = NOW) -> tuple[Step, ...]:
     """As h1 plans it, which votes with h2 and h3 if they are there."""
     voters = [node_id(each) for each in ((1, 2, 3) if len(state.hosts) > 2 else (1,))]
     well = {node_id(each) for each in state.hosts if each not in unwell}
-    return plan_cluster_upgrade(state, group_of(node_id(1), voters), {}, well, now)
+    known: dict[str, Any] = {"name": "", "address": "", "peer_port": 0, "api_port": 0, "status": "alive", "version": ""}
+    members = {node_id(each): MemberView(node=node_id(each), problem="names", **known) for each in troubled}
+    return plan_cluster_upgrade(state, group_of(node_id(1), voters), members, well, now)
 
 
-def played(state: State, *, unwell: tuple[int, ...] = ()) -> tuple[State, list[int]]:
+def played(state: State, *, unwell: Hosts = (), troubled: Hosts = ()) -> tuple[State, list[int]]:
     """Return the state when nothing is left to do, and the order of the restarts."""
     order = []
-    while steps := plan(state, unwell=unwell):
+    while steps := plan(state, unwell=unwell, troubled=troubled):
         state = done(state, steps[0])
         if isinstance(steps[0], c.GiveUpgradeTurn):
             assert plan(state) == ()
@@ -107,6 +111,17 @@ def test_host_that_fails_after_its_turn_stops_the_upgrade(upgraded: tuple[int, .
     assert plan(state, unwell=(4,)) == ()
     [end] = plan(state, unwell=(4,), now=NOW + WELL_WITHIN_MS + 1)
     assert "h4 is down or in trouble since" in upgrade_of(done(state, end)).message
+
+
+def test_rollback_reaches_hosts_in_trouble_last_and_does_not_wait_long_for_them() -> None:
+    state, _ = played(ready(4))
+    state = done(state, c.RollBackClusterUpgrade())
+    state, order = played(reported(state, "ready", 1, 2, 3), troubled=(4,))
+    assert (order, upgrade_of(state).state) == ([2, 3, 1], "rolling-back")
+    assert played(reported(state, "ready", 4), troubled=(4,))[1] == [4]
+    [end] = plan(state, troubled=(4,), now=NOW + WELL_WITHIN_MS + 1)
+    assert upgrade_of(done(state, end)).state == "rolled-back"
+    assert played(ready(4), troubled=(4,))[1] == [2, 3, 1], "an upgrade leaves them out"
 
 
 def test_level_is_held_until_the_finish_and_then_there_is_no_way_back() -> None:
