@@ -9,6 +9,8 @@ from node.installation.releases import InstallError, wheel_version
 from node.model import Wheel
 
 MAX_CONFIG_BYTES = 256 * 1024
+MAX_UNPACKED_BYTES = 256 * 1024 * 1024
+MAX_FILES = 20_000
 _LEVEL = re.compile(rb"^FEATURE_LEVEL = ([0-9]{1,6})$", re.MULTILINE)
 
 
@@ -16,8 +18,17 @@ def describe_wheel(path: Path, digest: str) -> Wheel | None:
     """Return what the state keeps of a wheel; None unless it is one of Corral."""
     try:
         version, size = wheel_version(path), path.stat().st_size
-        with zipfile.ZipFile(path) as archive, archive.open("node/config.py") as config:
-            level = _LEVEL.search(config.read(MAX_CONFIG_BYTES))
+        with zipfile.ZipFile(path) as archive:
+            if not _is_bounded(archive.infolist()):
+                return None
+            with archive.open("node/config.py") as config:
+                level = _LEVEL.search(config.read(MAX_CONFIG_BYTES))
     except (InstallError, KeyError, RuntimeError, EOFError, OSError, ValueError, zipfile.BadZipFile, zlib.error):
         return None
     return None if level is None else Wheel(digest=digest, size=size, version=version, feature_level=int(level[1]))
+
+
+def _is_bounded(files: list[zipfile.ZipInfo]) -> bool:
+    """Whether unpacking fills no disk and no memory; zipfile reads other methods than these without a limit."""
+    is_plain = all(each.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in files)
+    return is_plain and len(files) <= MAX_FILES and sum(each.file_size for each in files) <= MAX_UNPACKED_BYTES

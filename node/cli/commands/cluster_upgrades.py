@@ -108,6 +108,8 @@ def _upload(session: ApiSession, wheel: Path) -> str:
     except OSError as error:
         try_ = "name a file from `scripts/build wheel`; for a service: `node service upgrade STACK/NAME IMAGE`"
         raise CliError(f"{wheel} cannot be read", error.strerror, try_) from None
+    if not content.startswith(b"PK"):
+        raise CliError(f"{wheel} is no wheel", try_="name a .whl file from `scripts/build wheel`")
     digest = hashlib.sha256(content).hexdigest()
     for offset in range(0, len(content), PART_BYTES):
         part = base64.b64encode(content[offset : offset + PART_BYTES]).decode()

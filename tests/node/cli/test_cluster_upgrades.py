@@ -19,6 +19,7 @@ def test_without_an_upgrade_there_is_nothing_to_show_or_finish(typed: Typed) -> 
     assert "node upgrade WHEEL" in typed("upgrade", "--finish").err
     assert typed("upgrade", "--finish", "--rollback").code == 2
     assert "node service upgrade" in typed("upgrade", "web/nginx").err
+    assert "is no wheel" in typed("upgrade", "/dev/null").err
 
 
 def test_failed_upgrade_says_why_and_can_be_rolled_back(served: Served, typed: Typed) -> None:

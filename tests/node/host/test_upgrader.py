@@ -16,6 +16,7 @@ from node import commands as c
 from node.host.upgrader import PROVEN_AFTER, Upgrader
 from node.host.wheel_store import PART_BYTES, WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir
+from node.installation.offered_wheel import MAX_FILES, MAX_UNPACKED_BYTES, describe_wheel
 from node.model import RefusedError
 from node.state.tables.cluster_upgrades import MAX_WHEEL_BYTES
 from protocol.errors import DecodeError
@@ -174,3 +175,22 @@ async def test_store_takes_no_gaps_no_paths_no_other_packages_and_not_too_much(t
     with pytest.raises(RefusedError, match="no wheel of Corral"):
         await store.complete(digest)
     assert not [*tmp_path.iterdir()]
+
+
+@pytest.mark.parametrize(
+    ("method", "files", "size", "is_taken"),
+    [
+        (zipfile.ZIP_DEFLATED, 2, 1, True),
+        (zipfile.ZIP_DEFLATED, 2, MAX_UNPACKED_BYTES // 2, False),
+        (zipfile.ZIP_STORED, MAX_FILES, 0, False),
+        (zipfile.ZIP_BZIP2, 1, 1, False),
+    ],
+)
+def test_zip_bomb_is_no_wheel(tmp_path: Path, method: int, files: int, size: int, is_taken: bool) -> None:
+    content, digest = small_wheel()
+    (path := tmp_path / "wheel").write_bytes(content)
+    with zipfile.ZipFile(path, "a", method) as archive:
+        for each in range(files):
+            archive.writestr(str(each), b"")
+            archive.getinfo(str(each)).file_size = size
+    assert (describe_wheel(path, digest) is not None) == is_taken
