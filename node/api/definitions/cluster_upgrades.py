@@ -43,8 +43,13 @@ def upgrade_values(call: Call) -> Values | None:
 def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
     own, member = upgrade.of_host(host.id), call.members.get(host.node)
     status: str = own.status
-    message = own.message
-    if status == "manual":
+    message, version = own.message, member.version if member is not None else host.facts.node_version or None
+    is_there = version is not None and (version == upgrade.wheel.version) != upgrade.is_rollback
+    if status in ("waiting", "manual") and not upgrade.is_moving and is_there and _changes_version(upgrade):
+        status, message = "done", ""  # It has joined later, or a person has upgraded it.
+    elif status == "done" and upgrade.is_rollback and _had_version(upgrade, own.previous) and _changes_version(upgrade):
+        status, message = "skipped", "it has no earlier release: `node upgrade WHEEL` with the others' wheel brings it"
+    elif status == "manual":
         release = "its previous release" if upgrade.is_rollback else f"release {upgrade.wheel.version}"
         message = BY_HAND.get(message, BY_HAND["other"]).format(release=release)
     elif status in ("waiting", "ready") and not upgrade.is_moving and upgrade.state != "failed":
@@ -58,8 +63,17 @@ def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
         "hostName": host.name,
         "message": message or None,
         "status": status,
-        "version": member.version if member is not None else host.facts.node_version or None,
+        "version": version,
     }
+
+
+def _had_version(upgrade: ClusterUpgrade, release: str) -> bool:
+    return release.startswith(f"{upgrade.wheel.version}-")
+
+
+def _changes_version(upgrade: ClusterUpgrade) -> bool:
+    """Whether the version tells which hosts have the wheel; two builds may have the same one."""
+    return any(own.previous and not _had_version(upgrade, own.previous) for own in upgrade.hosts.values())
 
 
 def _why_no_wheel(call: Call, row: Cluster) -> str | None:

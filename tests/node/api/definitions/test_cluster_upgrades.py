@@ -10,10 +10,12 @@ from node import commands as c
 from node.api.v1 import Api
 from node.auth.keys import SALT_BYTES, hash_secret
 from node.host.wheel_store import WheelStore
+from node.model import HostFacts
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, node_id
 from tests.node.api.client import Client, context_of
 from tests.node.host.test_upgrader import NOBODY, at_once, small_wheel
+from tests.node.plan.leader.test_cluster_upgrades import START
 
 pytestmark = pytest.mark.tier(2)
 
@@ -70,3 +72,21 @@ async def test_upgrade_is_audited_by_its_digest_and_names_the_hosts_that_are_lef
     for host, words in zip(hosts, ("apt install", "docker run", "node upgrade WHEEL"), strict=True):
         assert words in host["message"]
     assert (await client.post(f"{CLUSTER}?action=finishupgrade")).body["upgrade"]["state"] == "finished"
+
+
+@pytest.mark.parametrize(("previous", "shown"), [("1.0-old", "done"), ("9.0-build", "skipped")])
+async def test_host_that_has_joined_with_the_release_is_done_but_has_no_way_back(
+    tmp_path: Path, previous: str, shown: str
+) -> None:
+    async def statuses() -> list[str]:
+        return [host["status"] for host in (await client.get(CLUSTER)).body["upgrade"]["hosts"]]
+
+    client, replica = client_of(tmp_path, is_local=True)
+    replica.apply(replace(START, source=ME))
+    replica.apply(c.ReportHostUpgrade(node=ME, number=1, status="done", running=previous))
+    replica.apply(c.EndClusterUpgrade(number=1))
+    replica.apply(replace(admit(4), facts=HostFacts(node_version="9.0")))
+    assert await statuses() == ["done", "skipped", "skipped", shown]
+    replica.apply(c.RollBackClusterUpgrade())
+    replica.apply(c.ReportHostUpgrade(node=node_id(4), number=2, status="done", running="9.0-joined"))
+    assert (await statuses())[3] != shown
