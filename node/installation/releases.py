@@ -22,6 +22,8 @@ from node.installation.wheels import pack_dependencies
 
 STEP_TIMEOUT = 1200.0
 """Seconds for each program that is run; pip on a slow host with a slow index takes minutes."""
+ROOM = 300 * 1024 * 1024
+"""Bytes that must be free: a release takes some 100 MiB, and the daemon's log may be on the same disk."""
 _METADATA = re.compile(r"corral-([0-9][0-9A-Za-z.+]{0,63})\.dist-info/METADATA")
 
 
@@ -46,7 +48,7 @@ def wheel_version(wheel: Path) -> str:
     return found[0]
 
 
-def install_release(place: InstallDir, wheel: Path, dependencies: Path | None = None) -> Path:
+def install_release(place: InstallDir, wheel: Path, dependencies: Path | None = None, *, room: int = ROOM) -> Path:
     """Install a wheel unless it is installed, and return its release; blocks for seconds to minutes.
 
     Dependencies come from the wheels in the folder `dependencies`, and from the current release, or without one from
@@ -59,6 +61,9 @@ def install_release(place: InstallDir, wheel: Path, dependencies: Path | None = 
             if installed_by(release) == "installer":
                 return release
             shutil.rmtree(release, ignore_errors=True)
+            if (free := shutil.disk_usage(release.parent).free) < room:
+                why = f"a release needs {room >> 20} MiB in {place.path}, and {free >> 20} MiB are free"
+                raise InstallError(why, "make room on that disk")
             try:
                 # Not in /tmp, which may be small, or in memory.
                 release.mkdir()

@@ -42,6 +42,8 @@ def test_release_that_cannot_be_installed_leaves_nothing(tmp_path: Path) -> None
         archive.writestr("corral-9.dist-info/WHEEL", "Wheel-Version: 1.0\n")
     with pytest.raises(InstallError, match="unheard-of"):
         install_release(place, wheel)
+    with pytest.raises(InstallError, match="MiB are free"):
+        install_release(place, wheel, room=1 << 60)
     assert not list(place.path.glob("releases/*"))
 
 
