@@ -72,16 +72,29 @@ def prepare(folders: Folders, host: "HostFlags") -> "HostFlags":
     return replace(host, labels=(*container.read_host_labels(os.environ.get("CATTLE_HOST_LABELS", "")), *host.labels))
 
 
-def keep_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
-    """Write the welcome of a new cluster where only root reads it, and return one without secrets, for Docker's log."""
+def advise_member(folders: Folders) -> str:
+    """Return what to try on a member that cannot join: it has no command but Docker's, and no node to `exec` into."""
+    name, image = _name_and_image()
+    start, leave = (run_line(words, folders, image) for words in (["start"], ["leave", "--force"]))
+    return f"`docker rm -f {name}`; then, to stay a member: `{start}`; or, to leave that cluster: `{leave}`"
+
+
+def _name_and_image() -> tuple[str, str]:
     from node.engine.own_containers import inspect_self
     from node.ports import EngineError
+
+    try:
+        own = inspect_self()
+    except EngineError:
+        return "corral", IMAGE
+    return own["Name"].lstrip("/"), own["Config"]["Image"]
+
+
+def keep_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
+    """Write the welcome of a new cluster where only root reads it, and return one without secrets, for Docker's log."""
     from node.store.files import write_private
 
-    name, image = "corral", IMAGE
-    with suppress(EngineError):
-        own = inspect_self()
-        name, image = own["Name"].lstrip("/"), own["Config"]["Image"]
+    name, image = _name_and_image()
     line = run_line(["join", url, "--token", token], Folders(), image)
     folders.run.mkdir(mode=0o755, parents=True, exist_ok=True)
     write_private(folders.welcome, f"{welcome}or, from the image:\n\n  {line}\n\n".encode())

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from random import Random
 
 import pytest
 
@@ -10,6 +11,7 @@ from node.config import Folders
 from node.host.container_path import CHECK
 from node.installation import wheels
 from node.installation.container import IMAGE, run_line
+from protocol.tokens import new_join_token, render_token
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.image import corral, load_image, log_of, run_node, wait_until_active
 from tests.e2e.traces import traces
@@ -126,6 +128,16 @@ def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(stor
     story.corral("h1", "service", "rm", "shop/c", "--yes")
     eventually(lambda: volumes["/empty"] not in story.sh("h1", "docker volume ls -q"), "the empty volume is gone")
     assert volumes["/full"] in story.sh("h1", "docker volume ls -q")
+
+
+@pytest.mark.tier(4)
+def test_member_with_the_token_of_another_cluster_is_told_lines_that_it_can_run(story: Story) -> None:
+    token = render_token(new_join_token("1a5", bytes(32), Random(5)))
+    line = run_line(["join", "h2", "--token", token], Folders()).replace("-d --name corral --restart=always", "--rm")
+    said = story.sh("h1", f"{line} 2>&1 || true")
+    assert "the token is not from there" in said
+    assert run_line(["start"], Folders()) in said
+    assert run_line(["leave", "--force"], Folders()) in said
 
 
 @pytest.mark.tier(4)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from node.cli.commands.start import restart
+from node.cli.contained import advise_member
 from node.cli.errors import CliError, Interrupted
 from node.cli.hosting import (
     DaemonSettings,
@@ -106,6 +107,8 @@ def _refuse_members(place: DaemonSettings, identity: "Identity | None") -> None:
     if identity is not None:
         why = f"it is {identity.name} of cluster {identity.cluster_id[:12]}, environment 1a{identity.environment_id}"
         advice = f"start it with {_start_line(place)}, or `node leave` that cluster first"
+        if IS_IMAGE:
+            why, advice = f"{why}; the token is not from there", advise_member(place.folders)
         raise CliError("this host is a member of a cluster already", why, advice)
 
 
