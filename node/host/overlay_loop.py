@@ -34,6 +34,10 @@ BRIDGE = "corral0"
 log = logging.getLogger("corral.overlay")
 
 
+class IncompleteOverlayError(RuntimeError):
+    """Some steps have failed.  The log has the text only of Corral's own errors."""
+
+
 @dataclass(slots=True, eq=False)
 class OverlayLoop:
     """The overlay's loop; `ready` is set once containers can be attached."""
@@ -152,7 +156,7 @@ class OverlayLoop:
         if self.facts() != before:
             self.on_news()
         if report.failures:
-            raise RuntimeError("; ".join(report.failures))
+            raise IncompleteOverlayError("; ".join(report.failures))
         self.problem = None
         self.ready.set()
 

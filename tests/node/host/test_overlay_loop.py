@@ -11,6 +11,7 @@ from trio.testing import MockClock
 
 from node.engine.memory import MemoryEngine
 from node.host.overlay_loop import NETWORK_NAME, REMOVE_ROUNDS, RETRY_AFTER, OverlayLoop
+from node.logs import describe_error
 from node.overlay.overlay import Overlay
 from node.plan.host.overlay_model import OverlayConfig, OverlayReport
 from node.ports import EngineError, NetworkSpec
@@ -111,6 +112,22 @@ async def test_overlay_that_waits_to_begin_again_is_removed_for_good(autojump_cl
         assert trio.current_time() - began < 1
         await trio.sleep(2 * LAST_WAIT)
         assert overlay.applied[-1] is None
+
+
+class IncompleteOverlay(OverlayInMemory):
+    """An overlay whose tunnel does not start."""
+
+    async def apply(self, config: OverlayConfig | None) -> OverlayReport:
+        return OverlayReport(None, None, failures=("corral-wg is absent",))
+
+
+async def test_log_says_what_the_overlay_lacks(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
+    async with running_loop(MemoryEngine(now_ms), IncompleteOverlay(bare_host())):
+        await trio.sleep(10)
+    [arguments] = [each.args for each in caplog.records if "is not complete" in each.msg]
+    assert isinstance(arguments, tuple)
+    assert isinstance(arguments[0], Exception)
+    assert describe_error(arguments[0]) == "corral-wg is absent"
 
 
 async def test_network_that_is_being_made_is_removed_as_well(autojump_clock: MockClock) -> None:
