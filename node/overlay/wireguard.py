@@ -18,7 +18,7 @@ from typing import Any
 
 from pyroute2 import NetlinkError, WireGuard as KernelWireGuard
 
-from node.installation.container import launcher, on_host
+from node.installation.container import IS_IMAGE, launcher, on_host
 from node.overlay.uapi import GET, parse_device, parse_errno, render_set
 from node.plan.host.overlay_model import WireGuard, WireGuardPeer
 from node.plan.host.overlay_steps import ConfigureWireGuard, PeerChange
@@ -28,7 +28,8 @@ SOCKETS = on_host("/var/run/wireguard")
 """The path is fixed in wireguard-go."""
 
 ANSWER_TIMEOUT = 5.0
-START_TIMEOUT = 10.0
+START_TIMEOUT = 60.0 if IS_IMAGE else 10.0
+"""Seconds; in the image a Python has to start, and then a container."""
 END_TIMEOUT = 2.0
 DISCARD_PORT = 9
 
