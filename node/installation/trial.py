@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NoReturn
+from typing import BinaryIO, NoReturn
 
 from node.installation.layout import running_release
 from node.startup_signals import ENDING, hold_signals
@@ -52,16 +52,20 @@ class Trial:
             child = subprocess.Popen(words, env=variables, stderr=log, start_new_session=True, preexec_fn=_end_with_us)
             try:
                 code = _wait(child, timeout)
+                # What it says about being stopped is no reason.
+                last = _tail(log).strip().rpartition("\n")[2][:300]
             finally:
                 _end(child)
-            log.seek(max(0, log.seek(0, os.SEEK_END) - MAX_LOG_BYTES))
-            said = log.read().decode(errors="replace")
-        sys.stderr.write(said)
+            sys.stderr.write(_tail(log))
         if code == PASSED:
             return ""
         what = f"was not active after {timeout:.0f} s" if code is None else f"ended with status {code}"
-        last = said.strip().rpartition("\n")[2][:300]
         return f"{what}: {last}" if last else what
+
+
+def _tail(log: BinaryIO) -> str:
+    start = max(0, os.fstat(log.fileno()).st_size - MAX_LOG_BYTES)
+    return os.pread(log.fileno(), MAX_LOG_BYTES, start).decode(errors="replace")
 
 
 def _daemon(release: Path) -> list[str]:

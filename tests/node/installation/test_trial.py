@@ -16,6 +16,7 @@ pytestmark = pytest.mark.tier(2)
         ("echo one >&2; echo no such module >&2; exit 1", 60, "ended with status 1: no such module"),
         ("exit 0", 60, "ended with status 0"),
         ("exec sleep 1000", 1, "was not active after 1 s"),
+        ("trap 'echo stopped >&2; exit' TERM; while sleep 0.1; do :; done", 1, "was not active after 1 s"),
     ],
 )
 def test_release_passes_only_if_its_daemon_says_so_in_time(tmp_path: Path, script: str, timeout: int, why: str) -> None:
