@@ -60,9 +60,11 @@ class Kind(IntEnum):
     """Have a host remove the named volume; the reply is empty, or says why Docker has refused."""
     WHEEL = 22
     """Ask a host for a part of the wheel of an upgrade: node.host.wheel_store."""
+    PROBE_BRIDGE = 23
+    """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply: node.host.doctor."""
 
 
-SINCE: Mapping[Kind, int] = {Kind.VOLUMES: 4, Kind.REMOVE_VOLUME: 4, Kind.WHEEL: 4}
+SINCE: Mapping[Kind, int] = {Kind.VOLUMES: 4, Kind.REMOVE_VOLUME: 4, Kind.WHEEL: 4, Kind.PROBE_BRIDGE: 4}
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
 

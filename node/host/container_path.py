@@ -20,8 +20,6 @@ from protocol.join import Finding
 
 CHECK = "containers"
 TIMEOUT = 4.0
-SINCE = 4
-"""The feature level of hosts that take part."""
 
 
 class StandIn(Protocol):

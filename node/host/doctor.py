@@ -83,7 +83,7 @@ class Doctor:
 
     @property
     def part(self) -> Part:
-        return Part("doctor", handlers={Kind.PROBE: self.answer_probe})
+        return Part("doctor", handlers={Kind.PROBE: self.answer_probe, Kind.PROBE_BRIDGE: self.answer_bridge_probe})
 
     async def examine(self) -> tuple[Finding, ...]:
         """Return all findings, first those about this host."""
@@ -107,9 +107,7 @@ class Doctor:
 
     async def answer_probe(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.PROBE."""
-        host = host_of_node(self.consensus.state, caller.node) if caller.node else None
-        if host is None:
-            raise DecodeError("only members are probed")
+        host = self._host_of(caller)
         try:
             request = _requests.decode(payload)
             key = self._key(request.nonce)
@@ -117,23 +115,28 @@ class Doctor:
             raise DecodeError(f"expected a probe request: {describe_error(error)}") from None
         self.probes.expect(key, PROBE_SECONDS)
         report = await probe_pair(self.identity().name, self._target(host), key)
-        findings = (*report.findings, *await self._answer_path(host), *await self.describe_firewall())
+        findings = (*report.findings, *await self.describe_firewall())
         return msgspec.msgpack.encode(ProbeReply(findings, self.now()))
 
-    async def _answer_path(self, host: Host) -> tuple[Finding, ...]:
-        """Send to the bridge of the host that asks.  Also a success has this host's advice, for the way back."""
-        if self.path is None or (me := self._me_as_neighbour(host)) is None:
-            return ()
-        if (warning := await self.path.prepare(me)) is not None:
-            return (warning,)
-        return (msgspec.structs.replace(await self.path.reach(me, host), try_=await self.path.advise()),)
+    async def answer_bridge_probe(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.PROBE_BRIDGE.  Also a success has this host's advice, for the way back."""
+        host, found = self._host_of(caller), None
+        if self.path is not None and (me := self._me_as_neighbour(host)) is not None:
+            found = await self.path.prepare(me) or msgspec.structs.replace(
+                await self.path.reach(me, host), try_=await self.path.advise()
+            )
+        return msgspec.msgpack.encode(ProbeReply((found,) if found else (), self.now()))
+
+    def _host_of(self, caller: PeerCaller) -> Host:
+        host = host_of_node(self.consensus.state, caller.node) if caller.node else None
+        if host is None:
+            raise DecodeError("only members are probed")
+        return host
 
     def _me_as_neighbour(self, host: Host) -> Host | None:
-        """Return this host if its containers should reach those of `host`, and that host's doctor can try it."""
-        me, member = host_of_node(self.consensus.state, self.identity().node), self.consensus.members.get(host.node)
-        if me is None or member is None or member.feature_level < container_path.SINCE:
-            return None
-        return me if me.environment_id == host.environment_id and me.subnet and host.subnet else None
+        """Return this host if its containers should reach those of `host`."""
+        me = host_of_node(self.consensus.state, self.identity().node)
+        return me if me and me.environment_id == host.environment_id and me.subnet and host.subnet else None
 
     async def _examine_names(self) -> list[Finding]:
         """Ask from the host, which shows whether the server works, and then from the bridge."""
@@ -221,9 +224,6 @@ class Doctor:
         nonce = secrets.token_bytes(NONCE_BYTES)
         key = self._key(nonce)
         self.probes.expect(key, PROBE_SECONDS)
-        me = self._me_as_neighbour(host)
-        if self.path is None or me is None or await self.path.prepare(me) is not None:
-            me = None
         request = msgspec.msgpack.encode(ProbeRequest(nonce, self.now()))
         try:
             reply = _replies.decode(await self.transport.request(host.node, Kind.PROBE, request, timeout=PAIR_TIMEOUT))
@@ -235,17 +235,25 @@ class Doctor:
         skew = abs(reply.clock - self.now())
         mine = await probe_pair(self.identity().name, self._target(host), key)
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
-        ports = [each for each in reply.findings if each.check not in (container_path.CHECK, firewall_advice.CHECK)]
+        ports = [each for each in reply.findings if each.check != firewall_advice.CHECK]
         there = advise_ports(mine.findings, reply.findings, host.name)
         back = advise_ports(ports, firewall, self.identity().name)
-        path = await self._examine_path(me, host, reply.findings) if me else ()
-        return _named(host, (*merge_ways(there, back), *path, clock))
+        return _named(host, (*merge_ways(there, back), *await self._examine_path(host), clock))
 
-    async def _examine_path(self, me: Host, host: Host, said: tuple[Finding, ...]) -> tuple[Finding, ...]:
-        """Send to the bridge of a host that has just sent to this one.  A failure gets the advice of both hosts."""
-        back = next((each for each in said if each.check == container_path.CHECK), None)
-        if self.path is None or back is None or back.level == "warn":
-            return (back,) if back else ()
+    async def _examine_path(self, host: Host) -> tuple[Finding, ...]:
+        """Have a host send to this one's bridge, and then send to its.  A failure gets the advice of both hosts."""
+        me = self._me_as_neighbour(host)
+        if self.path is None or me is None or await self.path.prepare(me) is not None:
+            return ()
+        try:
+            reply = _replies.decode(
+                await self.transport.request(host.node, Kind.PROBE_BRIDGE, b"", timeout=PAIR_TIMEOUT)
+            )
+        except (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError) as error:
+            return (Finding(container_path.CHECK, "warn", f"their path is not tried: {describe_error(error)}"[:1000]),)
+        back = next(iter(reply.findings), None)
+        if back is None or back.level == "warn":
+            return reply.findings
         there = await self.path.prepare(me) or await self.path.reach(me, host)
         if there.ok and back.ok:
             return merge_ways((there,), (back,))

@@ -13,6 +13,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import CreateStack, SetSetting
+from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
@@ -22,7 +23,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
 from node.joining.probes import ProbeListener, ProbeService
 from node.model import State
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import OverlayReport, PeerReport
 from node.plan.leader.quotas.limits import SETTING
@@ -31,7 +32,7 @@ from node.store.identity import Identity
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId
 from protocol.join import Finding
-from protocol.messages import Kind
+from protocol.messages import SINCE, Kind
 from protocol.pki import certificate_from_pem, certificate_to_pem, issue, key_to_pem, new_csr, new_key
 from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
@@ -81,6 +82,7 @@ class Ward:
     doctors: dict[NodeId, Doctor] = field(default_factory=dict)
     down: set[NodeId] = field(default_factory=set)
     asked: list[NodeId] = field(default_factory=list)
+    feature_level: int = FEATURE_LEVEL
 
     def doctor(self, number: int) -> Doctor:
         return self.doctors[node_id(number)]
@@ -98,11 +100,12 @@ class Wire:
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         await trio.lowlevel.checkpoint()
-        assert kind == Kind.PROBE
+        if SINCE.get(kind, 1) > self.ward.feature_level:
+            raise RequestFailedError("this needs a later release on all hosts")
         self.ward.asked.append(node)
         if node in self.ward.down or self.me in self.ward.down:
             raise LinkDownError(f"node {node[:8]} is down")
-        return await self.ward.doctors[node].answer_probe(PeerCaller(self.me, "127.0.9.1"), payload)
+        return await self.ward.doctors[node].part.handlers[kind](PeerCaller(self.me, "127.0.9.1"), payload)
 
 
 @dataclass(eq=False)
@@ -272,7 +275,7 @@ class DeafStandIn:
     ("without_device", "level", "expected"),
     [
         (0, 4, {"h2: containers": "fail"}),
-        (0, 3, {}),
+        (0, 3, {"h2: containers": "warn", "h3: containers": "warn"}),
         (1, 4, {"containers": "warn"}),
         (2, 4, {"h2: containers": "warn"}),
     ],
@@ -282,16 +285,10 @@ async def test_path_of_containers_fails_only_if_both_hosts_could_try_it(
 ) -> None:
     autojump_clock.autojump_threshold = IDLE
     async with ward() as hosts:
+        hosts.feature_level = level
         for number in (1, 2):
             doctor = hosts.doctor(number)
             replica = cast(FakeReplica, doctor.consensus)
-            port = next(iter(replica.state.hosts.values())).peer_port
-            replica.known = {
-                node_id(each): msgspec.structs.replace(
-                    member(each), feature_level=level, address=f"127.0.9.{each}", peer_port=port
-                )
-                for each in (1, 2)
-            }
             stand_in = DeafStandIn(has_device=number != without_device)
             doctor.path = ContainerPath(stand_in, partial(getattr, replica, "state"), find_no_firewall)
         told = levels(await hosts.doctor(1).examine())
