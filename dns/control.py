@@ -237,8 +237,7 @@ async def ensure_server(options: ServerOptions) -> ControlClient:
     with suppress(ControlError):
         if (await client.status()).version == options.release:
             return client
-        # A launcher has one place for a server, so the old one must end first.
-        options = replace(options, replaces=not options.launcher)
+        options = replace(options, replaces=True)
     await client.aclose()
     if not options.replaces:
         await end_server(options.control)

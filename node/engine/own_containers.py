@@ -5,6 +5,7 @@ As a program, `PART SOCKET COMMAND…` starts the container of a part; see `node
 """
 
 import re
+import secrets
 import socket
 import sys
 import time
@@ -112,22 +113,39 @@ def part_config(part: str, node: Mapping[str, Any], control: Path, command: Sequ
 
 
 def start_part(part: str, control: Path, command: Sequence[str]) -> int:
-    """Replace the container of a part; return 0 once it listens, else its exit status.  Raises EngineError."""
+    """Replace the container of a part; return 0 once it listens, else its exit status.  Raises EngineError.
+
+    A command with `--replace` takes over from the one that runs, which then ends by itself.
+    """
     with _docker() as client:
-        config = part_config(part, client.inspect_container(_own_id()), control, command)
-        for row in client.containers(all=True, filters={"label": [f"{ROLE_LABEL}={part}"]}):
-            if CLUSTER_LABEL not in row["Labels"]:
-                client.remove_container(row["Id"], force=True)
-        made = client.create_container_from_config(config, name=f"corral-{part}")["Id"]  # type: ignore[no-untyped-call]
+        config, name = part_config(part, client.inspect_container(_own_id()), control, command), f"corral-{part}"
+        _remove_parts(client, [row for row in _parts(client, part) if "--replace" not in command or not _runs(row)])
+        made = client.create_container_from_config(config, name=f"{name}-{secrets.token_hex(4)}")["Id"]  # type: ignore[no-untyped-call]
         client.start(made)
         give_up_at = time.monotonic() + START_TIMEOUT
-        while not _listens(control):
+        while any(_runs(row) for row in _parts(client, part, besides=made)) or not _listens(control):
             state = client.inspect_container(made)["State"]
             if not state["Running"] or time.monotonic() > give_up_at:
                 sys.stderr.write(client.logs(made, tail=10).decode(errors="replace"))
                 return state["ExitCode"] or 1
             time.sleep(0.1)
+        _remove_parts(client, _parts(client, part, besides=made))
+        client.rename(made, name)
     return 0
+
+
+def _parts(client: docker.APIClient, part: str, besides: str = "") -> list[dict[str, Any]]:
+    rows = client.containers(all=True, filters={"label": [f"{ROLE_LABEL}={part}"]})
+    return [row for row in rows if CLUSTER_LABEL not in row["Labels"] and row["Id"] != besides]
+
+
+def _runs(row: Mapping[str, Any]) -> bool:
+    return bool(row["State"] == "running")
+
+
+def _remove_parts(client: docker.APIClient, rows: Sequence[Mapping[str, Any]]) -> None:
+    for row in rows:
+        client.remove_container(row["Id"], force=True)
 
 
 def _listens(path: Path) -> bool:

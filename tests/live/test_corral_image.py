@@ -1,6 +1,7 @@
 """Corral from its image, on two hosts: one story, whose tests run in their order."""
 
 import re
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from random import Random
@@ -20,6 +21,15 @@ from tests.labs import own_lab
 HOSTS = ("h1", "h2")
 START = ("start", "--label", "zone=a", "--overlay", "wireguard")
 BOXES = {"h1": "shop_a_1", "h2": "shop_b_1"}
+ASK_ONCE_EACH = """
+import time
+from dnslib import DNSRecord
+while True:
+    answer = DNSRecord.question("a.shop.rancher.internal").send("169.254.169.250", timeout=20)
+    print(len(DNSRecord.parse(answer).rr), flush=True)
+    time.sleep(0.02)
+"""
+"""Unlike a resolver it asks no question twice: it ends at the first that is lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +125,30 @@ def test_containers_talk_by_name_while_the_nodes_are_gone_and_the_same_lines_bri
     run_node(story.cluster, "h2", *story.join, image="corral:newer")
     story.check_boxes_talk()
     assert {host: story.sh(host, running) for host in HOSTS} == before
+
+
+@pytest.mark.tier(4)
+def test_image_of_another_release_replaces_the_dns_server_without_a_lost_query(story: Story) -> None:
+    lab, server = story.cluster.lab, "docker ps -a --filter label=io.corral.role=dns --format '{{.Names}} {{.Image}}'"
+    edit = "sed -i '/^VERSION/s/=.*/= \\\"9.0\\\"/' /opt/corral/lib/*/site-packages/node/config.py"
+    story.sh("h2", f'docker run --name draft --entrypoint sh {IMAGE} -c "{edit}"')
+    story.sh("h2", """docker commit -c 'ENTRYPOINT ["corral"]' draft corral:9.0 && docker rm draft""")
+    pid = story.sh("h2", f"docker inspect -f '{{{{.State.Pid}}}}' r-{BOXES['h2']}")
+    load = lab.spawn(
+        "h2", ["nsenter", "-n", "-t", pid, sys.executable, "-c", ASK_ONCE_EACH], lab.log_path("h2", "load")
+    )
+    try:
+        eventually(lambda: bool(load.output()), "the first answer")
+        before = story.sh("h2", server)
+        story.sh("h2", "docker stop corral && docker rm corral")
+        run_node(story.cluster, "h2", *story.join, image="corral:9.0")
+        eventually(lambda: re.fullmatch(r"corral-dns \S+", now := story.sh("h2", server)) and now != before, "new DNS")
+        asked = len(load.output())
+        eventually(lambda: len(load.output()) > asked, "the questions go on")
+        assert set(load.output().split()) == {"1"}
+    finally:
+        load.kill()
+        load.wait(60)
 
 
 def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(story: Story) -> None:
