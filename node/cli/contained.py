@@ -8,16 +8,12 @@ import re
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.cli.errors import CliError
 from node.config import Folders
 from node.installation import container
 from node.installation.container import DOCKER_SOCKET, IMAGE, LEFT, missing_options, on_host, run_line
-
-if TYPE_CHECKING:
-    from node.cli.hosting import HostFlags
 
 VARIABLES = ("CATTLE_AGENT_IP", "CATTLE_HOST_LABELS")
 _MOUNTED_URL = f"unix://{DOCKER_SOCKET}"
@@ -56,12 +52,12 @@ def _wrong_line(missing: list[str], folders: Folders, own: Mapping[str, Any] | N
     return CliError("a node cannot work in this container; nothing was written", f"it lacks {' '.join(missing)}", try_)
 
 
-def prepare(folders: Folders, host: "HostFlags") -> "HostFlags":
-    """Check this container, and return the choices that count at this start; raises CliError."""
+def prepare(folders: Folders, flags: Mapping[str, Any]) -> dict[str, Any]:
+    """Check this container, and return the command's options as they count at this start; raises CliError."""
     name = check_container(folders)["Name"].lstrip("/")
-    host = replace(host, advertise=host.advertise or os.environ.get("CATTLE_AGENT_IP") or None)
+    chosen = {**flags, "advertise": flags["advertise"] or os.environ.get("CATTLE_AGENT_IP") or None}
     if (folders.data / "identity").exists():
-        return replace(host, name=None, labels=())  # They were for the first start, and may have been changed since.
+        return chosen | {"name": None, "labels": ()}  # They were for the first start, and may have been changed since.
     if membership := container.read_membership():
         what = (
             "this host has left its cluster" if membership == LEFT else f"the node's data is gone from {folders.data}"
@@ -69,7 +65,8 @@ def prepare(folders: Folders, host: "HostFlags") -> "HostFlags":
         again = f"`docker rm -f {name}`, and a new `docker run`"
         try_ = again if membership == LEFT else f"mount or restore that folder; to start over: {again}"
         raise CliError(what, "a container creates or joins a cluster only once", try_)
-    return replace(host, labels=(*container.read_host_labels(os.environ.get("CATTLE_HOST_LABELS", "")), *host.labels))
+    labels = container.read_host_labels(os.environ.get("CATTLE_HOST_LABELS", ""))
+    return chosen | {"labels": (*labels, *flags["labels"])}
 
 
 def advise_member(folders: Folders) -> str:

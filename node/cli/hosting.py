@@ -140,10 +140,11 @@ def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
     if place.wants_unit:
         detaching.refuse_other_unit(place.folders)
         place = _settings(with_kept(click.get_current_context(), detaching.kept_options()))
+    if IS_IMAGE:
+        flags = contained.prepare(place.folders, flags)
     names = ("name", "advertise", "api_port", "peer_port", "overlay_port", "labels")
     tls = ("api_http", "api_cert", "api_key_file")
-    host = HostFlags(**{name: flags[name] for name in (*names, *tls)})
-    return place, contained.prepare(place.folders, host) if IS_IMAGE else host
+    return place, HostFlags(**{name: flags[name] for name in (*names, *tls)})
 
 
 def with_kept(context: click.Context, kept: list[str]) -> dict[str, Any]:
