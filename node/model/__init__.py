@@ -18,4 +18,5 @@ from node.model.row import *
 from node.model.secrets import *
 from node.model.services import *
 from node.model.state import *
+from node.model.traffic import *
 from node.model.upgrades import *

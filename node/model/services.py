@@ -9,6 +9,7 @@ from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.row import StatefulRow
+from node.model.traffic import BalancerConfig, Domain, ExternalTarget
 from node.model.upgrades import LaunchVersion, RollingRestart, ToServiceUpgrade, Upgrade
 
 
@@ -78,8 +79,9 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     name: str = ""
 
 
-ServiceKind = Literal["service", "dnsService"]
-"""`service` has containers; `dnsService` is a name for other services, those that it is linked to."""
+ServiceKind = Literal["service", "dnsService", "externalService", "loadBalancerService"]
+"""`service` has containers; `dnsService` is a name for other services, those that it is linked to; `externalService` is
+a name for something outside the cluster; the containers of a `loadBalancerService` run HAProxy."""
 
 DependencyCondition = Literal["started", "healthy", "completed"]
 """What an activating service waits for in a service that it depends on."""
@@ -93,12 +95,20 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     scale: int | None = None
     metadata: dict[str, Any] | None = None
     depends_on: dict[str, DependencyCondition] | None = None
+    has_vip: Annotated[bool | None, Since(4)] = None
+    domains: Annotated[tuple[Domain, ...] | None, Since(4)] = None
+    selector_link: Annotated[str | None, Since(4)] = None
+    selector_container: Annotated[str | None, Since(4)] = None
+    balancer: Annotated[BalancerConfig | None, Since(4)] = None
+    """Only a `loadBalancerService` has one."""
+    external: Annotated[ExternalTarget | None, Since(4)] = None
+    """Only an `externalService` has one."""
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The fields of a service that a client sets when it creates one: the row and the commands have them."""
 
-    kind: ServiceKind = "service"
+    kind: Annotated[ServiceKind, Since(4, ("externalService", "loadBalancerService"))] = "service"
     """Chosen when it is made; node.state.service_kinds says what follows."""
     name: str
     scale: int = 1
@@ -110,6 +120,13 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     retain_ip: bool = False
     depends_on: dict[str, DependencyCondition] = {}
     """By the name of a service in the same stack, which need not exist yet."""
+    has_vip: Annotated[bool, Since(4)] = False
+    """Whether it is to have a stable address: the API's assignServiceIpAddress."""
+    domains: Annotated[tuple[Domain, ...], Since(4)] = ()
+    selector_link: Annotated[str, Since(4)] = ""
+    """It is linked to each service whose launch config has matching labels."""
+    selector_container: Annotated[str, Since(4)] = ""
+    """Its name also leads to the containers with matching labels."""
 
 
 class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -128,6 +145,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     retained: dict[str, str] = {}
     """Slot → the address of its last container, for the next one; only with `retain_ip`."""
     links: tuple[ServiceLink, ...] = ()
+    vip: Annotated[str, Since(4)] = ""
+    """Its stable address, while it `has_vip`."""
     launch_number: int = 1
     """Which version of its launch config the service has now."""
     version_stamp: Annotated[int, Since(4)] = 0

@@ -18,6 +18,8 @@ class KindTraits(msgspec.Struct, frozen=True):
 KINDS: Mapping[ServiceKind, KindTraits] = {
     "service": KindTraits("service", has_containers=True),
     "dnsService": KindTraits("alias", has_containers=False),
+    "externalService": KindTraits("external service", has_containers=False),
+    "loadBalancerService": KindTraits("load balancer", has_containers=True),
 }
 NO_LAUNCH = LaunchConfig(image_uuid="")
 """The launch config of what has no containers."""

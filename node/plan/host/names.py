@@ -20,7 +20,6 @@ from node.model import Container, Host, Service, State
 from node.plan.host.aliases import PIECE, Groups, ServiceNames
 from node.plan.host.net_aliases import NetAliases, bare_alias
 from node.state.rules.engine import uses_names
-from node.state.service_kinds import KINDS
 from node.state.service_states import STAGES
 from node.state.tables.health import container_health
 from protocol.ids import NodeId
@@ -102,7 +101,7 @@ class NameRenderer:
         for service_id, old, row in chain(_differences(before, state.services), moved):
             name = self._name_of(row, state) if row is not None and self._is_inside(row) else None
             was = self.services.by_id.get(service_id)
-            is_alias = row is not None and not KINDS[row.kind].has_containers
+            is_alias = row is not None and row.kind == "dnsService"
             # An alias leads somewhere only while it is active.
             links = row.links if row and not (is_alias and not STAGES[row.state].runs) else ()
             if self.services.note(service_id, name, links, is_alias=is_alias):

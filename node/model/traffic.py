@@ -1,0 +1,81 @@
+"""How traffic reaches services: the port rules of load balancers, domains, and targets outside the cluster."""
+
+from typing import Literal
+
+import msgspec
+
+from node.model.health import HealthCheck
+
+ListenerProtocol = Literal["http", "https", "tcp", "tls"]
+"""`https` and `tls` end TLS at the balancer."""
+
+
+class PortRule(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """Where a balancer sends what arrives at one of its ports: the portRule of Rancher 1.2."""
+
+    protocol: ListenerProtocol = "http"
+    source_port: int
+    """The port on which HAProxy listens in its container; the launch config says whether hosts publish it."""
+    hostname: str = ""
+    """Lower-case; may be `*.example.com` or `example.*`.  Empty: any."""
+    path: str = ""
+    """A prefix; empty: any."""
+    service_id: int | None = None
+    selector: str = ""
+    """Instead of `service_id`: all services whose launch config has matching labels."""
+    target_port: int
+    priority: int = 0
+    """Rules with one come first, from 1 upwards; then the others, the most specific first."""
+    send_proxy: bool = False
+    """Whether targets get the client's address by the PROXY protocol."""
+
+
+class Stickiness(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A cookie that keeps a client with one target: the API's lbCookieStickinessPolicy, HAProxy's `cookie`."""
+
+    name: str | None = None
+    cookie: str | None = None
+    domain: str | None = None
+    mode: Literal["insert", "rewrite", "prefix"] = "insert"
+    indirect: bool = False
+    nocache: bool = False
+    postonly: bool = False
+
+
+class BalancerConfig(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """What a load balancer has beyond a service; it changes without new containers."""
+
+    port_rules: tuple[PortRule, ...] = ()
+    """Those given as rules; node.state.traffic.port_rules adds what links and domains stand for."""
+    certificate_ids: tuple[int, ...] = ()
+    default_certificate_id: int | None = None
+    stickiness: Stickiness | None = None
+    custom_global: str = ""
+    """Lines for HAProxy's section `global`; a privilege."""
+    custom_defaults: str = ""
+    """The same for `defaults`."""
+    is_built_in: bool = False
+    """Whether it is the one that serves the domains of its environment."""
+
+
+class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A host name under which the built-in balancer publishes a service with HTTPS."""
+
+    name: str
+    """Lower-case ASCII, without the last dot."""
+    port: int = 80
+    """That of the service's containers."""
+    path: str = ""
+    """A prefix; empty: the whole site."""
+
+
+class ExternalTarget(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """What an external service stands for: addresses or a host name, never both."""
+
+    addresses: tuple[str, ...] = ()
+    hostname: str = ""
+    health_check: HealthCheck | None = None
