@@ -14,8 +14,8 @@ from node.model import LaunchConfig, ServiceConfig
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 
-Effect = Literal["upgrade", "update", "scale", "links", "recreate"]
-"""What a change takes: new containers; a change of the service, its scale or its links; or a new service."""
+Effect = Literal["upgrade", "update", "scale", "links", "route", "recreate"]
+"""What a change takes: new containers; a change of the service, its scale, its links or its routing; or a new one."""
 
 _SETS = ("ports", "expose", "volumes", "cap_add", "cap_drop", "devices", "extra_hosts", "security_opt", "secrets")
 
@@ -41,6 +41,7 @@ def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]
     found += _differences(_changeable(old, new), _changeable(new, new), "update")
     if wanted.sets_scale and old.scale != new.scale and not is_global(new.launch.labels):
         found.append(Difference("scale", old.scale, new.scale, "scale"))
+    found += _differences(_routing(current), _routing(wanted), "route")
     return [*found, *_differences(_links(current), _links(wanted), "links")]
 
 
@@ -74,6 +75,10 @@ def _changeable(config: ServiceConfig, wanted: ServiceConfig) -> dict[str, Any]:
         "depends_on": config.depends_on,
         "description": wanted.description and config.description,
     }
+
+
+def _routing(service: ComposeService) -> dict[str, Any]:
+    return {"endpoint_mode": "vip" if service.config.has_vip else "dnsrr"}
 
 
 def _links(service: ComposeService) -> dict[str, Any]:

@@ -15,8 +15,10 @@ from node.state.resources.volumes import why_old_stops_first
 from node.state.rules.kept_data import abandoned_data
 from node.state.units import launches_of
 
-Step = Literal["create", "update", "upgrade", "scale", "link", "confirm", "rollback", "start", "remove"]
+Step = Literal["create", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"]
 STOPPED = ("inactive", "deactivating")
+_BY_EVERY_UP: Mapping[str, Step] = {"scale": "scale", "links": "link", "route": "route"}
+"""The effects that need no --upgrade, each with its step."""
 
 
 class RunningService(NamedTuple):
@@ -181,15 +183,14 @@ def _plan_changes(planned: Planned, running: RunningService, wanted: ComposeServ
     planned.wanted = replace(wanted, config=upgraded(old, wanted.config), strategy=pace)
     # Rancher's pages gave every service a terminal, so its files say that of services which were made by hand.
     ignored = () if HASH in old.metadata else ("tty", "stdin_open")
-    unapplied = [each for each in found if each.effect not in ("scale", "links") and each.field not in ignored]
+    unapplied = [each for each in found if each.effect not in _BY_EVERY_UP and each.field not in ignored]
     if options.upgrade or options.force_upgrade:
         _plan_upgrade(planned, running, wanted, options)
     elif unapplied and options.command != "diff":
         planned.warning = f"Service {planned.name} is out of sync with local configuration file"
-    if options.command == "up" and (why := _changed(found, "scale")):
-        planned.steps["scale"] = why
-    if options.command == "up" and (why := _changed(found, "links")):
-        planned.steps["link"] = why
+    for effect, step in _BY_EVERY_UP.items() if options.command == "up" else ():
+        if why := _changed(found, effect):
+            planned.steps[step] = why
 
 
 def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:

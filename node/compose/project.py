@@ -18,6 +18,8 @@ SIDEKICKS = "io.rancher.sidekicks"
 """The label of a service that names its sidekicks, which are services of their own in the file."""
 ALIAS_IMAGE = "rancher/dns-service"
 """What stands for the image of an alias."""
+ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external")
+"""The fields of a service that say how traffic reaches it or where it goes on; every `up` sets them."""
 
 
 class NamedLink(NamedTuple):

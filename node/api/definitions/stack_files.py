@@ -20,6 +20,7 @@ from node.commands import CreateStack, StackLinks, StackService, UpdateService, 
 from node.compose.project import (
     DOCKER_FILE,
     RANCHER_FILE,
+    ROUTING,
     ComposeService,
     Project,
     described,
@@ -45,7 +46,7 @@ MAX_FOLLOWED = 40_000
 that leaves a public port open, and for each address that it binds.  Each service may follow all dependencies, to
 find a cycle."""
 
-_UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",)}
+_UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",), "route": ROUTING}
 
 
 def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:

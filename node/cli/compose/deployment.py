@@ -119,7 +119,7 @@ class Deployment:
                     elif each.kind == "service" and "remove" not in each.steps:
                         say(self._event(each.name, "Creating"))
                         if each.wanted and "create" in each.steps:
-                            self.stack.create(each.wanted.config)
+                            self.stack.create(each.wanted)
                         say(self._event(each.name, "Created"))
             for each in plan:
                 if each.wanted and "create" in each.steps and each.wanted.links:
@@ -141,6 +141,9 @@ class Deployment:
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
         if wanted and "link" in steps:
             stack.set_links(name, wanted.links)
+        if wanted and "route" in steps:
+            self.report.info(f"Updating {name}: {steps['route']}")
+            stack.update(name, stack.routing_body(wanted))
         if wanted and "update" in steps:
             self.report.info(f"Updating {name}")
             stack.update(name, service_body(wanted.config))

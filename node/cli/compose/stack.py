@@ -135,18 +135,24 @@ class RemoteStack:
                 return identity
         raise self.explain(PlanError("no link target", target))
 
-    def create(self, config: ServiceConfig) -> None:
+    def create(self, service: ComposeService) -> None:
         """Create a service, which stays inactive, and the stack if that is missing."""
+        config = service.config
         if self.row is None:
             self._report.info(f"Creating stack {self.name}")
             self.row = self.session.client.post(self.session.path("stack"), {"name": self.name})
         self._report.info(f"Creating service {config.name}")
         body = {"environmentId": self.row["id"], "name": config.name, **service_body(config)}
+        body |= {name: value for name, value in self.routing_body(service).items() if value}
         if config.kind == "service":
             body |= {"scale": config.scale, "retainIp": config.retain_ip, **launch_bodies(config)}
         self._note(
             self.session.client.post(self.session.path("service" if config.kind == "service" else "alias"), body)
         )
+
+    def routing_body(self, service: ComposeService) -> Json:
+        """Return the fields of a service that node.compose.project.ROUTING stands for."""
+        return {"assignServiceIpAddress": service.config.has_vip}
 
     def update(self, name: str, body: Json) -> None:
         """Change fields of a service."""
@@ -234,6 +240,7 @@ def _config(row: Json) -> ServiceConfig:
         metadata=row.get("metadata") or {},
         retain_ip=bool(row.get("retainIp")),
         depends_on=row.get("dependsOn") or {},
+        has_vip=bool(row.get("assignServiceIpAddress")),
     )
 
 
