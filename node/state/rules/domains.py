@@ -1,0 +1,45 @@
+"""What a domain may look like.  Its name and path end up in HAProxy's configuration and in certificates."""
+
+import re
+from collections.abc import Sequence
+
+from node.model import Domain, LaunchConfig, RefusedError
+from node.state.resources.ports import LAST_PORT
+
+MAX_DOMAINS = 32
+"""Of one service."""
+MAX_NAME, MAX_PATH = 253, 255
+_NAME = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z][a-z0-9-]{0,62}(?<!-)")
+_PATH = re.compile(r"(?:/[A-Za-z0-9._~-]+)+/?")
+_TCP_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:/tcp)?", re.IGNORECASE)
+
+
+def find_domain_fault(domain: Domain) -> str | None:
+    """Return why a domain cannot be published, or None."""
+    if "*" in domain.name:
+        return f"{domain.name[:80]!a} is a wildcard: name each host, or use a load balancer with your own certificate"
+    if len(domain.name) > MAX_NAME or not _NAME.fullmatch(domain.name):
+        return f"expected a host name with a dot and no address, such as shop.example.com, got {domain.name[:80]!a}"
+    if not 1 <= domain.port <= LAST_PORT:
+        return f"expected a port from 1 to {LAST_PORT} for {domain.name}, got {domain.port}"
+    if domain.path and (len(domain.path) > MAX_PATH or not _PATH.fullmatch(domain.path)):
+        return f"expected a path of letters, digits and . _ ~ - such as /api, got {domain.path[:80]!a}"
+    return None
+
+
+def check_domains(domains: Sequence[Domain]) -> None:
+    """Raise RefusedError unless one service may have these domains."""
+    if len(domains) > MAX_DOMAINS:
+        message = f"a service has at most {MAX_DOMAINS} domains, got {len(domains)}"
+        raise RefusedError("MaxLimitExceeded", message, "domains")
+    for place, domain in enumerate(domains):
+        if (fault := find_domain_fault(domain)) is not None:
+            raise RefusedError("InvalidFormat", fault, "domains")
+        if any((each.name, each.path) == (domain.name, domain.path) for each in domains[:place]):
+            raise RefusedError("NotUnique", f"{domain.name}{domain.path} is there twice: keep one", "domains")
+
+
+def single_port(launch: LaunchConfig) -> int | None:
+    """Return the TCP port of the containers, if the launch config exposes or publishes exactly one."""
+    ports = {int(found[1]) for text in (*launch.expose, *launch.ports) if (found := _TCP_PORT.fullmatch(text))}
+    return ports.pop() if len(ports) == 1 else None

@@ -1,0 +1,169 @@
+"""Reads the common labels of Traefik 2 and 3 as domains.
+
+What is not understood may be a login, so it is not published; nor is any other router of the service with the same
+host name, which would let the requests through.  Handlers store the result: a change here needs a feature level.
+"""
+
+import re
+from collections.abc import Mapping
+from functools import lru_cache
+
+import msgspec
+
+from node.model import Domain, LaunchConfig
+from node.state.rules.domains import MAX_DOMAINS, find_domain_fault, single_port
+
+MAX_RULE, MAX_BRACKETS = 2048, 64
+_TOKEN = re.compile(r"""\w++\((?:\s*+(?:`[^`]*+`|"[^"]*+")\s*+,?)++\)|&&|\|\||\S""")
+_TEXT = re.compile(r"""[`"]([^`"]*+)[`"]""")
+_HARMLESS = re.compile(r"rule|service|entrypoints|priority|tls|tls\.certresolver|tls\.domains.*|observability\..*")
+_PUBLIC = frozenset({"web", "websecure", "web-secure", "http", "https"})
+"""The usual names of the entry points on 80 and 443.  Others may be for a private network."""
+
+Options = Mapping[str, str]
+Matches = list[tuple[str, str]]
+"""Alternatives, each a host name and a path; empty: any."""
+
+
+class LabelDomains(msgspec.Struct, frozen=True):
+    """What the labels of one launch config ask for."""
+
+    domains: tuple[Domain, ...] = ()
+    warnings: tuple[str, ...] = ()
+    """For each router that is not published, why."""
+
+
+def is_traefik(launch: LaunchConfig) -> bool:
+    """Return whether the image is Traefik itself."""
+    return "traefik" in launch.image_uuid and re.split("[:@]", launch.image.rpartition("/")[2])[0] == "traefik"
+
+
+def read_labels(launch: LaunchConfig) -> LabelDomains:
+    """Return the domains that Traefik's labels stand for."""
+    labels = tuple((key.lower(), value) for key, value in launch.labels.items() if key[:8].lower() == "traefik.")
+    return _read(labels, single_port(launch)) if labels else LabelDomains()
+
+
+@lru_cache(maxsize=1024)
+def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None) -> LabelDomains:
+    labels = dict(sorted(pairs))
+    if labels.get("traefik.enable", "").lower() in ("false", "f", "0"):
+        return LabelDomains()
+    services, middlewares = _group(labels, "http.services"), _group(labels, "http.middlewares")
+    routers = _group(labels, "http.routers")
+    if len(routers) > MAX_DOMAINS:
+        return LabelDomains(warnings=(f"Traefik's labels are not published: more than {MAX_DOMAINS} routers",))
+    others = (*_group(labels, "tcp.routers"), *_group(labels, "udp.routers"))
+    warnings = [_warning(name, "it is not for HTTP") for name in others[:MAX_DOMAINS]]
+    found: dict[tuple[str, str], Domain] = {}
+    withheld: set[str] = set()
+    for name, router in routers.items():
+        matches = [("", "")]
+        try:
+            matches = _parse_rule(router.get("rule", ""))
+            if not _only_redirects(router, middlewares):
+                _check_options(router)
+                found |= _domains(matches, _port_of(router, services, exposed))
+        except ValueError as error:
+            warnings.append(_warning(name, str(error)))
+            withheld.update(host for host, _ in matches)
+    domains = tuple(each for each in found.values() if withheld.isdisjoint(("", each.name)))
+    if len(domains) < len(found):
+        warnings.append("Traefik's other routers that could get the same requests are not published either")
+    if len(domains) > MAX_DOMAINS:
+        warnings.append(f"only the first {MAX_DOMAINS} domains of Traefik's labels are published")
+    return LabelDomains(domains[:MAX_DOMAINS], tuple(warnings))
+
+
+def _warning(router: str, why: str) -> str:
+    return f"Traefik's router {router[:40]!a} is not published: {why}"
+
+
+def _group(labels: Options, kind: str) -> dict[str, dict[str, str]]:
+    """Return the options of the routers, services or middlewares by their names."""
+    groups: dict[str, dict[str, str]] = {}
+    for key, value in labels.items():
+        if key.startswith(prefix := f"traefik.{kind}."):
+            name, _, option = key.removeprefix(prefix).partition(".")
+            groups.setdefault(name, {})[option] = value.strip()
+    return groups
+
+
+def _names(text: str) -> list[str]:
+    return [each.strip().lower().removesuffix("@docker") for each in text.split(",") if each.strip()]
+
+
+def _only_redirects(router: Options, middlewares: Mapping[str, Options]) -> bool:
+    """Whether it sends plain HTTP to HTTPS, as the built-in balancer does anyway."""
+    used = [middlewares.get(name, {}) for name in _names(router.get("middlewares", ""))]
+    return len(used) == 1 and used[0].get("redirectscheme.scheme") == "https"
+
+
+def _check_options(router: Options) -> None:
+    for option, value in router.items():
+        if value and not _HARMLESS.fullmatch(option):
+            raise ValueError(f"it has {option[:40]!a}, which may be a login; if it is none, give the service a domain")
+    if router.get("entrypoints") and _PUBLIC.isdisjoint(_names(router["entrypoints"])):
+        raise ValueError("its entry points may be private; if they are not, give the service a domain")
+
+
+def _port_of(router: Options, services: Mapping[str, Options], exposed: int | None) -> int:
+    named = _names(router.get("service", "")) or list(services)
+    if len(named) > 1 or (named and named[0] not in services):
+        raise ValueError("it does not name one of the services in these labels")
+    options = services[named[0]] if named else {}
+    if options.get("loadbalancer.server.scheme", "http") != "http":
+        raise ValueError("its containers do not speak plain HTTP")
+    port = options.get("loadbalancer.server.port", str(exposed))
+    if not re.fullmatch("[0-9]{1,5}", port):
+        raise ValueError("add the label traefik.http.services.NAME.loadbalancer.server.port, or expose one port")
+    return int(port)
+
+
+def _domains(matches: Matches, port: int) -> dict[tuple[str, str], Domain]:
+    found = {(host, path): Domain(name=host, port=port, path=path) for host, path in matches}
+    if fault := next(filter(None, map(find_domain_fault, found.values())), None):
+        raise ValueError(fault)
+    return found
+
+
+def _parse_rule(rule: str) -> Matches:
+    if len(rule) > MAX_RULE or rule.count("(") > MAX_BRACKETS:
+        raise ValueError("its rule is too long")
+    tokens = ["", *reversed(_TOKEN.findall(rule))]
+    matches = _either(tokens)
+    if tokens != [""]:
+        raise _unknown()
+    return matches
+
+
+def _either(tokens: list[str]) -> Matches:
+    """Take `a && b || c` from the end of `tokens`."""
+    matches = _operand(tokens)
+    while tokens[-1] == "&&":
+        tokens.pop()
+        right = _operand(tokens)
+        if len(matches) * len(right) > MAX_DOMAINS or any((a and c) or (b and d) for a, b in matches for c, d in right):
+            raise _unknown()
+        matches = [(a or c, b or d) for a, b in matches for c, d in right]
+    if tokens[-1] == "||":
+        tokens.pop()
+        matches += _either(tokens)
+    return matches
+
+
+def _operand(tokens: list[str]) -> Matches:
+    token = tokens.pop()
+    if token.startswith("Host("):
+        return [(name.lower().removesuffix("."), "") for name in _TEXT.findall(token)]
+    if token.startswith("PathPrefix("):
+        return [("", "" if path == "/" else path) for path in _TEXT.findall(token)]
+    if token == "(":
+        matches = _either(tokens)
+        if tokens.pop() == ")":
+            return matches
+    raise _unknown()
+
+
+def _unknown() -> ValueError:
+    return ValueError("its rule is more than Host and PathPrefix; give the service a domain instead")
