@@ -44,13 +44,15 @@ from node.api.derived.container_states import container_state
 from node.api.derived.reach import runs
 from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
-from node.model import Container, DependencyCondition, Service, ServiceConfig, ServiceKind
+from node.model import Container, DependencyCondition, Domain, LaunchConfig, Service, ServiceConfig, ServiceKind
 from node.state.launch_history import versions_of
 from node.state.protection import privileges_of
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.dependencies import MAX_DEPENDENCIES
+from node.state.rules.domains import MAX_DOMAINS
 from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.service_states import STAGES, states_before
+from node.state.traffic.domains import format_domain, parse_domain
 from node.state.units import MAX_SIDEKICKS
 
 _SELECTORS = "selectors are not built yet"
@@ -102,6 +104,7 @@ def _values(call: Call, row: Service) -> Values:
         "condition": condition,
         "createIndex": row.create_index or None,
         "currentScale": _count_running(call, row) if KINDS[row.kind].has_containers else None,
+        "domains": [format_domain(each) for each in row.domains],
         "environmentId": format_id("environment", row.stack_id),
         "imageDigests": digest_values(row.builds),
         "healthState": health_of(row, condition),
@@ -117,6 +120,13 @@ def _values(call: Call, row: Service) -> Values:
     }
 
 
+def _domains_of(data: Input, launch: LaunchConfig) -> tuple[Domain, ...]:
+    try:
+        return tuple(parse_domain(text or "", launch) for text in data.get("domains") or ())
+    except ValueError as error:
+        raise ApiError("InvalidFormat", str(error), field="domains") from None
+
+
 def _create(call: Call, data: Input) -> Creation:
     if data.get("launchConfig") is None:
         raise ApiError("MissingRequired", "a service needs a launchConfig with an imageUuid", field="launchConfig")
@@ -128,6 +138,7 @@ def _create(call: Call, data: Input) -> Creation:
         "stack_id": data["environmentId"],
         "launch": launch,
         "sidekicks": sidekicks,
+        "domains": _domains_of(data, launch),
     }
     return Creation(msgspec.convert(said | given, CreateService))
 
@@ -138,6 +149,8 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said |= emptied
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
+    if said.pop("domains", None) or ("domains" in data and row.domains):
+        said["domains"] = _domains_of(data, row.launch)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
         said["skip_dependencies"] = data["skipDependencies"] or ()
     return msgspec.convert({"id": row.id, **said}, UpdateService)
@@ -179,6 +192,9 @@ SERVICE = Definition(
             "cuN",
             options=get_args(DependencyCondition),
             description="services of its stack that it waits for when it is activated",
+        ),
+        "domains": define(
+            "array[string]", "cuN", max_items=MAX_DOMAINS, description="NAME[:PORT][/PATH], published with HTTPS"
         ),
         "environmentId": define("reference[environment]", "cR", max_length=255),
         "externalId": define("string", "N", max_length=255),
@@ -265,6 +281,7 @@ def _find_alias(call: Call, text: str) -> Service | None:
 
 _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
+    "domains",
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
 )
 

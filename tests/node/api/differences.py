@@ -60,6 +60,7 @@ DIFFERENCES = (
         r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra secrets",
         "secrets as files in containers, as later releases of Rancher 1 have them",
     ),
+    (r"type domain|\w+ field extra domain(s|Warnings)", "host names under which services are published with HTTPS"),
     (r"environment field extra warnings", "what the compose files of a stack say without effect"),
     (r"environment field previous(Environment|ExternalId)\.\w+", "the cluster sets them itself at an upgrade"),
     (r"type historyEvent", "what has happened to a resource, and why"),

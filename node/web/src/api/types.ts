@@ -1486,6 +1486,7 @@ export interface Service extends Resource {
   readonly currentScale: number | null;
   readonly dependsOn: Readonly<Record<string, string>> | null;
   readonly description: string | null;
+  readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
   readonly fqdn: string | null;
