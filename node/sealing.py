@@ -24,6 +24,16 @@ def certificate_purpose(uuid: str) -> str:
     return f"key of certificate {uuid}"
 
 
+def domain_purpose(name: str) -> str:
+    """Return the purpose of the private key of a domain's certificate."""
+    return f"key of domain {name}"
+
+
+def issuer_purpose(uuid: str) -> str:
+    """Return the purpose of the keys of an environment's authority and ACME account."""
+    return f"keys of issuer {uuid}"
+
+
 def token_purpose(token_id: str) -> str:
     """Return the purpose of a join token's secret."""
     return f"secret of join token {token_id}"

@@ -3,14 +3,17 @@
 Secrets are sealed before they become part of a command; that needs only the environment's public key.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import RegistryConfig, SealedSecret
+from node.model.features import Since
 
-SecretTable = Literal["registry_credentials", "certificates", "tokens", "secrets"]
+SecretTable = Literal[
+    "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates"
+]
 
 
 class CreateRegistry(Command, RegistryConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -152,7 +155,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
-    table: SecretTable
+    table: Annotated[SecretTable, Since(4, ("domain_issuers", "domain_certificates"))]
     id: int
     before: SealedSecret
     secret: SealedSecret | None

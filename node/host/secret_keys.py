@@ -14,6 +14,8 @@ from node.commands.secrets import SecretTable
 from node.consensus.driver import Consensus
 from node.model import (
     Certificate,
+    DomainCertificate,
+    DomainIssuer,
     EnvironmentKey,
     Host,
     JoinToken,
@@ -30,8 +32,10 @@ from node.ports import Unavailable
 from node.sealing import (
     certificate_purpose,
     copy_key,
+    domain_purpose,
     draw_key,
     file_purpose,
+    issuer_purpose,
     open_bytes,
     open_key,
     password_purpose,
@@ -169,6 +173,8 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     Certificate: "certificates",
     JoinToken: "tokens",
     Secret: "secrets",
+    DomainIssuer: "domain_issuers",
+    DomainCertificate: "domain_certificates",
 }
 
 
@@ -180,4 +186,8 @@ def purpose_of(state: State, row: SecretRow) -> str:
         return token_purpose(row.token_id)
     if isinstance(row, Secret):
         return file_purpose(row.uuid)
+    if isinstance(row, DomainIssuer):
+        return issuer_purpose(row.uuid)
+    if isinstance(row, DomainCertificate):
+        return domain_purpose(row.name)
     return certificate_purpose(row.uuid)

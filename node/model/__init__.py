@@ -6,6 +6,7 @@ from node.model.builds import *
 from node.model.cluster import *
 from node.model.cluster_upgrades import *
 from node.model.containers import *
+from node.model.domain_certificates import *
 from node.model.drain import *
 from node.model.environments import *
 from node.model.health import *

@@ -6,7 +6,7 @@ API names differ: an Environment is the API's `project`, a Stack is its `environ
 """
 
 from collections.abc import Mapping
-from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -14,7 +14,9 @@ from node.model.accounts import Account, EndedSession, Password
 from node.model.audit import AuditRow
 from node.model.cluster import Cluster
 from node.model.containers import Container
+from node.model.domain_certificates import DomainCertificate, DomainIssuer
 from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
+from node.model.features import Since
 from node.model.history import History
 from node.model.hosts import Host
 from node.model.pull_tasks import PullTask
@@ -54,6 +56,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     certificates: dict[int, Certificate] = {}
     secrets: dict[int, Secret] = {}
     environment_keys: dict[int, EnvironmentKey] = {}
+    domain_issuers: Annotated[dict[int, DomainIssuer], Since(4)] = {}
+    domain_certificates: Annotated[dict[int, DomainCertificate], Since(4)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -98,6 +102,8 @@ Table = Literal[
     "certificates",
     "secrets",
     "environment_keys",
+    "domain_issuers",
+    "domain_certificates",
 ]
 
 

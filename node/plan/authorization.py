@@ -91,6 +91,12 @@ def _key_holder_reseals(command: c.ResealSecrets, sender: Host, state: State) ->
     return None
 
 
+def _of_its_domains(command: Any, sender: Host, state: State) -> str | None:
+    if command.environment_id != sender.environment_id:
+        return f"{sender.name} gets no certificates for the domains of another environment"
+    return None
+
+
 HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.SealCaKey: _holder_gives,
     c.RecordAudit: _of_itself,
@@ -102,5 +108,10 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.AddEnvironmentKey: _key_holder_makes,
     c.ShareEnvironmentKey: _key_holder_shares,
     c.ResealSecrets: _key_holder_reseals,
+    c.AddDomainIssuer: _of_its_domains,
+    c.StoreDomainCertificate: _of_its_domains,
+    c.ClaimDomainOrder: _of_its_domains,
+    c.ReportDomainProblem: _of_its_domains,
+    c.DropDomainCertificate: _of_its_domains,
 }
 """The check for each command that a host sends about itself."""

@@ -26,6 +26,7 @@ from node.state.tables import (  # Each registers its handlers.
     audit as audit,
     cluster_upgrades as cluster_upgrades,
     containers as containers,
+    domain_certificates as domain_certificates,
     drains as drains,
     environment_keys as environment_keys,
     environments as environments,

@@ -29,7 +29,7 @@ _OTHER_WAYS: Mapping[Kind, str] = {
     "secret": "use another secret, or ",
     "image": "use it without a pull, digest or platform (a forced upgrade takes its newest build), or ",
 }
-_HARMLESS = (m.Account, m.Certificate, m.EnvironmentKey, m.History)
+_HARMLESS = (m.Account, m.Certificate, m.DomainCertificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
 _JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
 _BASIS: Mapping[type, Any] = {

@@ -10,6 +10,8 @@ import msgspec
 
 from node.model import (
     Certificate,
+    DomainCertificate,
+    DomainIssuer,
     EnvironmentKey,
     Host,
     JoinToken,
@@ -26,7 +28,7 @@ MAX_SECRET_BYTES = 65 * 1024
 MAX_VALUE_BYTES = 500 * 1024
 """Of a secret for containers.  The command that seals it again has it twice, and must fit into a log entry."""
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
-SecretRow = RegistryCredential | Certificate | JoinToken | Secret
+SecretRow = RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate
 
 
 def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
@@ -36,6 +38,8 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(Certificate).values(),
         *tables.table(JoinToken).values(),
         *tables.table(Secret).values(),
+        *tables.table(DomainIssuer).values(),
+        *tables.table(DomainCertificate).values(),
     )
 
 
@@ -98,7 +102,11 @@ def remove_secrets(txn: Txn, environment_id: int) -> None:
         if registry.environment_id == environment_id and registry.removed is None:
             txn.put(msgspec.structs.replace(registry, state="removed", removed=txn.at))
     for row in secret_rows(txn):
-        if row.environment_id == environment_id and row.removed is None:
+        if row.environment_id != environment_id or row.removed is not None:
+            continue
+        if isinstance(row, DomainIssuer | DomainCertificate):
+            txn.drop(type(row), row.id)
+        else:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))
     for key in keys_of(txn, environment_id):
         txn.drop(EnvironmentKey, key.id)

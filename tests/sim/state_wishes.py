@@ -116,8 +116,12 @@ OTHERS_SAY = (
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
 """Made by the planners and agents of the scene, and by a confused leader: people do not ask for them."""
-ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__ == "node.commands.cluster_upgrades")
-"""Played in the scene `self-upgrade`."""
+ELSEWHERE = tuple(
+    kind
+    for kind in get_args(SingleCommand)
+    if kind.__module__ in ("node.commands.cluster_upgrades", "node.commands.domain_certificates")
+)
+"""Played in the scene `self-upgrade`, and in tests/node/plan/host/test_domain_certificates.py."""
 
 
 def deep() -> dict[str, Any]:

@@ -10,7 +10,16 @@ from dataclasses import dataclass
 
 import msgspec
 
-from node.model import Environment, EnvironmentKey, Host, JoinToken, SealedSecret, State
+from node.model import (
+    DomainCertificate,
+    DomainIssuer,
+    Environment,
+    EnvironmentKey,
+    Host,
+    JoinToken,
+    SealedSecret,
+    State,
+)
 from node.plan.leader.builder import Steps, finish
 from node.state.secrets import SecretRow, secret_rows, secrets_of
 from protocol.ids import NodeId
@@ -133,11 +142,13 @@ def hosts_to_ask(state: State, secret: SealedSecret | None, me: NodeId) -> list[
 def would_lose_secrets(state: State, host: Host) -> bool:
     """Whether this host is the only one that can read some secret of its environment.
 
-    Join tokens do not count: people can make new ones.
+    Join tokens do not count: people can make new ones.  Nor do the certificates of domains: hosts do.
     """
     index = finish(_index_steps(state))
     secrets = secrets_of(state, host.environment_id)
-    used = {secret.key_id for row, secret in secrets if not isinstance(row, JoinToken)}
+    used = {
+        secret.key_id for row, secret in secrets if not isinstance(row, JoinToken | DomainIssuer | DomainCertificate)
+    }
     return any([each.id for each in index.holders(state.environment_keys[key_id])] == [host.id] for key_id in used)
 
 

@@ -1,9 +1,10 @@
-"""Which certificates a load balancer shows; their keys stay sealed here."""
+"""Which certificates a load balancer shows, and those of an environment's domains; their keys stay sealed here."""
 
 import msgspec
 
-from node.model import SealedSecret, Service, State
-from node.sealing import certificate_purpose
+from node.model import DomainCertificate, DomainIssuer, SealedSecret, Service, State
+from node.sealing import certificate_purpose, domain_purpose
+from node.state.traffic.domains import domains_of
 
 
 class ServedCertificate(msgspec.Struct, frozen=True):
@@ -23,6 +24,13 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
     """Return the certificates of a balancer that still have a key, the default one first."""
     if service.balancer is None:
         return ()
+    if service.balancer.is_built_in:
+        names = domain_names(state, service.environment_id)
+        return tuple(
+            ServedCertificate(row.uuid, row.chain, row.secret, domain_purpose(name))
+            for name, row in certificates_of(state, service.environment_id).items()
+            if name in names and row.secret is not None
+        )
     default = service.balancer.default_certificate_id
     rows = (state.certificates.get(each or 0) for each in dict.fromkeys((default, *service.balancer.certificate_ids)))
     return tuple(
@@ -32,3 +40,30 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
         for row in rows
         if row is not None and row.secret is not None
     )
+
+
+def domain_names(state: State, environment_id: int) -> set[str]:
+    """Return the names that need a certificate."""
+    return {domain.name for domain, _ in domains_of(state, environment_id)}
+
+
+def issuer_of(state: State, environment_id: int) -> DomainIssuer | None:
+    """Return an environment's authority and ACME account; a host makes them for the first domain."""
+    return next((row for row in state.domain_issuers.values() if row.environment_id == environment_id), None)
+
+
+def challenge_thumbprint(state: State, environment_id: int) -> str:
+    """Return what follows `<token>.` in the answer to an http-01 challenge; empty as long as there is no account."""
+    issuer = issuer_of(state, environment_id)
+    return "" if issuer is None else issuer.thumbprint
+
+
+def certificates_of(state: State, environment_id: int) -> dict[str, DomainCertificate]:
+    """Return the certificates of an environment by their names, also of names that are no domains any more."""
+    return {row.name: row for row in state.domain_certificates.values() if row.environment_id == environment_id}
+
+
+def certificate_of(state: State, environment_id: int, name: str) -> DomainCertificate | None:
+    """Return the certificate of one name; for many names `certificates_of` is cheaper."""
+    rows = state.domain_certificates.values()
+    return next((row for row in rows if row.name == name and row.environment_id == environment_id), None)

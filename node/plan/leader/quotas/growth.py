@@ -308,6 +308,10 @@ def _resealed(state: State, command: c.ResealSecrets) -> Growth:
     return Growth(command.environment_id, max(0, more))
 
 
+def _domain_step(state: State, command: Any) -> Growth:
+    return Growth(command.environment_id, size_of(command) + REST_BYTES)
+
+
 def _access_control(state: State, command: c.EnableLocalAuth) -> Growth:
     """Environments without an owner are given one."""
     return Growth(stored=size_of(command) + 2 * ROW_BYTES + 2 * MEMBER_BYTES * len(state.environments))
@@ -350,6 +354,9 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),
     c.ShareEnvironmentKey: _reserved(_key_copies),
     c.ResealSecrets: _reserved(_resealed),
+    c.AddDomainIssuer: _reserved(_new("domain_issuers")),
+    c.StoreDomainCertificate: _reserved(_new("domain_certificates")),
+    **dict.fromkeys((c.ClaimDomainOrder, c.ReportDomainProblem, c.RenewDomainCertificate), _reserved(_domain_step)),
     # These rows have a limit of their own.
     **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.RemoveHost), _nothing),
 }

@@ -1,0 +1,63 @@
+"""Rows of the certificates that hosts get for domains by themselves, and of what they get them with.
+
+node.plan.host.domain_certificates decides when.  These rows are never `removed`: they are dropped at once.
+"""
+
+from node.model.row import Row
+from node.model.secrets import SealedSecret
+
+ORDER_MS = 180_000
+"""No order takes longer: after this time its host has died."""
+
+
+class DomainIssuer(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """An environment's own authority and its ACME account; there is at most one."""
+
+    environment_id: int
+    cert: str
+    """The authority's certificate in PEM."""
+    thumbprint: str
+    """Of the account's key (RFC 7638); the answer to each challenge ends with it."""
+    secret: SealedSecret | None = None
+    """The keys of both in PEM; None: the last host that could read them has left, and the next one makes new ones."""
+
+
+class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The certificate of one name in one environment, and how the attempts to get the next one went."""
+
+    environment_id: int
+    name: str
+    chain: str
+    """PEM: the certificate, then those between it and a root."""
+    secret: SealedSecret | None = None
+    """The private key in PEM; None as for a DomainIssuer."""
+    begins: int
+    ends: int
+    directory: str = ""
+    """The URL of the ACME server that issued it; empty: the environment's own authority did."""
+    revision: int = 0
+    """Raised by each step.  A host names the one that it has seen, so that only one of two takes the next step."""
+    is_requested: bool = False
+    """Whether a user has asked for a new one before it is due."""
+    is_ordering: bool = False
+    """Whether a host has begun an order and has not said how it ended."""
+    retry_at: int = 0
+    """No check and no order before this time."""
+    problem: str = ""
+    """Why the last check or order failed, for users."""
+    failed_checks: int = 0
+    """In a row."""
+    attempts: int = 0
+    """Orders since the last one that succeeded."""
+    orders: tuple[int, ...] = ()
+    """When the latest orders began, oldest first."""
+    issued: tuple[int, ...] = ()
+    """The same without those that are known to have failed."""
+
+    @property
+    def renew_at(self) -> int:
+        """After two thirds of its lifetime."""
+        return self.begins + (self.ends - self.begins) * 2 // 3
+
+    def is_being_ordered(self, now: int) -> bool:
+        return self.is_ordering and bool(self.orders) and now < self.orders[-1] + ORDER_MS

@@ -1,0 +1,140 @@
+"""What commands do to the certificates of domains; node.plan.host.domain_certificates decides when hosts send them.
+
+Certificates and the thumbprint end up in the files of balancers, so only their exact formats are accepted.
+"""
+
+import re
+
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import DomainCertificate, DomainIssuer, Done, RefusedError
+from node.state.handlers import handles
+from node.state.secrets import check_secret, drop_unused_keys
+from node.state.tables.environments import live_environment
+from node.state.traffic.certificates import certificate_of, certificates_of, domain_names, issuer_of
+from node.state.txn import Txn
+
+MAX_CHAIN = 16 * 1024
+MAX_SEALED_KEY_BYTES = 2048
+MAX_TEXT = 500
+"""Characters of a problem, and of a directory's URL."""
+MAX_UNUSED = 100
+"""Certificates of names that no service has any more, in one environment."""
+MAX_WAIT_MS = 8 * 86_400_000
+MAX_TIME_MS = 10**13
+KEPT_ORDERS = 12
+
+_CHAIN = re.compile(r"(?:-----BEGIN CERTIFICATE-----\n(?:[A-Za-z0-9+/=]{1,76}\n)++-----END CERTIFICATE-----\n)++")
+_THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{43}")
+
+
+@handles(c.AddDomainIssuer)
+def add_domain_issuer(txn: Txn, command: c.AddDomainIssuer) -> Done:
+    _check_pair(txn, command, command.cert)
+    if not _THUMBPRINT.fullmatch(command.thumbprint):
+        raise RefusedError("InvalidFormat", "a thumbprint is a SHA-256 digest in base64url", "thumbprint")
+    if (old := issuer_of(txn.view(), command.environment_id)) is not None:
+        if old.secret is not None:
+            raise RefusedError("Conflict", "another host has just made an authority for this environment")
+        txn.drop(DomainIssuer, old.id)
+    txn.put(row := txn.new_row(DomainIssuer, command))
+    return Done("domain_issuer", row.id)
+
+
+@handles(c.StoreDomainCertificate)
+def store_domain_certificate(txn: Txn, command: c.StoreDomainCertificate) -> Done:
+    """An own certificate only bridges the time until an order succeeds, so it leaves the back-off as it is."""
+    _check_pair(txn, command, command.chain)
+    if not 0 <= command.begins < command.ends <= MAX_TIME_MS or len(command.directory) > MAX_TEXT:
+        raise RefusedError("InvalidFormat", "the certificate's times or its directory are out of range")
+    row = certificate_of(txn.view(), command.environment_id, command.name)
+    if row is None:
+        _make_room(txn, command)
+        row = txn.new_row(DomainCertificate, command, revision=0)
+    elif command.directory:
+        row = replace(row, is_ordering=False, retry_at=0, problem="", failed_checks=0, attempts=0)
+    else:
+        row = _row_at_revision(txn, command)
+    row = replace(row, chain=command.chain, secret=command.secret, begins=command.begins, ends=command.ends)
+    done = _step(txn, replace(row, directory=command.directory, is_requested=False))
+    drop_unused_keys(txn, command.environment_id)
+    return done
+
+
+@handles(c.ClaimDomainOrder)
+def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
+    row = _row_at_revision(txn, command)
+    if command.is_checked:
+        row = replace(row, failed_checks=0, problem="")
+    row = replace(row, orders=(*row.orders, txn.at)[-KEPT_ORDERS:], issued=(*row.issued, txn.at)[-KEPT_ORDERS:])
+    return _step(txn, replace(row, is_ordering=True, attempts=row.attempts + 1, retry_at=_after(txn, command.wait_ms)))
+
+
+@handles(c.ReportDomainProblem)
+def report_domain_problem(txn: Txn, command: c.ReportDomainProblem) -> Done:
+    row = _row_at_revision(txn, command)
+    if len(command.problem) > MAX_TEXT or not command.problem.isprintable():
+        raise RefusedError("InvalidFormat", f"a problem is one line of at most {MAX_TEXT} characters", "problem")
+    if command.step == "check":
+        row = replace(row, failed_checks=row.failed_checks + 1)
+    elif command.step == "order" and row.is_ordering:
+        row = replace(row, issued=row.issued[:-1])
+    return _step(txn, replace(row, is_ordering=False, problem=command.problem, retry_at=_after(txn, command.wait_ms)))
+
+
+@handles(c.DropDomainCertificate)
+def drop_domain_certificate(txn: Txn, command: c.DropDomainCertificate) -> Done:
+    row = _row_at_revision(txn, command)
+    if row.name in domain_names(txn.view(), row.environment_id):
+        raise RefusedError("Conflict", f"{row.name} is in use again")
+    txn.drop(DomainCertificate, row.id)
+    drop_unused_keys(txn, row.environment_id)
+    return Done("domain_certificate", row.id)
+
+
+@handles(c.RenewDomainCertificate)
+def renew_domain_certificate(txn: Txn, command: c.RenewDomainCertificate) -> Done:
+    row = certificate_of(txn.view(), command.environment_id, command.name)
+    if row is None:
+        raise RefusedError("Conflict", f"{command.name} has no certificate yet: it gets one when a host is up")
+    if row.is_being_ordered(txn.at):
+        return Done("domain_certificate", row.id)
+    return _step(txn, replace(row, is_requested=True, is_ordering=False, retry_at=0))
+
+
+def _check_pair(txn: Txn, command: c.AddDomainIssuer | c.StoreDomainCertificate, chain: str) -> None:
+    live_environment(txn, command.environment_id)
+    check_secret(txn, command.environment_id, command.secret, MAX_SEALED_KEY_BYTES)
+    if len(chain) > MAX_CHAIN or not _CHAIN.fullmatch(chain) or len(command.uuid) > MAX_TEXT:
+        raise RefusedError("InvalidFormat", f"expected certificates in PEM, of at most {MAX_CHAIN} characters")
+
+
+def _make_room(txn: Txn, command: c.StoreDomainCertificate) -> None:
+    """Only a domain gets a row, and few rows outlast theirs: so the limit on domains bounds this table."""
+    state = txn.view()
+    names = domain_names(state, command.environment_id)
+    if command.name not in names:
+        raise RefusedError("Not Found", f"{command.name} is no domain of this environment")
+    unused = [row for row in certificates_of(state, command.environment_id).values() if row.name not in names]
+    unused.sort(key=lambda row: (bool(row.directory), row.id))
+    for row in unused[:-MAX_UNUSED][:MAX_UNUSED]:
+        txn.drop(DomainCertificate, row.id)
+
+
+def _row_at_revision(
+    txn: Txn, command: c.StoreDomainCertificate | c.ClaimDomainOrder | c.ReportDomainProblem | c.DropDomainCertificate
+) -> DomainCertificate:
+    row = certificate_of(txn.view(), command.environment_id, command.name)
+    if row is None or row.revision != command.revision:
+        raise RefusedError("Conflict", f"another host has just worked on the certificate of {command.name}")
+    return row
+
+
+def _after(txn: Txn, wait_ms: int) -> int:
+    return txn.at + min(max(wait_ms, 0), MAX_WAIT_MS)
+
+
+def _step(txn: Txn, row: DomainCertificate) -> Done:
+    txn.put(replace(row, revision=row.revision + 1))
+    return Done("domain_certificate", row.id)
