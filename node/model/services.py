@@ -70,6 +70,8 @@ class ServiceLink(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     name: str = ""
     """The alias; empty: the name of the other service."""
     created: int = 0
+    is_selected: Annotated[bool, Since(4)] = False
+    """Whether the service's `selector_link` has made it, and will drop it."""
 
 
 class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

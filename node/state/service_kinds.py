@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from node.model import LaunchConfig, ServiceKind
+from node.model import LaunchConfig, ServiceConfig, ServiceKind
 
 
 class KindTraits(msgspec.Struct, frozen=True):
@@ -23,3 +23,21 @@ KINDS: Mapping[ServiceKind, KindTraits] = {
 }
 NO_LAUNCH = LaunchConfig(image_uuid="")
 """The launch config of what has no containers."""
+NO_IMAGE = "rancher/none"
+"""The image of a service that has only the containers that it selects."""
+
+
+def has_no_image(launch: LaunchConfig) -> bool:
+    """Whether the image is `rancher/none`, which clients write with and without `docker:`."""
+    return launch.image.lower() in (NO_IMAGE, f"{NO_IMAGE}:latest")
+
+
+def runs_containers(service: ServiceConfig) -> bool:
+    """Whether a service has containers of its own.  If not, its scale is 0, and of its launch config only the labels
+    count."""
+    return KINDS[service.kind].has_containers and not has_no_image(service.launch)
+
+
+def labels_only(kind: ServiceKind, launch: LaunchConfig) -> LaunchConfig:
+    """Return what a service without containers keeps of a launch config."""
+    return LaunchConfig(image_uuid=f"docker:{NO_IMAGE}" if KINDS[kind].has_containers else "", labels=launch.labels)

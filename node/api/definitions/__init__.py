@@ -1,5 +1,6 @@
 """All resource types of the API.  Their fields, links, actions and rights are declared here and nowhere else."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from node.api.definitions.accounts import ACCOUNT, CHANGE_SECRET_INPUT, IDENTITY, LOCAL_AUTH_CONFIG, PASSWORD
@@ -12,6 +13,7 @@ from node.api.definitions.composing import COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT
 from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
 from node.api.definitions.definition import Definition, define
 from node.api.definitions.endpoints import PUBLIC_ENDPOINT
+from node.api.definitions.external_services import EXTERNAL_SERVICE
 from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST, HOST_DATA
 from node.api.definitions.keys import API_KEY, REGISTRATION_TOKEN
@@ -29,7 +31,7 @@ from node.api.definitions.projects import PROJECT
 from node.api.definitions.pull_tasks import PULL_TASK
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
 from node.api.definitions.secrets import SECRETS
-from node.api.definitions.services import DNS_SERVICE, SERVICE, SERVICE_EXPOSE_MAP, SERVICE_KINDS
+from node.api.definitions.services import DNS_SERVICE, SERVICE, SERVICE_EXPOSE_MAP
 from node.api.definitions.settings import ACTIVE_SETTING, SETTING
 from node.api.definitions.stack_plans import STACK_PLAN
 from node.api.definitions.stacks import STACK
@@ -43,7 +45,7 @@ from node.api.definitions.streams import (
 )
 from node.api.definitions.unsupported import UNSUPPORTED
 from node.api.definitions.upgrades import LAUNCH_VERSION
-from node.model import Environment
+from node.model import Environment, ServiceKind
 
 SCHEMA = Definition(
     id="schema",
@@ -72,8 +74,15 @@ DEFINITIONS: tuple[Definition, ...] = (
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
-    *SECRETS, *CLUSTER_UPGRADES,
+    *SECRETS, *CLUSTER_UPGRADES, EXTERNAL_SERVICE,
 )  # fmt: skip
+
+SERVICE_KINDS: Mapping[ServiceKind, Definition] = {
+    "service": SERVICE,
+    "dnsService": DNS_SERVICE,
+    "externalService": EXTERNAL_SERVICE,
+}
+"""The type under which each kind shows; `services` lists all of them."""
 
 BY_ID = {definition.id: definition for definition in DEFINITIONS}
 BY_PATH = {
@@ -88,8 +97,6 @@ LINKED_ONLY = {"agents": "agent"}
 
 def definition_of_row(row: Any, asked: Definition) -> Definition:
     """Return the type of a row in a list of `asked`; for a base type, that is the row's own type."""
-    if asked is SERVICE and row is not None:
-        return SERVICE_KINDS[row.kind]
     return CONTAINER if asked.is_base else changed_as(row, asked)
 
 
@@ -103,5 +110,8 @@ def listed_types(asked: Definition) -> tuple[Definition, ...]:
 
 
 def changed_as(row: Any, asked: Definition) -> Definition:
-    """Return the type whose rules hold for changes: an environment among accounts is a project."""
+    """Return the type whose rules hold for changes: an environment among accounts is a project, and a service is of
+    its kind."""
+    if asked is SERVICE and row is not None:
+        return SERVICE_KINDS[row.kind]
     return PROJECT if asked is ACCOUNT and isinstance(row, Environment) else asked

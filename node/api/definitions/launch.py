@@ -183,6 +183,19 @@ def launch_of(data: Input) -> LaunchConfig:
         raise ApiError("InvalidFormat", str(error), field="launchConfig") from None
 
 
+def labels_of(data: Input | None) -> LaunchConfig:
+    """Convert the launchConfig of a service without containers: only its labels count."""
+    return LaunchConfig(image_uuid="", labels=(data or {}).get("labels") or {})
+
+
+def health_check_of(data: Input | None) -> HealthCheck | None:
+    """Convert a checked instanceHealthCheck."""
+    try:
+        return None if data is None else msgspec.convert(_without_nulls(data), HealthCheck)
+    except msgspec.ValidationError as error:
+        raise ApiError("InvalidFormat", str(error), field="healthCheck") from None
+
+
 def sidekicks_of(data: Iterable[Input]) -> tuple[Sidekick, ...]:
     """Convert checked secondaryLaunchConfigs."""
     return tuple(Sidekick(name=each["name"], launch=launch_of(each)) for each in data)
@@ -210,13 +223,13 @@ def launch_values(launch: LaunchConfig) -> Values:
         retries = int(count) if count.isdigit() else None
         values["restartPolicy"] = {"type": "restartPolicy", "maximumRetryCount": retries, "name": name}
     if launch.health_check is not None:
-        values["healthCheck"] = _health_values(launch.health_check)
+        values["healthCheck"] = health_values(launch.health_check)
     values["requestedHostId"] = format_id("host", launch.requested_host_id)
     values["registryCredentialId"] = format_id("registryCredential", launch.registry_credential_id)
     return {**_CONFIG_DEFAULTS, **values}
 
 
-def _health_values(check: HealthCheck) -> Values:
+def health_values(check: HealthCheck) -> Values:
     """Return a health check with the values that apply where none was given."""
     values: Values = dict(zip(check.__struct_encode_fields__, msgspec.structs.astuple(check), strict=True))
     quorum = check.recreate_on_quorum_strategy_config
@@ -233,7 +246,7 @@ def version_of(service_id: int | None, stamp: int) -> str:
 
 def launch_config_values(launch: LaunchConfig, version: str | None) -> Values:
     """Return a service's launchConfig: fields that are set, and defaults, but no nulls."""
-    values = {**_LAUNCH_DEFAULTS, **launch_values(launch), "version": version}
+    values = {**_LAUNCH_DEFAULTS, **launch_values(launch), "imageUuid": launch.image_uuid or None, "version": version}
     shown = {name: values[name] for name in sorted(values) if values[name] is not None}
     return {"type": "launchConfig", **shown}
 

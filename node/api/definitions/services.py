@@ -1,7 +1,7 @@
 """Services, and the maps that connect them with their containers."""
 
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, get_args
 
@@ -27,6 +27,7 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.launch import (
+    labels_of,
     launch_config_values,
     launch_of,
     sidekick_values,
@@ -50,12 +51,11 @@ from node.state.protection import privileges_of
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.rules.domains import MAX_DOMAINS
-from node.state.service_kinds import KINDS, NO_LAUNCH
+from node.state.service_kinds import NO_LAUNCH, runs_containers
 from node.state.service_states import STAGES, states_before
 from node.state.traffic.domains import format_domain, parse_domain
 from node.state.units import MAX_SIDEKICKS
 
-_SELECTORS = "selectors are not built yet"
 _VIPS = "virtual addresses of services are not built"
 
 _CONFIGS = ("launch", "sidekicks")
@@ -103,17 +103,19 @@ def _values(call: Call, row: Service) -> Values:
         "anonymousVolumes": anonymous_paths(containers_of(call, row)) or None,
         "condition": condition,
         "createIndex": row.create_index or None,
-        "currentScale": _count_running(call, row) if KINDS[row.kind].has_containers else None,
+        "currentScale": _count_running(call, row) if runs_containers(row) else None,
         "domains": [format_domain(each) for each in row.domains],
         "environmentId": format_id("environment", row.stack_id),
         "imageDigests": digest_values(row.builds),
         "healthState": health_of(row, condition),
         "hostPrivileges": list(dict.fromkeys(f"{field} {text}" for field, text in privileges_of(row))),
-        "launchConfig": launch_config_values(row.launch, version) if KINDS[row.kind].has_containers else None,
+        "launchConfig": launch_config_values(row.launch, version) if row.launch != NO_LAUNCH else None,
         "launchVersion": row.launch_number,
         "metadata": row.metadata or None,
         "publicEndpoints": endpoints_of(call, containers_of(call, row)),
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks, version),
+        "selectorContainer": row.selector_container or None,
+        "selectorLink": row.selector_link or None,
         "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
         "upgradeFailure": row.upgrade_failure or None,
@@ -147,6 +149,10 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     said = {field: data[name] for field, name in _API_NAMES.items() if name in data}
     emptied = {field: _EMPTY.get(_API_NAMES[field]) for field, value in said.items() if value is None}
     said |= emptied
+    for field in ("selector_container", "selector_link"):
+        if field in said:
+            text = (said[field] or "").strip()
+            said[field] = None if text == getattr(row, field) else text
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
     if said.pop("domains", None) or ("domains" in data and row.domains):
@@ -212,8 +218,8 @@ SERVICE = Definition(
         "retainIp": define("boolean", "cN", is_filter=False),
         "scale": define("int", "cu", default=1, is_filter=False),
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
-        "selectorContainer": define("string", "cuN", max_length=4096, later=_SELECTORS),
-        "selectorLink": define("string", "cuN", max_length=4096, later=_SELECTORS),
+        "selectorContainer": define("string", "cuN", max_length=4096),
+        "selectorLink": define("string", "cuN", max_length=4096),
         "skipDependencies": define(
             "array[string]",
             "uN",
@@ -268,15 +274,22 @@ SERVICE = Definition(
 )
 
 
-def _create_alias(call: Call, data: Input) -> Creation:
+def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more: object) -> CreateService:
+    """Return the command that makes an alias or an external service."""
     said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
-    given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": "dnsService"}
-    return Creation(msgspec.convert(said | given | {"scale": 0, "launch": NO_LAUNCH}, CreateService))
+    given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
+    launch = labels_of(data.get("launchConfig")) if call.state.feature_level >= 4 else NO_LAUNCH
+    return msgspec.convert(said | given | {"launch": launch} | more, CreateService)
 
 
-def _find_alias(call: Call, text: str) -> Service | None:
-    row: Service | None = find_in("services")(call, text)
-    return row if row is not None and row.kind == "dnsService" else None
+def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
+    """Return a `find` function for the services of one kind."""
+
+    def find(call: Call, text: str) -> Service | None:
+        row: Service | None = find_in("services")(call, text)
+        return row if row is not None and row.kind == kind else None
+
+    return find
 
 
 _OF_CONTAINERS = (
@@ -289,21 +302,15 @@ DNS_SERVICE = replace(
     SERVICE,
     id="dnsService",
     plural="dnsServices",
-    fields={
-        **{name: spec for name, spec in SERVICE.fields.items() if name not in _OF_CONTAINERS},
-        "launchConfig": define("launchConfig", "N"),
-    },
+    fields={name: spec for name, spec in SERVICE.fields.items() if name not in _OF_CONTAINERS},
     links=tuple(link for link in SERVICE.links if link not in _OF_OWN_CONTAINERS),
     files=(),
     actions=tuple(action for action in SERVICE.actions if action is not SERVICE_LOG_ACTION),
     rows=RowsOf("services", lambda row: row.kind == "dnsService"),
-    find=_find_alias,
-    create=_create_alias,
+    find=find_of_kind("dnsService"),
+    create=lambda call, data: Creation(create_without_containers(call, data, "dnsService")),
 )
 """A name for other services: those that it is linked to."""
-
-SERVICE_KINDS: Mapping[ServiceKind, Definition] = {"service": SERVICE, "dnsService": DNS_SERVICE}
-"""The type under which each kind shows; `services` lists all of them."""
 
 
 mapped_containers = RowsOf("containers", lambda row: row.service_id is not None)

@@ -22,7 +22,6 @@ from node.api.definitions.definition import Action, Definition, Field, define
 from node.api.definitions.launch import CONFIG_FIELDS
 
 _BALANCERS = "load balancers are not built yet; publish a port of the service instead"
-_EXTERNALS = "external services are not built yet"
 _COMPOSE_AGENT = "Corral reads compose files itself and has no services of Docker Compose's"
 _KUBERNETES = "Corral runs its own scheduler only"
 _MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
@@ -109,18 +108,6 @@ _SERVICES = (
             loadBalancerConfig=define("loadBalancerConfig", "cuN"),
         ),
         _service_actions(_BALANCERS, "LoadBalancerService"),
-    ),
-    _absent(
-        "externalService",
-        _EXTERNALS,
-        _service_fields(
-            "assignServiceIpAddress", "publicEndpoints", "retainIp", "scale", "selectorContainer", "selectorLink",
-            "vip",
-            externalIpAddresses=define("array[string]", "cuN"),
-            healthCheck=define("instanceHealthCheck", "cN"),
-            hostname=define("string", "cuN", is_filter=False),
-        ),
-        _service_actions(_EXTERNALS),
     ),
     _absent(
         "composeService",

@@ -5,7 +5,14 @@ from collections.abc import Callable, Collection
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.api.definitions.launch import launch_config_values, launch_of, sidekick_values, sidekicks_of, version_of
+from node.api.definitions.launch import (
+    labels_of,
+    launch_config_values,
+    launch_of,
+    sidekick_values,
+    sidekicks_of,
+    version_of,
+)
 from node.api.derived.builds import digest_values
 from node.api.derived.processes import NO_WAY_BACK
 from node.api.http_server.errors import ApiError
@@ -22,7 +29,7 @@ from node.commands import (
 from node.model import ImageBuild, LaunchVersion, Service
 from node.state.launch_history import version_numbered
 from node.state.rules.kept_data import ABANDON_SINCE
-from node.state.service_kinds import KINDS
+from node.state.service_kinds import runs_containers
 from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
 
 
@@ -78,7 +85,8 @@ def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeT
     launch, sidekicks = strategy.get("launchConfig"), strategy.get("secondaryLaunchConfigs") or ()
     if launch is None and not sidekicks:
         raise ApiError("MissingRequired", "an upgrade needs a launchConfig with an imageUuid", field="launchConfig")
-    primary, changed = None if launch is None else launch_of(launch), sidekicks_of(sidekicks)
+    convert = launch_of if runs_containers(row) else labels_of
+    primary, changed = None if launch is None else convert(launch), sidekicks_of(sidekicks)
     sent = {each.image for each in (primary, *(each.launch for each in changed)) if each is not None}
     return UpgradeService(
         id=row.id,
@@ -119,14 +127,14 @@ def _restart(call: Call, row: Service, data: Input) -> RestartService:
 
 
 def _change(name: Move, input: str, command: Callable[[Call, Service, Input], AnyCommand]) -> Action:
-    """Define an action for services with containers of their own."""
+    """Define an action that replaces or restarts containers; without any, an upgrade changes the labels."""
     return Action(
         name,
         states_before(name) | (UNFINISHED if name == "upgrade" else frozenset()),
         input=input,
         output="service",
         command=command,
-        when=lambda call, row: KINDS[row.kind].has_containers and may_upgrade(row),
+        when=lambda call, row: (name == "upgrade" or runs_containers(row)) and may_upgrade(row),
     )
 
 

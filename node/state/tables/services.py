@@ -12,7 +12,18 @@ from node.commands import (
     SetServiceState,
     UpdateService,
 )
-from node.model import Done, Host, LaunchConfig, RefusedError, Service, ServiceChange, ServiceKind, Sidekick, Stack
+from node.model import (
+    Done,
+    Host,
+    LaunchConfig,
+    RefusedError,
+    Service,
+    ServiceChange,
+    ServiceConfig,
+    ServiceKind,
+    Sidekick,
+    Stack,
+)
 from node.state.handlers import handles
 from node.state.resources.service_ports import with_public_ports
 from node.state.rules.configs import (
@@ -28,10 +39,12 @@ from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.health_checks import check_request_line_level
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
-from node.state.service_kinds import KINDS, NO_LAUNCH
+from node.state.service_kinds import KINDS, NO_IMAGE, NO_LAUNCH, has_no_image, labels_only, runs_containers
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
+from node.state.traffic.external import check_external
+from node.state.traffic.selectors import check_selector
 from node.state.txn import Txn
 from node.state.units import check_unit, join_ports, launches_of, split_ports
 
@@ -85,6 +98,32 @@ def refuse_without_containers(name: str, kind: ServiceKind, field: str | None = 
         raise RefusedError("InvalidOption", message, field)
 
 
+def _has_own_containers(txn: Txn, service: ServiceConfig) -> bool:
+    return runs_containers(service) if txn.feature_level >= 4 else KINDS[service.kind].has_containers
+
+
+def _check_targets(service: ServiceConfig) -> None:
+    """Refuse selectors and an external target that are not valid, or not for this kind of service."""
+    check_selector(service.selector_link, "selectorLink")
+    check_selector(service.selector_container, "selectorContainer")
+    is_external = service.kind == "externalService"
+    for field, value, is_allowed in (
+        ("externalIpAddresses", service.external, is_external),
+        ("selectorLink", service.selector_link, not is_external),
+        ("selectorContainer", service.selector_container, service.kind == "service"),
+    ):
+        if value and not is_allowed:
+            raise RefusedError("InvalidOption", f"{KINDS[service.kind].label} {service.name} has no {field}", field)
+    if service.external is not None:
+        check_external(service.external)
+
+
+def _check_selects(service: ServiceConfig) -> None:
+    if has_no_image(service.launch) and not (service.selector_container or service.selector_link):
+        message = f"a service with the image {NO_IMAGE} has no containers of its own: give it a selector"
+        raise RefusedError("InvalidOption", message, "selectorContainer")
+
+
 @handles(CreateService)
 def create_service(txn: Txn, command: CreateService) -> Done:
     stack = txn.table(Stack).get(command.stack_id)
@@ -95,16 +134,18 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
     _check_unique_name(txn, stack.id, command.name)
     check_metadata(command.metadata)
+    _check_targets(command)
     launch, sidekicks = command.launch, command.sidekicks
-    if KINDS[command.kind].has_containers:
+    if _has_own_containers(txn, command):
         check_scale(command.scale)
         check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
         check_unit(command.name, launch, sidekicks)
         for each in sidekicks:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
         launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
-    elif (command.scale, command.launch, sidekicks) != (0, NO_LAUNCH, ()):
-        refuse_without_containers(command.name, command.kind, "scale")
+    else:
+        command = _without_containers(txn, command)
+        launch = command.launch
     row = txn.new_row(
         Service,
         command,
@@ -116,6 +157,17 @@ def create_service(txn: Txn, command: CreateService) -> Done:
     txn.put(row)
     check_dependencies(txn, row)
     return Done("service", row.id)
+
+
+def _without_containers(txn: Txn, command: CreateService) -> CreateService:
+    """Return what is kept of a service that runs nothing.  Clients send a scale and an image all the same."""
+    if command.scale or command.sidekicks or (txn.feature_level < 4 and command.launch != NO_LAUNCH):
+        refuse_without_containers(command.name, command.kind, "scale")
+    if command.sidekicks:
+        raise RefusedError("InvalidOption", f"a service with the image {NO_IMAGE} has no sidekicks", "imageUuid")
+    kept = msgspec.structs.replace(command, scale=0, launch=labels_only(command.kind, command.launch))
+    _check_selects(kept)
+    return kept
 
 
 def _addresses_of(host: Host) -> str:
@@ -182,6 +234,11 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
         check_metadata(command.metadata)
     said = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
     changed = msgspec.structs.replace(row, **said)
+    _check_targets(changed)
+    if not _has_own_containers(txn, row):
+        changed = msgspec.structs.replace(changed, scale=0)
+        if command.selector_container is not None or command.selector_link is not None:
+            _check_selects(changed)
     if command.skip_dependencies is not None:
         changed = skipping(changed, command.skip_dependencies)
     is_updating = row.state == "active" and changed.scale != row.scale

@@ -49,6 +49,7 @@ from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import ABANDON_SINCE, abandoned_data, check_successor
+from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
 from node.state.tables.health import container_health
@@ -97,12 +98,13 @@ def _check_times(command: UpgradeService) -> None:
 def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     """A service that runs keeps its old containers; one that is stopped has none to take back, and loses them."""
     row = changeable_service(txn, command.id)
-    refuse_without_containers(row.name, row.kind)
+    command = _for_kind(txn, row, command)
     check_pace(row, command)
     _check_times(command)
     sidekicks = _changed(row, command.sidekicks)
-    check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
-    check_unit(row.name, command.launch, sidekicks)
+    if KINDS[row.kind].has_containers:
+        check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
+        check_unit(row.name, command.launch, sidekicks)
     _check_keeps_data(txn, row, command)
     if rolls_back_well(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
@@ -149,6 +151,22 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     )
     txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, builds, txn.at), upgrade=upgrade))
     return done
+
+
+def _for_kind(txn: Txn, row: Service, command: UpgradeService) -> UpgradeService:
+    """Return what an upgrade means for this kind of service: without containers, it only changes the labels."""
+    if KINDS[row.kind].has_containers:
+        _refuse_no_image(txn, row.launch, command.launch)
+        return command
+    if txn.feature_level < 4:
+        refuse_without_containers(row.name, row.kind)
+    return msgspec.structs.replace(command, launch=labels_only(row.kind, command.launch))
+
+
+def _refuse_no_image(txn: Txn, *launches: LaunchConfig) -> None:
+    if txn.feature_level >= 4 and any(map(has_no_image, launches)):
+        message = f"there is no upgrade from or to the image {NO_IMAGE}: change the selector, or make a new service"
+        raise RefusedError("InvalidAction", message)
 
 
 def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> None:
@@ -255,6 +273,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     row, successor = changeable_service(txn, command.id), changeable_service(txn, command.to_id)
     for each in (row, successor):
         refuse_without_containers(each.name, each.kind)
+        _refuse_no_image(txn, each.launch)
         if is_global(each.launch.labels):
             raise RefusedError("InvalidOption", f"{each.name} runs on every host and has no scale to move")
     if row.id == successor.id or row.stack_id != successor.stack_id:

@@ -9,7 +9,7 @@ from functools import lru_cache
 
 import msgspec
 
-from node.model import RefusedError
+from node.model import Container, RefusedError, Service, State
 
 MAX_SELECTOR = 1024
 _WORD = r"[^\s,=!()]++"
@@ -69,3 +69,20 @@ def matches(selector: str, labels: Mapping[str, str]) -> bool:
     """Return whether labels satisfy a checked selector; an empty one selects nothing."""
     terms = parse_selector(selector)
     return bool(terms) and all(term.holds(labels) for term in terms)
+
+
+def selected_containers(state: State, service: Service) -> list[Container]:
+    """Return the containers that a service adopts, whatever their state and its own; never its own or removed ones.
+
+    For a service with a selector this reads all containers.
+    """
+    if not service.selector_container:
+        return []
+    return [row for row in state.containers.values() if row.launch.labels and adopts(service, row)]
+
+
+def adopts(service: Service, row: Container) -> bool:
+    """Whether a container of another service, or of none, is found by the service's `selector_container`."""
+    if row.environment_id != service.environment_id or row.service_id == service.id:
+        return False
+    return row.removed is None and service.removed is None and matches(service.selector_container, row.launch.labels)

@@ -75,7 +75,11 @@ DIFFERENCES = (
     (r"subscribe field missing agentId", "there are no agents apart from nodes"),
     (r"auditLog field extra previousObject", "what a change replaced"),
     (r"auditLog field extra hostId", "any host can be asked, and none can speak for another"),
-    (r"dnsService field launchConfig\.create", "an alias has no containers"),
+    (
+        r"externalService actions extra (continueupgrade|\w+servicelinks?)",
+        "all kinds of services have the same actions",
+    ),
+    (r"externalService field (healthCheck\.update|externalIpAddresses\.max\w+)", "no container has to be replaced"),
     (r"host field extra (agentIpAddress|nodeId|overlaySubnet)", "how other hosts reach this one"),
     (
         r"(launch|secondaryLaunch)Config field missing \w+",
@@ -146,7 +150,7 @@ DIFFERENCES = (
         "no resources",
     ),
     (
-        r"(composeProject|composeService|externalService|volume) actions extra \w+",
+        r"(composeProject|composeService|volume) actions extra \w+",
         "the captured project role has fewer actions; here all are refused alike",
     ),
     (r"machine field missing \w+Config", "providers of machines, which Corral does not make"),

@@ -171,6 +171,8 @@ class World:
 
     async def _make(self, client: Client, url: str, definition: Definition, maker: Maker) -> bool:
         body = maker.body(definition.id)
+        if definition.id.endswith("Service"):  # All kinds of services share the names of a stack.
+            body["name"] += f"-{definition.id}"
         answer = await client.post(f"{url}/{definition.plural}", body)
         return answer.status == 201
 

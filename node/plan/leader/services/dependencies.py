@@ -14,6 +14,7 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.services.steps import settle, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
+from node.state.service_kinds import runs_containers
 from node.state.service_states import STAGES, UNFINISHED
 from node.state.tables.health import container_health
 from node.state.tables.upgrades import can_be_withdrawn
@@ -114,7 +115,7 @@ def _find_lack(plan: PlanBuilder, other: Service | None, name: str, condition: D
         return f"it is kept running; give it the label {START_ONCE}=true"
     rows = plan.allocations.by_service.get(other.id, {}).values()
     wanted = [row for row in rows if row.desired == "running" and row.sidekick in parts]
-    is_everywhere = is_global(other.launch.labels)
+    is_everywhere = is_global(other.launch.labels) and runs_containers(other)
     if is_everywhere:
         wanted = [row for row in wanted if not plan.is_lost(row)]
     lacking = sorted((row for row in wanted if not _holds(plan, row, condition)), key=lambda row: row.id)

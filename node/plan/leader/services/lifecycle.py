@@ -38,6 +38,7 @@ from node.plan.leader.services.steps import (
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade
 from node.state.rules.affinity import is_global
+from node.state.service_kinds import runs_containers
 from node.state.service_states import STAGES
 
 CANNOT_PLAN = "cannot be planned: see the leader's log"
@@ -83,7 +84,7 @@ def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> S
             return "next plan"
         rows, delay = yield from migrate(plan, service, rows)
         lost = lost or delay or ("next plan" if is_failing else None)
-    if is_global(service.launch.labels) and STAGES[service.state].runs:
+    if is_global(service.launch.labels) and STAGES[service.state].runs and runs_containers(service):
         scale, rows = keep_on_each_host(plan, service, rows)
         service = msgspec.structs.replace(service, scale=scale)
     if service.upgrade is not None and STAGES[service.state].upgrades:

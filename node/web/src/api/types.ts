@@ -552,6 +552,8 @@ export interface ExternalHostEvent extends Resource {
 
 export interface ExternalService extends Resource {
   readonly accountId: string | null;
+  readonly anonymousVolumes: readonly string[] | null;
+  readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;

@@ -252,10 +252,6 @@ async def test_configuration_that_cannot_be_kept_is_refused_and_not_ignored() ->
         body = {"name": "w", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:x", name: value}}
         refused = await client.post("/v1/services", body)
         assert (refused.status, refused.body["code"], refused.body["fieldName"]) == (422, "InvalidOption", name)
-    body = {"name": "w", "environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:x"}}
-    refused = await client.post("/v1/services", {**body, "selectorContainer": "a=b"})
-    assert (refused.status, refused.body["fieldName"]) == (422, "selectorContainer")
-    assert (await client.post("/v1/services", {**body, "selectorContainer": None})).status == 201
 
 
 async def test_service_shows_its_sidekicks_and_refuses_what_they_cannot_share() -> None:

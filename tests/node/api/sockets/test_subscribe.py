@@ -521,7 +521,7 @@ async def test_only_the_types_that_are_named_are_told(autojump_clock: MockClock)
 
 def test_type_names_what_its_list_shows() -> None:
     assert event_types("instance") == event_types("Container") == event_types("containers") == {"container"}
-    assert event_types("service") == {"service", "dnsService"}
+    assert event_types("service") >= {"service", "dnsService", "externalService"}
     assert event_types("dnsservice") == {"dnsService"}
 
 
