@@ -1,9 +1,10 @@
 """How to run a container: one record, used by the API, the state and the engine."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.health import HealthCheck
 
 CAPABILITIES = (
@@ -141,6 +142,9 @@ class LaunchConfig(
     """By the name that a volume has in `data_volumes`."""
     net_alias: tuple[str, ...] = ()
     """More DNS names of the container in its stack."""
+    is_balancer: Annotated[bool, Since(4)] = False
+    """Whether it runs a load balancer: then `ports` and `expose` are listeners, `[bind:]port[:target][/tcp]`.  Clients
+    neither set nor see it."""
 
     @property
     def image(self) -> str:

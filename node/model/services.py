@@ -72,6 +72,8 @@ class ServiceLink(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     created: int = 0
     is_selected: Annotated[bool, Since(4)] = False
     """Whether the service's `selector_link` has made it, and will drop it."""
+    ports: Annotated[tuple[str, ...], Since(4)] = ()
+    """Of a load balancer: its rules for this target, as they were sent (node.state.traffic.listeners)."""
 
 
 class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -79,6 +81,7 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     service_id: int
     name: str = ""
+    ports: Annotated[tuple[str, ...], Since(4)] = ()
 
 
 ServiceKind = Literal["service", "dnsService", "externalService", "loadBalancerService"]

@@ -58,6 +58,8 @@ def split_ports(launches: Iterable[LaunchConfig], joined: Iterable[T]) -> Iterat
 
 def check_alone(launch: LaunchConfig) -> None:
     """Refuse what only containers of a service can have."""
+    if launch.is_balancer:
+        raise RefusedError("InvalidOption", "a load balancer is a service: see `node lb create`")
     if launch.network_mode == "container" or uses_of(launch):
         message = "only a service's containers share volumes or a network: make a service with sidekicks"
         raise RefusedError("InvalidOption", message, "networkMode" if launch.network_mode == "container" else None)

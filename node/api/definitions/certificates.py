@@ -25,6 +25,7 @@ from node.certificates import BadCertificate, check_chain, check_pair, describe,
 from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
 from node.model import Certificate, SealedSecret
 from node.sealing import certificate_purpose
+from node.state.traffic.balancers import why_in_use
 
 NO_KEY = "its key is gone with the last host that could read it: set key again"
 
@@ -126,6 +127,8 @@ def _refusal(error: BadCertificate) -> ApiError:
 
 
 def _remove(call: Call, row: Certificate, data: Input | None = None) -> AnyCommand:
+    if (why := why_in_use(call.state.services, row)) is not None:
+        raise ApiError("InvalidAction", why, status=405)
     return UpdateCertificate(id=row.id, state="removed")
 
 

@@ -215,6 +215,7 @@ def _restart_text(policy: Input) -> str | None:
 def launch_values(launch: LaunchConfig) -> Values:
     """Return all fields that are set, with the API's names, and the defaults that clients expect."""
     values: Values = msgspec.to_builtins(launch)
+    values.pop("isBalancer", None)
     driver, options = values.pop("logDriver", None), values.pop("logOptions", {})
     if driver is not None or options:
         values["logConfig"] = {"type": "logConfig", "config": options, "driver": driver}

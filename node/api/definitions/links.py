@@ -123,7 +123,7 @@ def _map_values(call: Call, row: ConsumeMap) -> Values:
         **values,
         "consumedServiceId": format_id("service", row.consumed.id),
         "name": row.link.name or None,
-        "ports": [],
+        "ports": list(row.link.ports),
         "serviceId": format_id("service", row.service.id),
     }
 
@@ -157,7 +157,7 @@ SERVICE_CONSUME_MAP = Definition(
 
 
 def _wanted(link: Input) -> WantedLink:
-    return WantedLink(service_id=link["serviceId"], name=link.get("name") or "")
+    return WantedLink(service_id=link["serviceId"], name=link.get("name") or "", ports=tuple(link.get("ports") or ()))
 
 
 def set_links(call: Call, row: Service, data: Input) -> SetServiceLinks:
@@ -169,10 +169,11 @@ def set_links(call: Call, row: Service, data: Input) -> SetServiceLinks:
 
 def add_link(call: Call, row: Service, data: Input) -> AddServiceLink:
     link = _wanted(data["serviceLink"])
-    if any((each.service_id, each.name) == (link.service_id, link.name) for each in row.links):
+    is_known = any((each.service_id, each.name) == (link.service_id, link.name) for each in row.links)
+    if is_known and row.balancer is None:
         message = f"service {row.name} has this link already: for a second one, give it another name"
         raise ApiError("NotUnique", message, field="serviceId")
-    _check_names(call, row, (link,), 1)
+    _check_names(call, row, (link,), int(not is_known))
     return AddServiceLink(id=row.id, link=link)
 
 

@@ -11,11 +11,13 @@ from node.api.http_server.errors import ApiError
 from node.auth import password_rule
 from node.commands import SetSetting
 from node.installation.container import IMAGE
+from node.model.images import find_fault
 from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder
 from node.state.tables.accounts import ACCESS_MODE, PROVIDER, SECURITY
+from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
 
 PLATFORMS = ("linux", "darwin", "windows")
 """Of rancher-compose, in the names of settings and in the paths of downloads."""
@@ -35,6 +37,7 @@ DEFAULTS = {
     "engine.install.url": "",
     "help.enabled": "true",
     HOST_IMAGE: IMAGE,
+    IMAGE_SETTING: DEFAULT_BALANCER_IMAGE,
     docker_access.SETTING: docker_access.DEFAULT,
     move_delay.SETTING: str(move_delay.DEFAULT),
     password_rule.SETTING: str(password_rule.DEFAULT),
@@ -108,6 +111,8 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
     if value and name == HOST_IMAGE and not _IMAGE.match(value):
         raise ApiError("InvalidFormat", f"{name} is an image, such as registry.example.org/corral:1", field="value")
+    if value and name == IMAGE_SETTING and (not _IMAGE.match(value) or find_fault(value)):
+        raise ApiError("InvalidFormat", f"{name} is an image, such as {DEFAULT_BALANCER_IMAGE}", field="value")
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
     return SetSetting(name=name, value=value)

@@ -21,7 +21,6 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Definition, Field, define
 from node.api.definitions.launch import CONFIG_FIELDS
 
-_BALANCERS = "load balancers are not built yet; publish a port of the service instead"
 _COMPOSE_AGENT = "Corral reads compose files itself and has no services of Docker Compose's"
 _KUBERNETES = "Corral runs its own scheduler only"
 _MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
@@ -81,9 +80,8 @@ def _service_fields(*missing: str, **more: Field) -> dict[str, Field]:
     return {**{name: spec for name, spec in _SERVICE_FIELDS.items() if name not in missing}, **more}
 
 
-def _service_actions(why: str, kind: str = "Service") -> tuple[Action, ...]:
-    """Return the actions that all services have; load balancers have another input type for links."""
-    one, many = f"addRemove{kind}LinkInput", f"set{kind}LinksInput"
+def _service_actions(why: str) -> tuple[Action, ...]:
+    """Return the actions that all services have."""
     plain = (
         "activate", "cancelrollback", "cancelupgrade", "create", "deactivate", "finishupgrade", "remove", "rollback",
         "update",
@@ -92,23 +90,12 @@ def _service_actions(why: str, kind: str = "Service") -> tuple[Action, ...]:
         *refused("service", why, *plain),
         *refused("service", why, "restart", input="serviceRestart"),
         *refused("service", why, "upgrade", input="serviceUpgrade"),
-        *refused("service", why, "addservicelink", "removeservicelink", input=one),
-        *refused("service", why, "setservicelinks", input=many),
+        *refused("service", why, "addservicelink", "removeservicelink", input="addRemoveServiceLinkInput"),
+        *refused("service", why, "setservicelinks", input="setServiceLinksInput"),
     )
 
 
 _SERVICES = (
-    _absent(
-        "loadBalancerService",
-        _BALANCERS,
-        _service_fields(
-            "selectorContainer",
-            certificateIds=define("array[reference[certificate]]", "cuN"),
-            defaultCertificateId=define("reference[certificate]", "cuN", is_filter=False),
-            loadBalancerConfig=define("loadBalancerConfig", "cuN"),
-        ),
-        _service_actions(_BALANCERS, "LoadBalancerService"),
-    ),
     _absent(
         "composeService",
         _COMPOSE_AGENT,

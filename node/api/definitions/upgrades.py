@@ -66,7 +66,7 @@ def upgrade_values(row: Service) -> Values | None:
     return {"inServiceStrategy": strategy, "toServiceStrategy": None}
 
 
-def _upgrade(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeToService:
+def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeToService:
     to_service = data.get("toServiceStrategy")
     if to_service is not None:
         if to_service.get("toServiceId") is None:
@@ -144,7 +144,7 @@ def _move(name: Move, command: Callable[..., AnyCommand]) -> Action:
 
 UPGRADE_ACTIONS = (
     _change("restart", "serviceRestart", _restart),
-    _change("upgrade", "serviceUpgrade", _upgrade),
+    _change("upgrade", "serviceUpgrade", upgrade_command),
     _move("finishupgrade", FinishUpgrade),
     _move("cancelupgrade", CancelUpgrade),
     _move("continueupgrade", ContinueUpgrade),

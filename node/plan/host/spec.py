@@ -12,6 +12,7 @@ from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
 from node.state.rules.engine import MAX_HOSTNAME, uses_names
 from node.state.rules.published import bound_on
+from node.state.traffic.listeners import listeners_of
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 
 OVERLAY_NETWORK = "corral"
@@ -51,6 +52,8 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     if uses_names(launch):
         # Its resolv.conf names the cluster's DNS server and contains the search suffixes.
         changed |= {"dns": (), "dns_search": (), "dns_opt": ()}
+    if launch.is_balancer:
+        changed["expose"] = tuple(str(each.port) for each in listeners_of(launch))
     if container.service_id is not None:
         # The agent restarts containers of services itself, with a back-off that users can see.
         changed["restart_policy"] = None

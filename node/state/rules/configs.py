@@ -137,7 +137,7 @@ def check_launch(launch: LaunchConfig) -> None:
     check_ports(launch.ports)
     for volume in launch.data_volumes:
         _check_volume(volume)
-    for port in launch.expose:
+    for port in () if launch.is_balancer else launch.expose:  # Listeners: node.state.traffic.balancers.
         _check_exposed(port)
     for entry in launch.extra_hosts:
         _check_extra_host(entry)

@@ -96,7 +96,14 @@ def wanted_ports(launch: LaunchConfig) -> tuple[PortSpec, ...]:
     """The ports to publish; none if the container has no network of its own."""
     if launch.network_mode not in ("managed", "bridge"):
         return ()
-    return tuple(parse_port(text) for text in launch.ports)
+    specs = tuple(parse_port(text) for text in launch.ports)
+    return tuple(map(_as_listener, specs)) if launch.is_balancer else specs
+
+
+def _as_listener(spec: PortSpec) -> PortSpec:
+    """A load balancer listens on the public port itself; the other one is that of its targets."""
+    port = spec.public or spec.private
+    return msgspec.structs.replace(spec, private=port, public=port)
 
 
 def own_ports(host: Host) -> dict[tuple[str, int], str]:

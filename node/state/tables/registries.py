@@ -15,12 +15,13 @@ from node.commands import (
     UpdateRegistry,
     UpdateRegistryCredential,
 )
-from node.model import Certificate, Done, LaunchConfig, RefusedError, Registry, RegistryCredential
+from node.model import Certificate, Done, LaunchConfig, RefusedError, Registry, RegistryCredential, Service
 from node.model.images import read_registry, registry_of
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
 from node.state.secrets import check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
+from node.state.traffic.balancers import why_in_use
 from node.state.txn import Txn
 
 MAX_REGISTRIES = 200
@@ -144,6 +145,8 @@ def update_certificate(txn: Txn, command: UpdateCertificate) -> Done:
         raise RefusedError("Not Found", f"there is no certificate 1c{command.id}: see `node certificate ls`")
     _check_certificate(txn, command, row.environment_id)
     removed = txn.at if command.state == "removed" else None
+    if removed is not None and (why := why_in_use(txn.table(Service), row)) is not None:
+        raise RefusedError("Conflict", why)
     said = _said(command, "name", "description", "cert", "chain", "secret", "state")
     changed = msgspec.structs.replace(row, removed=removed, **said)
     secret = changed.secret if removed is None else None

@@ -12,6 +12,7 @@ from node.model import Done, RefusedError, Service, ServiceLink, WantedLink
 from node.state.handlers import handles
 from node.state.rules.configs import RESERVED_CONTAINER_NAMES
 from node.state.tables.services import changeable_service
+from node.state.traffic.balancers import check_balancer, check_link_rules
 from node.state.txn import Txn
 
 MAX_LINKS = 256
@@ -36,26 +37,27 @@ def set_service_links(txn: Txn, command: SetServiceLinks) -> Done:
     """
     row = changeable_service(txn, command.id)
     kept = {(link.service_id, link.name): link for link in row.links}
-    given = dict.fromkeys(command.links)
-    if len(given) < len(command.links):
-        raise RefusedError("NotUnique", "two links are equal: give one of them another name", "serviceLinks")
+    if len({(each.service_id, each.name) for each in command.links}) < len(command.links):
+        advice = "give one of them another name" if row.balancer is None else "put all rules for a target into one"
+        raise RefusedError("NotUnique", f"two links are equal: {advice}", "serviceLinks")
     links = []
-    for wanted in given:
+    for wanted in command.links:
         link = kept.get((wanted.service_id, wanted.name))
         if link is None:
             _check_link(txn, row, wanted)
-        links.append(link or _new_link(txn, wanted))
+        links.append(_with_rules(row, link or _new_link(txn, wanted), wanted))
     return _put(txn, row, tuple(links))
 
 
 @handles(AddServiceLink)
 def add_service_link(txn: Txn, command: AddServiceLink) -> Done:
-    """Add one link, unless it exists already."""
+    """Add one link; if it exists already, it gets the new rules."""
     row = changeable_service(txn, command.id)
     _check_link(txn, row, command.link)
-    if any(_is_same(link, command.link) for link in row.links):
-        return Done("service", row.id)
-    return _put(txn, row, (*row.links, _new_link(txn, command.link)))
+    wanted, links = command.link, row.links
+    if not any(_is_same(link, wanted) for link in links):
+        links += (_new_link(txn, wanted),)
+    return _put(txn, row, tuple(_with_rules(row, link, wanted) if _is_same(link, wanted) else link for link in links))
 
 
 @handles(RemoveServiceLink)
@@ -72,6 +74,9 @@ def lead_links_to(txn: Txn, old: Service, new: Service) -> None:
     for row in list(txn.table(Service).values()):
         if row.removed is not None or row.environment_id != old.environment_id:
             continue
+        if row.balancer is not None:
+            _lead_balancer_to(txn, row, old, new)
+            continue
         names = [link.name or old.name for link in row.links if link.service_id == old.id]
         known = {link.name for link in row.links if link.service_id == new.id}
         more = [WantedLink(service_id=new.id, name=name) for name in names if name not in known]
@@ -79,11 +84,38 @@ def lead_links_to(txn: Txn, old: Service, new: Service) -> None:
             _put(txn, row, (*row.links, *(_new_link(txn, each) for each in more)))
 
 
+def _lead_balancer_to(txn: Txn, row: Service, old: Service, new: Service) -> None:
+    """Give a balancer the links and rules that it has for `old` once more, for `new`."""
+    assert row.balancer is not None
+    rules = row.balancer.port_rules
+    copies = [msgspec.structs.replace(each, service_id=new.id) for each in rules if each.service_id == old.id]
+    link = next((each for each in row.links if each.service_id == old.id), None)
+    if row.id == new.id or not (copies or link):
+        return
+    config = msgspec.structs.replace(row.balancer, port_rules=tuple(dict.fromkeys((*rules, *copies))))
+    links = row.links
+    if link is not None and all(each.service_id != new.id for each in links):
+        links += (_new_link(txn, WantedLink(service_id=new.id, ports=link.ports)),)
+    changed = msgspec.structs.replace(row, balancer=config)
+    txn.put(changed)
+    _put(txn, changed, links)
+
+
+def _with_rules(row: Service, link: ServiceLink, wanted: WantedLink) -> ServiceLink:
+    if wanted.ports and row.balancer is None:
+        raise RefusedError("InvalidOption", f"{row.name} is no load balancer: its links have no rules", "ports")
+    check_link_rules(wanted.ports)
+    return msgspec.structs.replace(link, ports=wanted.ports)
+
+
 def _put(txn: Txn, row: Service, links: tuple[ServiceLink, ...]) -> Done:
     if len(links) > MAX_LINKS:
         raise RefusedError("MaxLimitExceeded", f"a service has at most {MAX_LINKS} links", "serviceLinks")
+    changed = msgspec.structs.replace(row, links=links)
+    if not set(links) < set(row.links):
+        check_balancer(txn.table(Service), changed)
     if links != row.links:
-        txn.put(msgspec.structs.replace(row, links=links))
+        txn.put(changed)
     return Done("service", row.id)
 
 
@@ -92,7 +124,7 @@ def _is_same(link: ServiceLink, wanted: WantedLink) -> bool:
 
 
 def _new_link(txn: Txn, wanted: WantedLink) -> ServiceLink:
-    return ServiceLink(id=txn.next_id(ServiceLink), service_id=wanted.service_id, name=wanted.name, created=txn.at)
+    return ServiceLink(id=txn.next_id(ServiceLink), created=txn.at, **msgspec.structs.asdict(wanted))
 
 
 def _check_link(txn: Txn, row: Service, wanted: WantedLink) -> None:
@@ -101,6 +133,8 @@ def _check_link(txn: Txn, row: Service, wanted: WantedLink) -> None:
         raise RefusedError("InvalidReference", f"the environment has no service 1s{wanted.service_id}", "serviceId")
     if target.state == "removing":
         raise RefusedError("InvalidReference", f"service {target.name} is being removed", "serviceId")
+    if target.id == row.id and row.balancer is not None:
+        raise RefusedError("InvalidReference", f"{row.name} cannot be its own target", "serviceId")
     if not wanted.name:
         return
     if len(wanted.name) > MAX_ALIAS:

@@ -13,6 +13,8 @@ from node.commands import (
     UpdateService,
 )
 from node.model import (
+    BalancerConfig,
+    Certificate,
     Done,
     Host,
     LaunchConfig,
@@ -43,6 +45,7 @@ from node.state.service_kinds import KINDS, NO_IMAGE, NO_LAUNCH, has_no_image, l
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
+from node.state.traffic.balancers import check_balancer, check_balancer_config, check_listeners
 from node.state.traffic.external import check_external
 from node.state.traffic.selectors import check_selector
 from node.state.txn import Txn
@@ -151,10 +154,12 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         command,
         launch=launch,
         sidekicks=sidekicks,
+        balancer=command.balancer or (BalancerConfig() if command.kind == "loadBalancerService" else None),
         environment_id=stack.environment_id,
         state="activating" if command.start_on_create else "inactive",
     )
     txn.put(row)
+    _check_balancing(txn, row)
     check_dependencies(txn, row)
     return Done("service", row.id)
 
@@ -168,6 +173,11 @@ def _without_containers(txn: Txn, command: CreateService) -> CreateService:
     kept = msgspec.structs.replace(command, scale=0, launch=labels_only(command.kind, command.launch))
     _check_selects(kept)
     return kept
+
+
+def _check_balancing(txn: Txn, row: Service) -> None:
+    check_balancer_config(txn.table(Service), txn.table(Certificate), row)
+    check_balancer(txn.table(Service), row)
 
 
 def _addresses_of(host: Host) -> str:
@@ -194,6 +204,8 @@ def check_launches(txn: Txn, launches: Iterable[LaunchConfig], environment_id: i
     """Refuse launch configs that cannot run in the environment."""
     for launch in launches:
         check_launch(launch)
+        if launch.is_balancer:
+            check_listeners(launch)
         check_request_line_level(launch, txn.feature_level)
         check_image_name(launch.image, "imageUuid")
         check_requested_host(txn, launch, environment_id)
@@ -241,6 +253,10 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
             _check_selects(changed)
     if command.skip_dependencies is not None:
         changed = skipping(changed, command.skip_dependencies)
+    if command.balancer is not None:
+        if row.balancer is not None and command.balancer.is_built_in != row.balancer.is_built_in:
+            raise RefusedError("InvalidOption", "only the cluster decides which load balancer is the built-in one")
+        _check_balancing(txn, changed)
     is_updating = row.state == "active" and changed.scale != row.scale
     txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
     if command.name is not None or command.depends_on is not None:

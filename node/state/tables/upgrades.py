@@ -64,6 +64,7 @@ from node.state.tables.services import (
     update_service,
 )
 from node.state.tables.stacks import add_services, live_stack, naming
+from node.state.traffic.balancers import check_balancer
 from node.state.txn import Txn
 from node.state.units import check_unit, launches_of
 
@@ -105,6 +106,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     if KINDS[row.kind].has_containers:
         check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
         check_unit(row.name, command.launch, sidekicks)
+        check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
     if rolls_back_well(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")

@@ -1,13 +1,62 @@
 """All port rules of a load balancer: its own, and those that its links or its environment's domains stand for."""
 
-from node.model import PortRule, Service, State
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
+
+import msgspec
+
+from node.model import PortRule, Service, ServiceLink, State
 from node.state.traffic.domains import domain_rules
+from node.state.traffic.listeners import BalancerListener, LinkRule, listeners_of, parse_link_rule
+
+MAX_PORT_RULES = 1024
+"""Of one balancer, with those of its links.  Commands that name the balancer keep to it; hosts ignore any more."""
 
 
 def port_rules(state: State, service: Service) -> tuple[PortRule, ...]:
-    """Return the rules of a balancer, in no particular order."""
+    """Return the rules of a balancer, in no particular order; several may differ only in their targets."""
     if service.balancer is None:
         return ()
     if service.balancer.is_built_in:
         return domain_rules(state, service.environment_id)
-    return service.balancer.port_rules
+    return tuple(dict.fromkeys(islice(each_rule(state.services, service), MAX_PORT_RULES)))
+
+
+def own_rules(services: Mapping[int, Service], service: Service) -> tuple[PortRule, ...]:
+    """Return those that were given as rules; like a link, a rule ends with the service that it leads to."""
+    rules = () if service.balancer is None else service.balancer.port_rules
+    return tuple(each for each in rules if each.service_id is None or _exists(services, each.service_id))
+
+
+def each_rule(services: Mapping[int, Service], service: Service) -> Iterator[PortRule]:
+    """Yield a balancer's own rules, then those of its links.  Its own ones decide the protocol of their ports."""
+    own = own_rules(services, service)
+    yield from own
+    protocols = {each.source_port: each.protocol for each in own}
+    listeners = [
+        msgspec.structs.replace(each, protocol=protocols.get(each.port, each.protocol))
+        for each in listeners_of(service.launch)
+    ]
+    for link in service.links:
+        if _exists(services, link.service_id):
+            yield from _link_rules(link, listeners)
+
+
+def _exists(services: Mapping[int, Service], service_id: int) -> bool:
+    return service_id in services and services[service_id].removed is None
+
+
+def _link_rules(link: ServiceLink, listeners: Sequence[BalancerListener]) -> Iterator[PortRule]:
+    """A listener for which a link has no rule sends all to it."""
+    rules = [parse_link_rule(text) for text in link.ports]
+    for listener in listeners:
+        is_http = listener.protocol in ("http", "https")
+        for rule in [each for each in rules if each.source_port in (None, listener.port)] or [LinkRule()]:
+            yield PortRule(
+                protocol=listener.protocol,
+                source_port=listener.port,
+                hostname=rule.hostname if is_http else "",
+                path=rule.path if is_http else "",
+                service_id=link.service_id,
+                target_port=rule.target_port or listener.target_port,
+            )

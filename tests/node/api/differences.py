@@ -37,6 +37,13 @@ DIFFERENCES = (
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
     (r"\w+Upgrade\w* field extra abandonData", "an upgrade leaves data behind only with a person's word"),
+    (r"type portRule|loadBalancerService field extra portRules", "the rules of a balancer, as in Rancher 1.2"),
+    (r"loadBalancerService field extra builtIn", "the balancer that serves domains"),
+    (
+        r"loadBalancerService (field|links?|actions) extra "
+        r"(createIndex|currentScale|hostPrivileges|launchVersions|moves|placement|continueupgrade|logs)",
+        "a balancer has all that other services with containers have",
+    ),
     (r"type stackPlan", "what compose files would change"),
     (
         r"\w+ field extra (imageDigests?|imageIds|previousImageDigests|digestsOfVersion|launchVersion)",

@@ -62,6 +62,7 @@ JUDGED: dict[str, Any] = {
 }
 """Fields of a launch config that can give privileges on the host, each with a value that does."""
 UNPRIVILEGED = {
+    "is_balancer": "no client sets it, and balancers are protected as such",
     "image_uuid": "an image says nothing that a launch config could not",
     "registry_credential_id": "the state takes only logins of the environment",
     "secrets": "read-only files without setuid, from secrets of the environment",

@@ -278,6 +278,7 @@ SAMPLES: dict[Any, Any] = {
 DECIDED = {
     *("dataVolumesFromLaunchConfigs", "networkLaunchConfig", "networkMode", "ports", "secrets"),
     *(
+        "isBalancer",
         "registryCredentialId",
         "requestedHostId",
         "startOnCreate",

@@ -983,33 +983,46 @@ export interface LoadBalancerCookieStickinessPolicy extends Resource {
 
 export interface LoadBalancerService extends Resource {
   readonly accountId: string | null;
+  readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
+  readonly builtIn: boolean;
   readonly certificateIds: readonly string[] | null;
+  readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
+  readonly createIndex: number | null;
   readonly created: string | null;
   readonly createdTS: number | null;
+  readonly currentScale: number | null;
   readonly defaultCertificateId: string | null;
+  readonly dependsOn: Readonly<Record<string, string>> | null;
   readonly description: string | null;
+  readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
   readonly fqdn: string | null;
   readonly healthState: string | null;
+  readonly hostPrivileges: readonly string[];
+  readonly imageDigests: Readonly<Record<string, string>>;
   readonly kind: string | null;
   readonly launchConfig: LaunchConfig | null;
+  readonly launchVersion: number | null;
   readonly loadBalancerConfig: LoadBalancerConfig | null;
   readonly metadata: Readonly<Record<string, unknown>> | null;
   readonly name: string | null;
+  readonly portRules: readonly PortRule[] | null;
   readonly publicEndpoints: readonly PublicEndpoint[] | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly retainIp: boolean | null;
   readonly scale: number;
   readonly selectorLink: string | null;
+  readonly skipDependencies: readonly string[] | null;
   readonly startOnCreate: boolean | null;
   readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
+  readonly upgradeFailure: string | null;
   readonly uuid: string | null;
   readonly vip: string | null;
 }
@@ -1156,6 +1169,18 @@ export interface Port extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+}
+
+export interface PortRule extends Resource {
+  readonly hostname: string | null;
+  readonly path: string | null;
+  readonly priority: number | null;
+  readonly protocol: "http" | "https" | "tcp" | "tls";
+  readonly selector: string | null;
+  readonly sendProxy: boolean;
+  readonly serviceId: string | null;
+  readonly sourcePort: number;
+  readonly targetPort: number;
 }
 
 export interface ProcessInstance extends Resource {

@@ -145,14 +145,14 @@ async def test_project_leads_to_what_is_its_own() -> None:
 
 async def test_type_of_which_there_is_none_lists_nothing_and_refuses_with_the_reason() -> None:
     _, client = await running()
-    listed = (await client.get("/v1/loadbalancerservices")).body
-    assert (listed["data"], listed["resourceType"]) == ([], "loadBalancerService")
-    answer = await client.post("/v1/loadbalancerservices", {"name": "lb", "environmentId": "1e1"})
+    listed = (await client.get("/v1/kubernetesservices")).body
+    assert (listed["data"], listed["resourceType"]) == ([], "kubernetesService")
+    answer = await client.post("/v1/kubernetesservices", {"name": "lb", "environmentId": "1e1"})
     assert (answer.status, answer.body["code"]) == (405, "Method not allowed")
-    assert "load balancers are not built yet" in answer.body["detail"]
-    assert (await client.get("/v1/loadbalancerservices/1s1")).status == 404
-    schema = (await client.get("/v1/schemas/loadBalancerService")).body
-    assert (schema["collectionMethods"], schema["links"]["collection"]) == (["GET"], f"{BASE}/v1/loadbalancerservices")
+    assert "its own scheduler only" in answer.body["detail"]
+    assert (await client.get("/v1/kubernetesservices/1s1")).status == 404
+    schema = (await client.get("/v1/schemas/kubernetesService")).body
+    assert (schema["collectionMethods"], schema["links"]["collection"]) == (["GET"], f"{BASE}/v1/kubernetesservices")
 
 
 @given(st.text())
