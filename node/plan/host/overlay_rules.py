@@ -14,9 +14,12 @@ DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of others in iptables."""
 CHAINS = ("INPUT", "DOCKER-USER")
+METADATA_PORT = 942
+"""Where the metadata server listens, since a container may publish port 80 on all addresses.  Only root can bind it."""
 OFFERED = (
     ("udp", 53),
     ("tcp", 53),
+    ("tcp", METADATA_PORT),
 )
 """What containers may ask their host at the address of the DNS server, whatever its firewall says."""
 
@@ -34,6 +37,7 @@ def script_chain(text: str) -> str:
 def render_script(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
     """Return the whole script: it removes a table of that name and creates it again, in one transaction."""
     lines = [*_members(config), *_guard_in(config), *_guard_out(config), *_mss(config), *_nat(config)]
+    lines += _metadata(config)
     body = "\n".join([*lines, *_guard_host(config)] if has_firewalld else lines)
     return f"table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\nchain {script_chain(body)} {{ }}\n{body}\n}}\n"
 
@@ -126,6 +130,15 @@ def _nat(config: OverlayConfig) -> list[str]:
     ours = f'{{ "{config.bridge}", "{config.tunnel}" }}'
     rule = f"ip saddr {config.network} ip daddr != {config.network} oifname != {ours} masquerade"
     return _chain("outbound", "nat hook postrouting priority 100", [rule])
+
+
+def _metadata(config: OverlayConfig) -> list[str]:
+    """Before Docker (-100), which takes a published port on every address of the host."""
+    rules = [f"ip daddr {config.dns_address} tcp dport 80 dnat ip to {config.dns_address}:{METADATA_PORT}"]
+    return [
+        *_chain("metadata_in", "nat hook prerouting priority -110", rules),
+        *_chain("metadata_out", "nat hook output priority -110", rules),
+    ]
 
 
 def _chain(name: str, hook: str, rules: list[str]) -> list[str]:
