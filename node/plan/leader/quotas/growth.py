@@ -220,13 +220,16 @@ def _link(state: State, command: c.AddServiceLink) -> Growth:
 
 
 def _led_links(state: State, command: c.UpgradeToService) -> Growth:
-    """Each link to the old service is made again for its successor."""
+    """Each link to the old service is made again for its successor, and so is each port rule."""
     row = state.services.get(command.id)
     if row is None or not command.update_links:
         return NOTHING
-    inside = (each for each in state.services.values() if each.environment_id == row.environment_id)
-    names = (link.name or row.name for each in inside for link in each.links if link.service_id == row.id)
-    return Growth(row.environment_id, sum(LINK_BYTES + len(name) for name in names))
+    inside = [each for each in state.services.values() if each.environment_id == row.environment_id]
+    links = [link for each in inside for link in each.links if link.service_id == row.id]
+    rules = [rule for each in inside if each.balancer for rule in each.balancer.port_rules if rule.service_id == row.id]
+    stored = sum(LINK_BYTES + len(link.name or row.name) for link in links)
+    stored += sum(size_of(link) for link in links if link.ports) + sum(LINK_BYTES + size_of(rule) for rule in rules)
+    return Growth(row.environment_id, stored)
 
 
 def _service_state(state: State, command: c.SetServiceState) -> Growth:

@@ -11,17 +11,17 @@ from typing import Any
 
 import msgspec
 
-from node.model import LaunchConfig, ServiceLink
+from node.model import BalancerConfig, LaunchConfig, ServiceLink, WantedLink
 
 VALUE_BYTES = 64
 INDEXED_BYTES = 1024
-"""In addition, for each volume, published port, secret, link and network alias."""
+"""In addition, for each volume, published port, secret, link, port rule and network alias."""
 FREE_BYTES = 8192
 """The weight of a row that does not count: usual services and containers have less."""
 
 _HOLDERS = frozenset({
-    "depends_on", "labels", "launch", "launch_history", "links", "metadata", "previous", "previous_sidekicks",
-    "sidekicks", "upgrade", "variables",
+    "balancer", "depends_on", "labels", "launch", "launch_history", "links", "metadata", "previous",
+    "previous_sidekicks", "sidekicks", "upgrade", "variables",
 })  # fmt: skip
 """Fields of rows and commands that lead to launch configs, or to maps that users fill."""
 _indexed = attrgetter("data_volumes", "net_alias", "ports", "secrets")
@@ -37,7 +37,11 @@ def weight_of(value: Any) -> int:
         values += sum(len(each.options) for each in value.volume_options.values())
         return VALUE_BYTES * values + INDEXED_BYTES * sum(map(len, _indexed(value)))
     if isinstance(value, ServiceLink):
-        return INDEXED_BYTES
+        return INDEXED_BYTES + VALUE_BYTES * len(value.ports)
+    if isinstance(value, WantedLink):
+        return VALUE_BYTES * len(value.ports)
+    if isinstance(value, BalancerConfig):
+        return INDEXED_BYTES * len(value.port_rules) + VALUE_BYTES * len(value.certificate_ids)
     if isinstance(value, dict):
         return VALUE_BYTES * _count(value)
     parts: Iterable[Any] = value if isinstance(value, tuple) else ()
