@@ -34,6 +34,7 @@ ENTRIES = {
     "stack": _entry("stacks", "List, create, export and remove stacks."),
     "compose": _entry("compose", "Run the services of compose files as a stack."),
     "service": _entry("services", "List, create, scale, upgrade, start, stop and remove services."),
+    "lb": _entry("balancers", "Create, list, change and remove load balancers."),
     "container": _entry("containers", "List, create, start, stop and remove containers."),
     "volume": _entry("volumes", "List the volumes on all hosts, and remove those that nothing uses."),
     "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),

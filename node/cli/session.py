@@ -33,6 +33,7 @@ PLURALS = {
     "stack": "environments",
     "service": "services",
     "alias": "dnsservices",
+    "lb": "loadbalancerservices",
     "container": "containers",
     "host": "hosts",
     "apikey": "apikeys",
@@ -194,7 +195,7 @@ class ApiSession:
     def candidates(self, noun: str, **params: str) -> Sequence[NamedRow]:
         """Return the rows of the environment with the names that a command takes."""
         rows = self.list(noun, **params)
-        return service_candidates(rows, self.list("stack")) if noun == "service" else candidates_of(rows)
+        return service_candidates(rows, self.list("stack")) if noun in ("service", "lb") else candidates_of(rows)
 
     def _explain_other_noun(self, missing: CliError, noun: str, text: str) -> None:
         """Say so if the name is that of another kind of resource, and which command takes it."""

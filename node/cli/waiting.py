@@ -143,6 +143,7 @@ _BEGUN = {
     "started": "starting",
     "stopped": "stopping",
     "restarted": "restarting",
+    "updated": "updating",
     "upgraded": "upgrading",
     "has replaced": "is replacing",
     "finished the upgrade of": "finishing the upgrade of",

@@ -21,6 +21,7 @@ from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import NoPlace, Scheduler
 from node.state.apply import apply
 from node.state.rules.affinity import is_global
+from node.state.service_kinds import runs_containers
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
 
@@ -105,10 +106,10 @@ def _fill(
     for row in rows:
         is_named = isinstance(command, CreateStack) or row.name.lower() in map(str.lower, command.links)
         change, differences = _change(before, after, row) if is_named else ("unnamed", [])
-        scale = row.scale if row.kind == "service" and not is_global(row.launch.labels) else None
+        scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
         plan.services.append({"name": row.name, "scale": scale, "change": change, "differences": differences})
         yield
-    added = [row for row in rows if row.id not in before.services and row.kind == "service" and row.scale]
+    added = [row for row in rows if row.id not in before.services and runs_containers(row) and row.scale]
     if added:
         scheduler = Scheduler(after, (yield from allocations_of(after, added[0].environment_id)))
         for row in added:
@@ -128,7 +129,7 @@ def _change(before: State, after: State, row: Service) -> tuple[str, list[Values
 
     new = described(after, row)
     if row.id not in before.services:
-        image = row.launch.image if row.kind == "service" else None
+        image = row.launch.image if runs_containers(row) else None
         said = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
         return "add", [_difference(name, None, value) for name, value in said.items() if value]
     found = compare(described(before, before.services[row.id]), replace(new, sets_scale=True))

@@ -121,7 +121,7 @@ def history(session: ApiSession, service: str, diff: tuple[int, int] | None, val
     CHANGES are the fields in which a version differs from the one above it.
     """
     found = session.find("service", service)
-    if (found.row.get("type") or "service") != "service":
+    if (found.row.get("type") or "service") not in ("service", "loadBalancerService"):
         raise CliError(f"{found.names[0]} has no containers of its own", "it is an alias", "see the services behind it")
     versions = versions_of(session, found)
     if diff is None:

@@ -70,7 +70,7 @@ def _reports_health(row: Json) -> bool:
     return row.get("healthState") is not None
 
 
-def _scale_of(row: Json) -> str:
+def scale_of(row: Json) -> str:
     if row.get("scale") is None:
         return "-"
     return f"{count_running(row)}/{'hosts' if is_global(row) else row.get('scale')}"
@@ -94,7 +94,7 @@ def ls(session: ApiSession, stack: str | None) -> None:
         Column("NAME", lambda row: f"{names.get(row['environmentId'], '?')}/{row['name']}"),
         Column("STACK", lambda row: names.get(row["environmentId"]), is_extra=True),
         Column("STATE", state_of, is_state=True),
-        Column("SCALE", _scale_of),
+        Column("SCALE", scale_of),
         *health_column(rows),
         Column("IMAGE", image_of),
         Column("ENDPOINTS", endpoints_of),
@@ -104,14 +104,14 @@ def ls(session: ApiSession, stack: str | None) -> None:
     session.printer.rows(columns, rows)
 
 
-def _split(name: str) -> tuple[str, str]:
+def split_name(name: str) -> tuple[str, str]:
     stack, slash, service = name.partition("/")
     if not slash:
         raise click.UsageError(f"a service is named STACK/NAME, such as web/nginx, not {name!r}")
     return stack, check_name(service, "service")
 
 
-def _stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
+def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
     if may_create and all(row["name"] != name for row in session.list("stack")):
         made: str = session.client.post(session.path("stack"), {"name": check_name(name, "stack")})["id"]
         session.note(f"created stack {name} ({made})")
@@ -158,7 +158,7 @@ def create(
     **launch: Any,
 ) -> None:
     """Create a service from IMAGE and start it."""
-    stack, service = _split(name)
+    stack, service = split_name(name)
     if everywhere and scale is not None:
         raise click.UsageError("--global and --scale exclude each other: there is one container on each host")
     config = launch_config(image, **launch)
@@ -167,7 +167,7 @@ def create(
     body: Json = {"name": service, "scale": 1 if scale is None else scale, "startOnCreate": not no_start}
     body |= {"launchConfig": config} | ({"description": description} if description else {})
     body |= {"retainIp": True} if retain_ip else {}
-    body["environmentId"] = _stack_for(session, stack, may_create=create_stack)
+    body["environmentId"] = stack_for(session, stack, may_create=create_stack)
     made = session.client.post(session.path("service"), body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
@@ -187,7 +187,7 @@ def alias(session: ApiSession, name: str, targets: tuple[str, ...]) -> None:
 
     It answers with the addresses of their containers.
     """
-    stack, service = _split(name)
+    stack, service = split_name(name)
     found = [session.find("service", each).id for each in targets]
     body = {"name": service, "environmentId": session.find("stack", stack).id, "startOnCreate": True}
     made = session.client.post(session.path("alias"), body)
@@ -307,9 +307,13 @@ def stop(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
 @pass_session
 def rm(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
     """Remove services with their containers; volumes stay."""
-    found = session.find_all("service", services)
+    remove_all(session, session.find_all("service", services), services, yes=yes)
+
+
+def remove_all(session: ApiSession, found: Sequence[NamedRow], names: Sequence[str], *, yes: bool) -> None:
+    """Ask, then remove services; `names` are as they were typed."""
     name_left_data(session, (each.row for each in found))
-    confirm(session, "removes", "service", found, services, yes=yes, note="Volumes stay.", detail=_size_of)
+    confirm(session, "removes", "service", found, names, yes=yes, note="Volumes stay.", detail=_size_of)
     for each in found:
         session.client.delete(session.path("service", each.id))
     wait_for(session, [_goal(each, is_removal=True) for each in found])

@@ -172,7 +172,7 @@ def upgrade(
         _tell_if_old_stops_first(session, found)
     wait_for(session, [replace_fields(_goal(found), undoes_itself=rollback_after is not None)])
     if session.settings.wait:
-        _fail_if_rolled_back(session, found)
+        fail_if_rolled_back(session, found)
     if finish and session.settings.wait:
         act(session, found, "finishupgrade")
         wait_for(session, [_goal(found)])
@@ -206,7 +206,7 @@ def _tell_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
         session.note(f"{why}: --label corral.start_first=always allows that")
 
 
-def _fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
+def fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
     row = session.client.get(session.path("service", found.id))
     if is_taken_back(row):
         name = found.names[0]

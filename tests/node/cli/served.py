@@ -21,7 +21,7 @@ from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.streaming import stream_routes
 from node.api.sockets.subscribe import subscribing
 from node.api.v1 import Api
-from node.commands import AnyCommand, Batch
+from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
 from node.engine.memory import MemoryEngine, _Held
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
@@ -31,6 +31,7 @@ from node.peers.link import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.rounds import ClusterView
 from node.ports import ContainerSpec, EngineContainer, MemberView
+from node.state.tables.health import container_health
 from protocol.ids import NodeId
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.planning import plan
@@ -84,8 +85,18 @@ class SettlingReplica(FakeReplica):
                 self.apply(Batch(commands=tuple(planned)))
             before = self.state
             self._put(carried_out(before, at=self.now))
+            self._find_balancers_healthy()
             if not planned and self.state is before and not self.round_ms:
                 return
+
+    def _find_balancers_healthy(self) -> None:
+        rows = (
+            row for row in self.state.containers.values() if row.launch.is_balancer and row.seen.status == "running"
+        )
+        waiting = [row for row in rows if container_health(row) not in (None, "healthy")]
+        verdicts = tuple(HealthVerdict(container_id=row.id, starts=row.seen.starts, is_healthy=True) for row in waiting)
+        for host in self.state.hosts.values() if verdicts else ():
+            self.apply(ReportHealth(node=host.node, verdicts=verdicts))
 
     def _put(self, state: State) -> None:
         self._state = state
