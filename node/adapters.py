@@ -104,6 +104,8 @@ class Adapters:
     find_firewall: FindFirewall = find_no_firewall
     stand_in: StandIn | None = None
     """Acts as a container on the overlay's bridge."""
+    balancers: Path | None = None
+    """Where load balancers get their files; None if containers run nothing."""
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
     release: Path = field(default_factory=running_release)
@@ -136,6 +138,7 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
             datagrams=_bind_udp(options.bind, identity.peer_port),
             open_api_listeners=partial(_listen_for_api, options, identity.api_port),
             engine=_make_engine(identity, folder, options),
+            balancers=None if options.engine == "memory" else options.folders.balancers,
             limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
             snapshot_every=snapshot_every,
         )
@@ -150,7 +153,10 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
         return MemoryEngine(now_ms)
     from node.engine.dockerd import DockerEngine
 
-    return DockerEngine(identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=options.folders.secrets)
+    run = options.folders
+    return DockerEngine(
+        identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=run.secrets, balancers_dir=run.balancers
+    )
 
 
 def _with_overlay(adapters: Adapters) -> Adapters:

@@ -28,6 +28,7 @@ from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
+from node.host.balancers.part import Balancers
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
 from node.host.container_path import ContainerPath
@@ -120,6 +121,7 @@ class Node:
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
             ImagePuller(me, consensus, engine, seal_private=identity.seal_private).part,
             self._names.part,
+            self._balancers.part,
             self.host_reporter.part,
             Part("host certificate", self._renewal.run),
             Part("known hosts", addresses.track_others),
@@ -247,7 +249,8 @@ class Node:
             self.identity, consensus, link, self._admission, self._credentials, self._now
         )
         overlay_loop = self._overlay_loop = self._make_overlay_loop(identity)
-        self._agent = Agent(
+        self._balancers = self._make_balancers(identity)
+        self._agent: Agent = Agent(
             me,
             consensus,
             adapters.engine,
@@ -256,6 +259,7 @@ class Node:
             seal_private=identity.seal_private,
             host_search=lambda: adapters.resolvers.current().search,
             is_refused=lambda: bool(link.refused_by),
+            balancers=self._balancers,
         )
         self._names = self._make_names(folder)
         self._leader_loop = LeaderLoop(
@@ -291,6 +295,19 @@ class Node:
             self._adapters.engine,
             self._adapters.overlay,
             on_news=lambda: self.parts.wake("overlay"),
+        )
+
+    def _make_balancers(self, identity: Identity) -> Balancers:
+        return Balancers(
+            self.me,
+            self.consensus,
+            self._adapters.engine,
+            self._adapters.balancers,
+            is_current=lambda: self.consensus.is_current,
+            lost=lambda: self._names.lost,
+            on_problem=lambda: self.parts.wake("own containers"),
+            seal_private=identity.seal_private,
+            offload=self._adapters.offload,
         )
 
     def _make_names(self, folder: DataFolder) -> Names:
@@ -366,7 +383,7 @@ class Node:
             examine=self._doctor.examine,
             api_certificate=self._api_certificate.shown,
             copies=lambda: self.claims.findings,
-            cleanups=(self._agent.remove_all, *remove_overlay, self._names.stop_server),
+            cleanups=(self._agent.remove_all, self._balancers.remove_all, *remove_overlay, self._names.stop_server),
             wake_leader=self._leader_loop.wakeup.set,
             now_ms=adapters.now_ms,
             stop=self.stop,

@@ -54,6 +54,10 @@ class Folders:
         return self.run / "secrets"
 
     @property
+    def balancers(self) -> Path:
+        return self.run / "balancers"
+
+    @property
     def welcome(self) -> Path:
         """The first keys of a cluster that the image has created."""
         return self.run / "welcome"

@@ -9,6 +9,7 @@ from node.cli.errors import CliError, typed
 from node.cli.hosting import DaemonSettings, held_folder, load_identity, look_for_leftovers, version_asker
 from node.cli.session import ApiSession
 from node.config import Folders
+from node.engine.balancer_folder import drop_balancers
 from node.engine.own_containers import retire
 from node.engine.secret_folder import SecretFolder
 from node.installation.container import IS_IMAGE
@@ -48,6 +49,7 @@ async def _remove_traces(place: DaemonSettings) -> None:
         await leftovers.remove()
     await end_server(folders.dns_socket)
     SecretFolder(folders.secrets).drop(besides=())
+    drop_balancers(folders.balancers, besides=())
     folders.api_socket.unlink(missing_ok=True)
     folders.welcome.unlink(missing_ok=True)
     if IS_IMAGE:

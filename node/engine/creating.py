@@ -8,6 +8,7 @@ import msgspec
 from docker.types import HostConfig, LogConfig
 
 from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, kept_mounts
+from node.engine.balancer_folder import BalancerFolder
 from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
 from node.engine.secret_folder import SecretFolder
 from node.engine.volumes import ensure_volumes
@@ -26,6 +27,7 @@ def create_container(
     resolv_conf: Path | None,
     secrets: SecretFolder,
     contents: VolumeContents,
+    balancers: Path,
 ) -> str:
     """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors."""
     launch = spec.launch
@@ -34,6 +36,8 @@ def create_container(
     lenders = [client.inspect_container(other) for other in spec.volumes_from]
     inherited = [mount for other in lenders for mount in other["Mounts"]]
     mounts = secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited)
+    if spec.is_balancer:
+        mounts += BalancerFolder.of(balancers, launch.labels.get(UUID_LABEL, "")).mounts
     kept = kept_mounts(client, spec, (*inherited, *mounts))
     if mounts or kept:
         host_config["Mounts"] = [*mounts, *kept]

@@ -97,6 +97,7 @@ class DockerEngine:
         *,
         resolv_dir: Path,
         secrets_dir: Path | None = None,
+        balancers_dir: Path | None = None,
         url: str = DEFAULT_URL,
         host_root: Path = HOST_ROOT,
     ) -> None:
@@ -104,6 +105,7 @@ class DockerEngine:
         self._cluster_id = cluster_id
         self._resolv_dir = resolv_dir
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
+        self._balancers = (balancers_dir or resolv_dir / "balancers").absolute()
         self._host_root = host_root
         self._contents = VolumeContents(resolv_dir, host_root)
         self._unwritten: dict[str, list[AnonymousMount]] = {}
@@ -248,6 +250,7 @@ class DockerEngine:
                 self._write_resolv_conf(spec),
                 self._secrets,
                 self._contents,
+                self._balancers,
             )
         )
 

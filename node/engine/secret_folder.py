@@ -30,7 +30,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
         """Write the files of a container that does not run, or raise EngineError."""
         folder = self._folder_of(uuid)
         try:
-            self._check_in_memory()
+            check_in_memory(self.path)
             self.path.mkdir(mode=0o700, exist_ok=True)
             shutil.rmtree(folder, ignore_errors=True)
             folder.mkdir(mode=0o700)
@@ -80,13 +80,13 @@ class SecretFolder(msgspec.Struct, frozen=True):
         """The uuid may be a stranger's text, from a label."""
         return self.path / hashlib.sha256(uuid.encode()).hexdigest()[:32]
 
-    def _check_in_memory(self) -> None:
-        device = (self.path if self.path.exists() else self.path.parent).stat().st_dev
-        # proc(5): the third field is the device, and the type of the file system follows the hyphen.
-        mounts = (
-            line.split(" ") for line in Path("/proc/self/mountinfo").read_text(errors="replace").split("\n") if line
-        )
-        kinds = {fields[2]: fields[fields.index("-") + 1] for fields in mounts}
-        if kinds.get(f"{os.major(device)}:{os.minor(device)}") not in IN_MEMORY:
-            remedy = f"`mkdir -p {self.path} && mount -t tmpfs -o mode=700 tmpfs {self.path}` on its host"
-            raise EngineError("failed", f"secrets are never written to a disk, and {self.path} is on one: {remedy}")
+
+def check_in_memory(path: Path) -> None:
+    """Raise EngineError if a folder is on a disk, or would be."""
+    device = (path if path.exists() else path.parent).stat().st_dev
+    # proc(5): the third field is the device, and the type of the file system follows the hyphen.
+    mounts = (line.split(" ") for line in Path("/proc/self/mountinfo").read_text(errors="replace").split("\n") if line)
+    kinds = {fields[2]: fields[fields.index("-") + 1] for fields in mounts}
+    if kinds.get(f"{os.major(device)}:{os.minor(device)}") not in IN_MEMORY:
+        remedy = f"`mkdir -p {path} && mount -t tmpfs -o mode=700 tmpfs {path}` on its host"
+        raise EngineError("failed", f"secrets are never written to a disk, and {path} is on one: {remedy}")

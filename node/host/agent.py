@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
+from node.host.balancers.part import Balancers
 from node.host.builds import name_of, resolve
 from node.logs import describe_error
 from node.model import Host, ImageBuild, RefusedError, State, host_of_node
@@ -91,6 +92,7 @@ class Agent:
         seal_private: bytes = b"",
         host_search: Callable[[], tuple[str, ...]] = tuple,
         is_refused: Callable[[], bool] = lambda: False,
+        balancers: Balancers | None = None,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
         domains; `is_refused` tells whether another host says that this one is no member."""
@@ -102,6 +104,7 @@ class Agent:
         self._seal_private = seal_private
         self._host_search = host_search
         self._is_refused = is_refused
+        self._balancers = balancers
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
         self._reporting = trio.Lock()
@@ -251,6 +254,7 @@ class Agent:
                 state_is_current=is_current,
                 may_run=may_run,
                 host_search=self._host_search(),
+                problems=self._balancers.problems() if self._balancers else None,
             )
         )
         self._errors.note(plan.failures)
@@ -314,6 +318,8 @@ class Agent:
                 with trio.CancelScope() as scope:
                     if isinstance(action, Pull):
                         self._pulls[action.key] = scope
+                    if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
+                        await self._balancers.prepare(action.key)
                     result = await carry_out(self._engine, action, self._seal_private)
             except EngineError as error:
                 level = logging.DEBUG if has_other_way(self._memory, action, error.code) else logging.WARNING

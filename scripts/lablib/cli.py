@@ -35,7 +35,8 @@ examples:
   scripts/lab down                         remove the lab completely
   scripts/lab --name other up 2            a second lab that shares nothing with the first
 
-The images in every engine (busybox, nginx, redis, memcached, corral-test/*) are stand-ins made from Debian packages.
+The images in every engine (busybox, nginx, redis, memcached, haproxy, corral-test/*) are stand-ins made from Debian
+packages.
 Environment: LAB_PATH goes in front of PATH on hosts (default: the repository's .venv/bin), CORRAL_LAB_ROOT is the
 folder of all labs (/var/tmp/corral-lab), CORRAL_LAB_CACHE that of the built images (/var/cache/corral-lab).
 CORRAL_LAB_ENGINE_BIN is the default of --engine-bin, also for tests.

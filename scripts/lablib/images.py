@@ -22,7 +22,7 @@ from scripts.lablib.errors import LabError
 from scripts.lablib.imagetar import Image, write_archive
 
 _SOURCES = Path(__file__).with_name("standins")
-_PACKAGES = ("busybox-static", "nginx", "redis-server", "memcached", "libc6", "libc-bin", "iputils-ping")
+_PACKAGES = ("busybox-static", "nginx", "redis-server", "memcached", "haproxy", "libc6", "libc-bin", "iputils-ping")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +70,7 @@ def _build(path: Path, say: Callable[[str], None]) -> dict[str, str]:
         _nginx(tree, layers)
         _redis(tree, layers / "redis")
         _memcached(tree, layers / "memcached")
+        _program(tree, layers / "haproxy", "usr/sbin/haproxy")
         _resolvers(tree, layers)
         return write_archive(path, _images(layers))
 
@@ -86,6 +87,9 @@ def _images(layers: Path) -> list[Image]:
             Image(tag, (base, layers / "redis"), ("redis-server",), env={"REDIS_VERSION": version}, ports=("6379",))
         )
     images.append(Image("memcached:latest", (base, layers / "memcached"), ("memcached",), ports=("11211",)))
+    # As the official image, it does not run as root.
+    balancer = ("haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg")
+    images.append(Image("haproxy:3.2.6", (base, layers / "haproxy"), balancer, stop_signal="SIGUSR1", user="99:99"))
     images.append(Image("corral-test/glibc:latest", (base, layers / "glibc"), pause))
     images.append(Image("corral-test/musl:latest", (base, layers / "musl"), pause))
     return images

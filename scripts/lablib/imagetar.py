@@ -26,6 +26,7 @@ class Image:
     env: Mapping[str, str] = field(default_factory=dict)
     ports: tuple[str, ...] = ()
     stop_signal: str = ""
+    user: str = ""
 
 
 def write_archive(path: Path, images: Sequence[Image]) -> dict[str, str]:
@@ -86,6 +87,8 @@ def _config(image: Image, diffs: Sequence[str]) -> dict[str, Any]:
     }
     if image.ports:
         config["ExposedPorts"] = {f"{number}/tcp": {} for number in image.ports}
+    if image.user:
+        config["User"] = image.user
     if image.stop_signal:
         config["StopSignal"] = image.stop_signal
     return {

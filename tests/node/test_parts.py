@@ -4,6 +4,7 @@ The error comes through a port that the part was given.  A new part needs a scen
 """
 
 import re
+import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -28,6 +29,7 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles
 from node.host.audit_writer import AuditWriter
+from node.host.balancers.part import Balancers
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -51,6 +53,7 @@ from node.tasks.supervisor import Supervisor
 from node.tasks.wakeup import Wakeup
 from protocol.messages import Kind
 from protocol.pki import certificate_to_der
+from tests.fakes.balancers import EMPTY, balancing
 from tests.fakes.consensus import (
     ME,
     Voter,
@@ -200,6 +203,24 @@ async def agent_does_again_what_was_cut_off(folder: Path) -> None:
             assert not await engine.list_containers()
             await until(lambda: [row.seen.status for row in consensus.state.containers.values()] == ["running"])
         nursery.cancel_scope.cancel()
+
+
+async def balancer_gets_its_files_and_loses_them(folder: Path) -> None:
+    async def at_once(function: Callable[..., Any], *arguments: Any) -> Any:
+        return function(*arguments)
+
+    fault, replica = Fault(), FakeReplica(balancing(EMPTY))
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as memory:
+        root, lost = Path(memory) / "balancers", fault.before(frozenset)
+        part = Balancers(
+            node_id(1), replica, MemoryEngine(now_ms), root, lambda: True, lost, lambda: None, b"", at_once
+        )
+        fault.is_armed = True
+        async with supervised("load balancers", part.run):
+            await until(lambda: bool(list(root.glob("*/config/haproxy.cfg"))))
+            await until(lambda: "does not answer" in part.problems().get("s100_1", ""), seconds=30)
+            part.replica = FakeReplica(EMPTY)
+            await until(lambda: not root.exists() and not part.problems())
 
 
 async def cluster_hears_of_an_engine_that_is_down(folder: Path) -> None:
@@ -578,6 +599,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "snapshot loading": snapshot_is_loaded,
     "keepalive": others_hear_from_a_leader_with_a_slow_disk,
     "timer": leader_wakes_in_time,
+    "load balancers": balancer_gets_its_files_and_loses_them,
     "gossip": members_hear_each_other,
     "probes": port_of_the_overlay_is_watched,
     "claim": start_is_recorded,

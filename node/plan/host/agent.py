@@ -40,7 +40,7 @@ from node.plan.host.shared_namespaces import (
     shared_namespaces_of,
     with_shared_namespaces,
 )
-from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec
+from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import has_ended, is_job, starts_again
@@ -136,6 +136,7 @@ def host_steps(
     state_is_current: bool,
     may_run: bool = True,
     host_search: tuple[str, ...] = (),
+    problems: Mapping[str, str] | None = None,
 ) -> Steps[HostPlan]:
     """Plan for host `host_id`, whose engine has the containers `have` of this cluster.
 
@@ -143,6 +144,7 @@ def host_steps(
     does not know are removed only if the state is current: a replica that lags does not know the newest ones.  A host
     that is no member any more leaves its containers alone.  Unless they `may_run`, containers are only stopped and
     removed; so it is while the host has leftovers.  New ones get the search domains of this host, `host_search`.
+    `problems` are reported of containers that run, by their uuid.
     """
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
@@ -153,10 +155,9 @@ def host_steps(
     slots = _Slots(state, (row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))))
     sharing = shared_namespaces_of(rows, known)
     yield
-    actions, answering = _Actions(memory, now, may_run=may_run), _Answering(state)
+    actions, answering, secrets = _Actions(memory, now, may_run=may_run), _Answering(state), HostSecrets(state, host)
     actions.put_first(_leftovers(rows, known, strays if state_is_current else ()))
     actions.note_resolving(rows.values())
-    secrets = HostSecrets(state, host)
     observations: list[Observation] = []
     failures: list[Failure] = []
     for uuid, row in rows.items():
@@ -166,14 +167,15 @@ def host_steps(
             if not actions.kills(row, there) and actions.has_room_for(uuid):
                 shared = sharing.get(uuid)
                 step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), shared=shared)
-                step = _with_secrets(step, row, there, attempt, secrets)
+                step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
                 if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(answering.delay(step, row, now)))
-            seen = _deleted_job(state, row, there) or observe(row, there, attempt, _warning(state, row, host, attempt))
+            warning = _problem_of(there, problems or {}) or _warning(state, row, host, attempt)
+            seen = _deleted_job(state, row, there) or observe(row, there, attempt, warning)
             seen = _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
@@ -183,8 +185,7 @@ def host_steps(
     for stray in strays if state_is_current else ():
         actions.take(_away(stray.external_id, stray, "the cluster does not know it"))
         yield
-    wake_at = min(actions.waits, default=None)
-    return HostPlan(tuple(actions.chosen), tuple(observations), wake_at, tuple(failures), actions.leftovers)
+    return actions.plan(observations, failures)
 
 
 def running_ids(state: State, host_id: int) -> frozenset[str]:
@@ -246,6 +247,10 @@ class _Actions:
         self.leftovers: dict[str, int] = {}
         self._pulling = {one.missing_image for one in memory.attempts.values() if one.busy is Pull}
         self._under_way = sum(one.busy is not None and not one.is_waiting for one in memory.attempts.values())
+
+    def plan(self, observations: Iterable[Observation], failures: Iterable[Failure]) -> HostPlan:
+        wake_at = min(self.waits, default=None)
+        return HostPlan(tuple(self.chosen), tuple(observations), wake_at, tuple(failures), self.leftovers)
 
     def put_first(self, leftovers: Iterable[str]) -> None:
         """Start nothing until these containers are gone, except those that Docker refuses or takes too long for."""
@@ -502,6 +507,10 @@ def _with_secrets(
     return replace(step, secrets=secrets.files_for(row)) if isinstance(step, Create | Start | Restart) else step
 
 
+def _with_balancer(step: AnyAction | _Wait | None, row: Container, state: State) -> AnyAction | _Wait | None:
+    return replace(step, is_balancer=True) if isinstance(step, Launch) and runs_haproxy(row, state) else step
+
+
 def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, version: int) -> AnyAction | None:
     """Return the step for a stand-alone container whose files are outdated, or were lost in a reboot."""
     is_outdated = there.secrets_version < version
@@ -578,6 +587,10 @@ def count_starts(row: Container, there: EngineContainer) -> int:
 def _observe_failure(row: Container) -> ContainerStatus:
     status = "error" if row.seen.status == "none" else row.seen.status
     return msgspec.structs.replace(row.seen, status=status, message=CANNOT_PLAN, step_failed=True)
+
+
+def _problem_of(there: EngineContainer | None, problems: Mapping[str, str]) -> str | None:
+    return problems.get(there.uuid) if there is not None and there.status == "running" else None
 
 
 def _warning(state: State, row: Container, host: Host, attempt: Attempt) -> str | None:

@@ -55,6 +55,8 @@ class Launch(AgentStep):
     """A step that may start a container, and so needs its secrets."""
 
     secrets: SealedFiles | None = None
+    is_balancer: bool = False
+    """Whether it also needs HAProxy's files."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -250,9 +250,7 @@ class NameRenderer:
         return [row_id for each in having for row_id in self._by_sidekick.get((each, sidekick), ())] if having else None
 
     def _addresses_of(self, rows: Iterable[Container], state: State) -> tuple[str, ...]:
-        running = [row for row in rows if _answers(row, self._lost)]
-        # If none is left, a wrong health check or a restart of all must not take the name away from all.
-        found = {address_of(row, state) for row in list(filter(is_preferred, running)) or running}
+        found = {address_of(row, state) for row in answering(rows, self._lost)}
         return tuple(sorted(each for each in found if each is not None and is_address(each))[:MAX_ADDRESSES])
 
     def _asking(self, state: State) -> dict[str, Container]:
@@ -348,6 +346,13 @@ def _answers(row: Container, lost: frozenset[int]) -> bool:
     if row.seen.paused:
         return False
     return row.desired == "running" and row.seen.status == "running" and row.host_id not in lost
+
+
+def answering(rows: Iterable[Container], lost: frozenset[int]) -> list[Container]:
+    """Return those containers of one name that it leads to; `lost` are ids of hosts."""
+    running = [row for row in rows if _answers(row, lost)]
+    # If none is left, a wrong health check or a restart of all must not take the name away from all.
+    return list(filter(is_preferred, running)) or running
 
 
 def is_preferred(row: Container) -> bool:

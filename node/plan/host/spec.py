@@ -3,6 +3,7 @@
 Pure.  Labels are those of Rancher 1.0, plus the cluster's id, by which we recognise our own containers.
 """
 
+from pathlib import PurePosixPath
 from typing import Any
 
 import msgspec
@@ -23,6 +24,14 @@ HOSTNAME_OVERRIDE = "io.rancher.container.hostname_override"
 DOCKER_NAME_PREFIX = "r-"
 HEALTHCHECK_LABEL = "corral.healthcheck"
 """`none` leaves out the HEALTHCHECK of the image, as `docker run --no-healthcheck` does."""
+BALANCER_CONFIG = PurePosixPath("/etc/corral-balancer/haproxy.cfg")
+BALANCER_SOCKET = PurePosixPath("/run/corral-balancer/master.sock")
+_HAPROXY = {
+    "entry_point": ("haproxy",),
+    "command": ("-W", "-db", "-S", f"{BALANCER_SOCKET},mode,600", "-f", str(BALANCER_CONFIG)),
+    "stop_signal": "SIGUSR1",
+}
+"""How a balancer's container runs, whatever its image says: as master and worker, and it ends after its requests."""
 
 
 def render_spec(container: Container, state: State, *, by_uuid: bool = False) -> ContainerSpec:
@@ -39,7 +48,14 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
         resolv_conf=resolv_conf_of(container, state) if uses_names(container.launch) else None,
         ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
         is_confined=state.services.get(container.service_id or 0, container).is_confined,
+        is_balancer=runs_haproxy(container, state),
     )
+
+
+def runs_haproxy(container: Container, state: State) -> bool:
+    """Whether a container is a load balancer, and none of its sidekicks."""
+    service = state.services.get(container.service_id or 0)
+    return service is not None and service.kind == "loadBalancerService" and not container.sidekick
 
 
 def _decide_launch(container: Container, state: State) -> LaunchConfig:
@@ -57,6 +73,8 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     if container.service_id is not None:
         # The agent restarts containers of services itself, with a back-off that users can see.
         changed["restart_policy"] = None
+    if runs_haproxy(container, state):
+        changed |= _HAPROXY
     return msgspec.structs.replace(launch, **changed)
 
 

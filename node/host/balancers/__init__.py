@@ -1,0 +1,1 @@
+"""Runs the load balancers of this host: `part` is always there, and loads `haproxy` with the first balancer."""
