@@ -3,7 +3,7 @@
 from typing import Annotated
 
 from node.commands.command import Command
-from node.model import ServiceChange, ServiceConfig, ServiceHealth, ServiceState, StackConfig, WantedLink
+from node.model import LaunchConfig, ServiceChange, ServiceConfig, ServiceHealth, ServiceState, StackConfig, WantedLink
 from node.model.features import Since
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
@@ -65,6 +65,19 @@ class CreateService(Command, ServiceConfig, frozen=True, kw_only=True, forbid_un
 
     uuid: str
     stack_id: int
+
+
+class AddBuiltInBalancer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: make the balancer that serves the domains of an environment, and its stack if that is missing."""
+
+    BY = "leader"
+    SINCE = 4
+
+    environment_id: int
+    stack_uuid: str
+    uuid: str
+    description: str
+    launch: LaunchConfig
 
 
 class UpdateService(Command, ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

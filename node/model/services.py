@@ -152,6 +152,10 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     links: tuple[ServiceLink, ...] = ()
     vip: Annotated[str, Since(4)] = ""
     """Its stable address, while it `has_vip`."""
+    label_domains: Annotated[tuple[Domain, ...], Since(4)] = ()
+    """Those that Traefik's labels ask for, and that no other stack had."""
+    refused_names: Annotated[tuple[str, ...], Since(4)] = ()
+    """The names of the others."""
     launch_number: int = 1
     """Which version of its launch config the service has now."""
     version_stamp: Annotated[int, Since(4)] = 0

@@ -27,6 +27,7 @@ from node.state.tables import (  # Each registers its handlers.
     cluster_upgrades as cluster_upgrades,
     containers as containers,
     domain_certificates as domain_certificates,
+    domains as domains,
     drains as drains,
     environment_keys as environment_keys,
     environments as environments,
@@ -150,6 +151,8 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
             protection.check(txn.view(), txn.changed_since(before))
             for row in newly_confined(txn.changed_since(before)):
                 txn.put(row)
+        if txn.feature_level >= domains.DOMAINS_SINCE:
+            domains.settle_domains(txn, command, txn.changed_since(before))
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:

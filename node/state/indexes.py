@@ -11,6 +11,7 @@ from node.model import AnyRow, Container, History, Service, Stack, State
 from node.state.protection import Influences
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
+from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
 
 Rows = dict[int, Any]
@@ -70,6 +71,7 @@ class Indexes:
         self._service_ports: ServicePorts | None = None
         self._influences: Influences | None = None
         self._told: int | None = None
+        self._domain_claims: DomainClaims | None = None
         self.results = KnownResults()
         self._copies: dict[str, tuple[Rows, Rows]] = {}
         """Tables of a state, each with a copy that may be written to."""
@@ -107,6 +109,12 @@ class Indexes:
             self._influences = Influences((*services, *containers))
         return self._influences
 
+    def domain_claims(self, services: Iterable[Service]) -> DomainClaims:
+        """Return who has which domains; `services` are all of the state, and are read only the first time."""
+        if self._domain_claims is None:
+            self._domain_claims = DomainClaims(services)
+        return self._domain_claims
+
     def told(self, histories: Iterable[History]) -> int:
         """Return how many events histories have; they are all of the state, and are read only the first time."""
         if self._told is None:
@@ -128,6 +136,8 @@ class Indexes:
             return
         if kind is Service and self._service_ports is not None:
             self._service_ports.replace(old, new)
+        if kind is Service and self._domain_claims is not None:
+            self._domain_claims.replace(old, new)
         if (kind is Stack or kind is Service) and self._named is not None:
             self._named.replace(old, new)
 
@@ -139,6 +149,7 @@ class Indexes:
         except Exception:
             # The last write may have failed half way.  All indexes are built again on next use.
             self._allocations = self._named = self._service_ports = self._influences = self._told = None
+            self._domain_claims = None
 
 
 def indexes_of(state: State) -> Indexes:
@@ -148,5 +159,6 @@ def indexes_of(state: State) -> Indexes:
     indexes.named(state.stacks.values(), state.services.values())
     indexes.service_ports(state.services.values())
     indexes.influences(state.services.values(), state.containers.values())
+    indexes.domain_claims(state.services.values())
     indexes.told(state.histories.values())
     return indexes

@@ -36,6 +36,7 @@ from node.state.indexes import Indexes, Named
 from node.state.protection import Influences
 from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
+from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
 from protocol.ids import NodeId
 
@@ -184,6 +185,11 @@ class Txn:
     def influences(self) -> Influences:
         """What can influence services and containers, including the writes so far."""
         return self._indexes.influences(self.table(Service).values(), self.table(Container).values())
+
+    @property
+    def domain_claims(self) -> DomainClaims:
+        """Who has which domains, including the writes so far."""
+        return self._indexes.domain_claims(self.table(Service).values())
 
     @property
     def told(self) -> int:

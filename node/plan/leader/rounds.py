@@ -17,6 +17,7 @@ from node.model import Container, Host, Row, Service, State
 from node.plan.engine_health import is_given_up
 from node.plan.leader.agenda import Agenda, Outcome, Tries
 from node.plan.leader.builder import Failure, MoveBudget, PlanBuilder, Steps, finish
+from node.plan.leader.built_in_balancers import BuiltInBalancers
 from node.plan.leader.hosts import plan_hosts
 from node.plan.leader.placement.rules import needs_neighbours
 from node.plan.leader.pull_tasks import plan_pull_tasks
@@ -75,6 +76,7 @@ class Planner:
         self._dependents: dict[int, set[int]] = {}
         """Stack → its services that wait for others."""
         self._stacks = Tries()
+        self._balancers = BuiltInBalancers()
         self._freed: set[int] = set()
         """Environments in which something became free since the last round."""
         self._has_placed = False
@@ -119,6 +121,7 @@ class Planner:
             yield from self._plan_services(plan)
             yield from self._plan_unplaced(plan)
             yield from _part(plan, "stacks", self._plan_stacks(plan))
+            yield from _part(plan, "built-in balancers", self._balancers.steps(plan))
             yield from _part(plan, "pulls", self._plan_pulls(plan))
             if _is_time(self._balance_at, now, BALANCE_EVERY_MS):
                 self._balance_at = now + BALANCE_EVERY_MS

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from node.model import Domain, LaunchConfig, RefusedError
+from node.model import Domain, LaunchConfig, RefusedError, ServiceConfig
 from node.state.resources.ports import LAST_PORT
 
 MAX_DOMAINS = 32
@@ -37,6 +37,15 @@ def check_domains(domains: Sequence[Domain]) -> None:
             raise RefusedError("InvalidFormat", fault, "domains")
         if any((each.name, each.path) == (domain.name, domain.path) for each in domains[:place]):
             raise RefusedError("NotUnique", f"{domain.name}{domain.path} is there twice: keep one", "domains")
+
+
+def why_unreachable(service: ServiceConfig) -> str | None:
+    """Return why the built-in balancer cannot send requests to a service, or None."""
+    if service.kind == "loadBalancerService":
+        return "it is a load balancer: give them to its targets"
+    if service.launch.network_mode in ("bridge", "none", "container"):
+        return f"the balancer does not reach the network mode {service.launch.network_mode}: use managed"
+    return None
 
 
 def single_port(launch: LaunchConfig) -> int | None:

@@ -43,6 +43,7 @@ from node.state.builds import kept_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
+from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
 from node.state.resources.volumes import anonymous_paths, why_old_stops_first
 from node.state.rules.affinity import is_global
@@ -377,7 +378,16 @@ def finish_upgrade(txn: Txn, command: FinishUpgrade) -> Done:
     if row.state == "upgraded" and row.upgrade is not None:
         upgrade = msgspec.structs.replace(row.upgrade, is_complete=True)
         txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade=upgrade))
+    if row.domains and row.succession is not None:
+        _hand_domains_over(txn, txn.table(Service)[row.id], txn.table(Service).get(row.succession.service_id))
     return done
+
+
+def _hand_domains_over(txn: Txn, old: Service, new: Service | None) -> None:
+    """Until now the balancer has sent their requests to both."""
+    if new is not None and not is_leaving(new):
+        txn.put(msgspec.structs.replace(old, domains=()))
+        txn.put(msgspec.structs.replace(new, domains=new.domains + old.domains))
 
 
 @handles(CancelUpgrade)

@@ -3,11 +3,17 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import Literal
 
 from node.model import Domain, LaunchConfig, PortRule, Service, State
+from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import MAX_NAME, find_domain_fault, single_port
+from node.state.traffic.traefik import is_traefik
+
+DomainSource = Literal["field", "label"]
 
 HTTP_PORT, HTTPS_PORT = 80, 443
+BUILT_IN_STACK, BUILT_IN_SERVICE = "corral-domains", "balancer"
 _TEXT = re.compile(r"(?P<name>[^:/]+)(?::(?P<port>[0-9]{1,5}))?(?P<path>/.*)?")
 _AMBIGUOUS = frozenset("\u00df\u1e9e\u03c2\u200c\u200d")
 """Characters that Python's IDNA of 2003 encodes otherwise than today's browsers."""
@@ -40,23 +46,61 @@ def format_domain(domain: Domain) -> str:
     return f"{domain.name}:{domain.port}{domain.path}"
 
 
+def is_built_in(row: Service) -> bool:
+    return row.balancer is not None and row.balancer.is_built_in
+
+
+def built_in_launch(state: State) -> LaunchConfig:
+    """Return the launch config of a new built-in balancer."""
+    raise NotImplementedError
+
+
+def environments_with_traefik(state: State) -> set[int]:
+    """Return where Traefik itself reads its labels; one that is stopped counts too, since it may be back soon."""
+    alone = (row for row in state.containers.values() if row.service_id is None and row.desired != "removed")
+    services = (row for row in state.services.values() if not is_leaving(row))
+    return {row.environment_id for rows in (alone, services) for row in rows if is_traefik(row.launch)}
+
+
+def published_domains(state: State) -> list[tuple[Domain, Service, DomainSource]]:
+    """Return the domains of all environments.  One from a label gives way to an equal one from a field."""
+    rows = [row for row in state.services.values() if (row.domains or row.label_domains) and not is_leaving(row)]
+    found: list[tuple[Domain, Service, DomainSource]] = [(each, row, "field") for row in rows for each in row.domains]
+    if labelled := [row for row in rows if row.label_domains]:
+        taken = {(row.environment_id, each.name, each.path) for each, row, _ in found}
+        with_traefik = environments_with_traefik(state)
+        found += [
+            (each, row, "label")
+            for row in labelled
+            if row.environment_id not in with_traefik
+            for each in row.label_domains
+            if (row.environment_id, each.name, each.path) not in taken
+        ]
+    return found
+
+
 def domains_of(state: State, environment_id: int) -> Iterator[tuple[Domain, Service]]:
-    """Yield each published domain with its service."""
-    for row in state.services.values():
-        if row.domains and row.environment_id == environment_id and row.removed is None:
-            yield from ((domain, row) for domain in row.domains)
+    """Yield each published domain with its service.  Several services of a stack may have the same one by labels."""
+    return ((domain, row) for domain, row, _ in published_domains(state) if row.environment_id == environment_id)
+
+
+def serving(row: Service) -> tuple[int, ...]:
+    """Return the services that get the requests for the domains of one: itself, and its successor in an upgrade."""
+    return (row.id,) if row.succession is None else (row.id, row.succession.service_id)
 
 
 def domain_rules(state: State, environment_id: int) -> tuple[PortRule, ...]:
-    """Return a rule for each domain; the built-in balancer redirects plain HTTP to them."""
-    return tuple(
+    """Return a rule for each domain and service; the built-in balancer redirects plain HTTP to them."""
+    rules = (
         PortRule(
             protocol="https",
             source_port=HTTPS_PORT,
             hostname=domain.name,
             path=domain.path,
-            service_id=row.id,
+            service_id=service_id,
             target_port=domain.port,
         )
         for domain, row in domains_of(state, environment_id)
+        for service_id in serving(row)
     )
+    return tuple(dict.fromkeys(rules))

@@ -169,6 +169,12 @@ def _service(state: State, command: c.CreateService) -> Growth:
     return NOTHING if stack is None else _service_of(stack.environment_id, command)
 
 
+def _built_in_balancer(state: State, command: c.AddBuiltInBalancer) -> Growth:
+    """It comes with a stack."""
+    stored = 2 * (size_of(command) + ROW_BYTES + LATER_BYTES)
+    return Growth(command.environment_id, stored, unit_bytes(command.launch, ()), "services", 1, 1)
+
+
 def _service_of(environment_id: int, service: ServiceConfig) -> Growth:
     scale = max(0, service.scale)
     stored = size_of(service) + ROW_BYTES + LATER_BYTES
@@ -334,6 +340,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ReportHost: _reserved(_host_report),
     c.ClaimHost: _reserved(_host_report),
     c.CreateService: _service,
+    c.AddBuiltInBalancer: _reserved(_built_in_balancer),
     c.UpdateService: _service_change,
     c.UpgradeService: _upgrade,
     c.UpgradeStack: _stack_upgrade,

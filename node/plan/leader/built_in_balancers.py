@@ -1,0 +1,69 @@
+"""Gives an environment its built-in balancer with the first domain, and removes it some time after the last one."""
+
+from node.commands import AddBuiltInBalancer, RemoveService, RemoveStack
+from node.model import Service, Stack, State
+from node.plan.leader.builder import PlanBuilder, Steps
+from node.state.traffic.domains import BUILT_IN_STACK, built_in_launch, is_built_in, published_domains
+
+GRACE_MS = 60_000
+"""Who removes a stack and makes it again does not wait for a new balancer."""
+RETRY_MS = 10_000
+DESCRIPTION = "Serves the domains of this environment; it comes and goes with them."
+
+
+class BuiltInBalancers:
+    """What a leader remembers of them.  A new leader waits the whole grace time again."""
+
+    def __init__(self) -> None:
+        self._idle_since: dict[int, int] = {}
+        """Environments that have the stack, and no domain."""
+        self._asked_at: dict[int, int] = {}
+        """Those that lack the balancer; a quota may refuse it."""
+
+    def steps(self, plan: PlanBuilder) -> Steps[None]:
+        state, now = plan.state, plan.now
+        wanted = {row.environment_id for _, row, _ in published_domains(state)}
+        yield
+        stacks = {row.environment_id: row for row in state.stacks.values() if _is_reserved(row)}
+        balancers = _balancers(state) if stacks else {}
+        yield
+        self._idle_since = {each: min(now, self._idle_since.get(each, now)) for each in stacks.keys() - wanted}
+        for environment_id, since in sorted(self._idle_since.items()):
+            if now - since >= GRACE_MS:
+                _remove(plan, stacks[environment_id], balancers.get(environment_id))
+        missing = wanted - balancers.keys()
+        self._asked_at = {each: at for each, at in self._asked_at.items() if each in missing and 0 <= now - at < RETRY_MS}
+        for environment_id in sorted(missing - self._asked_at.keys()):
+            if not plan.is_full and (environment_id not in stacks or stacks[environment_id].state == "active"):
+                self._asked_at[environment_id] = now
+                _add(plan, environment_id)
+
+
+def _is_reserved(stack: Stack) -> bool:
+    return stack.name.lower() == BUILT_IN_STACK and stack.removed is None
+
+
+def _balancers(state: State) -> dict[int, Service]:
+    return {row.environment_id: row for row in state.services.values() if is_built_in(row) and row.removed is None}
+
+
+def _add(plan: PlanBuilder, environment_id: int) -> None:
+    plan.emit(
+        AddBuiltInBalancer(
+            environment_id=environment_id,
+            stack_uuid=plan.new_uuid(),
+            uuid=plan.new_uuid(),
+            description=DESCRIPTION,
+            launch=built_in_launch(plan.state),
+        )
+    )
+
+
+def _remove(plan: PlanBuilder, stack: Stack, balancer: Service | None) -> None:
+    """A stack that had this name before it was reserved may have other services: they stay."""
+    if balancer is not None:
+        if balancer.state != "removing":
+            plan.emit(RemoveService(id=balancer.id))
+    elif stack.state == "active":
+        if not any(row.stack_id == stack.id and row.removed is None for row in plan.state.services.values()):
+            plan.emit(RemoveStack(id=stack.id))

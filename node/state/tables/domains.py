@@ -1,0 +1,125 @@
+"""What commands mean for domains: a name belongs to one stack, and only the leader makes the built-in balancer.
+
+`settle_domains` judges the rows that a command has written, whatever the command is.  So a domain may move from one
+service to another within one upgrade of their stack.
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec.structs import replace
+
+from node.commands import AddBuiltInBalancer, CreateService, SingleCommand
+from node.model import BalancerConfig, Domain, Done, RefusedError, Service, Stack
+from node.state.handlers import handles
+from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
+from node.state.rules.domains import check_domains, why_unreachable
+from node.state.tables.environments import live_environment
+from node.state.tables.services import create_service
+from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in
+from node.state.traffic.traefik import read_labels
+from node.state.txn import Txn
+
+DOMAINS_SINCE = 4
+MAX_ENVIRONMENT_DOMAINS = 500
+"""Each host renders a rule and opens a key for each of them."""
+MAX_HEIRS = 64
+"""Waiting services that one command looks at when names become free."""
+
+
+@handles(AddBuiltInBalancer)
+def add_built_in_balancer(txn: Txn, command: AddBuiltInBalancer) -> Done:
+    live_environment(txn, command.environment_id)
+    stack_id = txn.named.stacks.get((command.environment_id, BUILT_IN_STACK))
+    if stack_id is None:
+        stack = txn.new_row(Stack, command, uuid=command.stack_uuid, name=BUILT_IN_STACK)
+        txn.put(stack)
+        stack_id = stack.id
+    service = CreateService(
+        uuid=command.uuid,
+        stack_id=stack_id,
+        kind="loadBalancerService",
+        name=BUILT_IN_SERVICE,
+        description=command.description,
+        launch=command.launch,
+        balancer=BalancerConfig(is_built_in=True),
+        start_on_create=True,
+    )
+    return create_service(txn, service)
+
+
+def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any, Any]]) -> None:
+    """Refuse domains that a command may not claim; then give services those that their labels ask for."""
+    changed: list[tuple[Service | None, Service]] = []
+    for old, new in written:
+        if type(new) is not Service and type(new) is not Stack:
+            continue
+        if not isinstance(command, AddBuiltInBalancer):
+            _check_reserved(txn, old, new)
+        if type(new) is Service and (old is None or _basis(old) != _basis(new)):
+            changed.append((old, new))
+    for old, new in changed:
+        if new.domains and not is_leaving(new):
+            _check_claims(txn, new, known=() if old is None else old.domains)
+    for _, new in changed:
+        _grant_labels(txn, new)
+    lost = {(new.environment_id, each.name) for old, new in changed for each in claimed_by(old)}
+    heirs = {each for key in lost - txn.domain_claims.holders.keys() for each in _waiting(txn, key)} if lost else ()
+    for service_id in sorted(heirs)[:MAX_HEIRS]:
+        _grant_labels(txn, txn.table(Service)[service_id])
+
+
+def _basis(row: Service) -> object:
+    return row.domains, row.launch, is_leaving(row)
+
+
+def _waiting(txn: Txn, key: ClaimKey) -> Iterable[int]:
+    return txn.domain_claims.waiting.get(key, ())
+
+
+def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
+    """Keep people from making the built-in balancer or its stack, and from making either into something else."""
+    if isinstance(new, Stack):
+        is_taken = (old is not None and old.name.lower() == BUILT_IN_STACK) != (new.name.lower() == BUILT_IN_STACK)
+    elif old is None:
+        is_taken = is_built_in(new) or txn.table(Stack)[new.stack_id].name.lower() == BUILT_IN_STACK
+    else:
+        is_taken = is_built_in(old) != is_built_in(new)
+    if is_taken:
+        message = f"the stack {BUILT_IN_STACK} and its balancer are kept for domains: use another stack"
+        raise RefusedError("InvalidOption", message, "name")
+
+
+def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
+    check_domains(row.domains)
+    if why := why_unreachable(row):
+        raise RefusedError("InvalidOption", f"{row.name} can have no domains: {why}", "domains")
+    for domain in row.domains:
+        for other in _other_holders(txn, row, domain.name):
+            title = f"{txn.table(Stack)[other.stack_id].name}/{other.name}"
+            if other.stack_id != row.stack_id:
+                message = f"{domain.name} belongs to the stack of {title}: remove it there first, or use that stack"
+                raise RefusedError("NotUnique", message, "domains")
+            if any((each.name, each.path) == (domain.name, domain.path) for each in other.domains):
+                message = f"{domain.name}{domain.path} leads to {title}: remove it there first, or use another path"
+                raise RefusedError("NotUnique", message, "domains")
+    if len(row.domains) > len(known) and txn.domain_claims.counts[row.environment_id] > MAX_ENVIRONMENT_DOMAINS:
+        message = f"an environment has at most {MAX_ENVIRONMENT_DOMAINS} domains: remove some, see `node domain ls`"
+        raise RefusedError("MaxLimitExceeded", message, "domains")
+
+
+def _other_holders(txn: Txn, row: Service, name: str) -> Iterable[Service]:
+    holders = txn.domain_claims.holders.get((row.environment_id, name), ())
+    return (txn.table(Service)[each] for each in sorted(holders) if each != row.id)
+
+
+def _grant_labels(txn: Txn, row: Service) -> None:
+    """Labels refuse no command: the service waits for the names that another stack has."""
+    wanted = () if is_leaving(row) or row.kind != "service" or why_unreachable(row) else read_labels(row.launch).domains
+    if not (wanted or row.label_domains or row.refused_names):
+        return
+    room = MAX_ENVIRONMENT_DOMAINS - txn.domain_claims.counts[row.environment_id] + len(row.label_domains)
+    free = (each for each in wanted if next(iter(_other_holders(txn, row, each.name)), row).stack_id == row.stack_id)
+    granted = tuple(free)[: max(0, room)]
+    refused = tuple(dict.fromkeys(each.name for each in wanted if each not in granted))
+    txn.put(replace(row, label_domains=granted, refused_names=refused))
