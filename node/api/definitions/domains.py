@@ -1,0 +1,79 @@
+"""Domains: read-only views of the field `domains` of services, and of Traefik's labels."""
+
+from typing import get_args
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.common import TRANSITION_FIELDS
+from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
+from node.model import DomainCertificate
+from node.state.traffic.domains import DomainSource
+
+
+def _certificate_values(row: DomainCertificate | None) -> Values:
+    if row is None or row.secret is None:
+        return {"certificateState": "pending"}
+    return {
+        "certificateState": "issued" if row.directory else "private",
+        "certificateIssuer": row.directory or None,
+        "certificateExpiresAt": row.ends,
+        "certificateFailure": row.problem or None,
+    }
+
+
+def _values(call: Call, row: DomainRow) -> Values:
+    domain, service = row.domain, row.service
+    state, message = describe_domain(call, row)
+    return {
+        **_certificate_values(call.index.found(domain_rows).certificates.get((service.environment_id, domain.name))),
+        "accountId": format_id("project", service.environment_id),
+        "environmentId": format_id("environment", service.stack_id),
+        "name": domain.name,
+        "path": domain.path or None,
+        "port": domain.port,
+        "serviceId": format_id("service", service.id),
+        "source": row.source,
+        "state": state,
+        "transitioning": "yes" if state == "activating" else "error" if state == "degraded" else "no",
+        "transitioningMessage": message,
+        "url": f"https://{domain.name}{domain.path}",
+    }
+
+
+DOMAIN = Definition(
+    id="domain",
+    plural="domains",
+    fields={
+        "accountId": define("reference[account]"),
+        "certificateExpiresAt": define("date", "N"),
+        "certificateFailure": define("string", "N", description="why the last check or order of one failed"),
+        "certificateIssuer": define("string", "N", description="the URL of the ACME server that issued it"),
+        "certificateState": define(
+            "enum",
+            options=("pending", "private", "issued"),
+            description="private: signed by the environment's own authority, which browsers do not know",
+        ),
+        "environmentId": define("reference[environment]"),
+        "id": define("string"),
+        "name": define("string"),
+        "path": define("string", "N"),
+        "port": define("int", description="of the service's containers"),
+        "serviceId": define("reference[service]"),
+        "source": define("enum", options=get_args(DomainSource), description="the service's domains, or its labels"),
+        "state": define("enum", options=get_args(DomainState)),
+        **TRANSITION_FIELDS,
+        "url": define("string"),
+    },
+    links=(
+        Relationship("account", "project", lambda call, row: call.state.environments.get(row.service.environment_id)),
+        Relationship("environment", "environment", lambda call, row: call.state.stacks.get(row.service.stack_id)),
+        Relationship("service", "service", lambda call, row: row.service),
+    ),
+    acl={"admin": "r", "project": "r"},
+    rows=lambda call: call.index.found(domain_rows).rows.values(),
+    find=lambda call, text: call.index.found(domain_rows).rows.get(text),
+    may_see=lambda call, row: call.owns(row.service.environment_id),
+    identify=lambda row: row.id,
+    values=_values,
+)

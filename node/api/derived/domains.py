@@ -1,0 +1,115 @@
+"""Domains as clients see them: whether requests get through, and what Traefik's labels could not publish."""
+
+from collections.abc import Generator, Mapping
+from hashlib import blake2b
+from typing import Literal
+
+import msgspec
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.derived.conditions import container_condition, describe_failure
+from node.api.derived.index import Index
+from node.model import Domain, DomainCertificate, Service
+from node.state.resources.domain_claims import is_leaving
+from node.state.rules.domains import single_port, why_unreachable
+from node.state.service_kinds import KINDS
+from node.state.service_states import STAGES
+from node.state.traffic.domains import (
+    BUILT_IN_SERVICE,
+    BUILT_IN_STACK,
+    DomainSource,
+    environments_with_traefik,
+    is_built_in,
+    published_domains,
+    serving,
+)
+from node.state.traffic.traefik import read_labels
+
+DomainState = Literal["active", "activating", "degraded", "inactive"]
+_BALANCER = f"{BUILT_IN_STACK}/{BUILT_IN_SERVICE}"
+
+
+class DomainRow(msgspec.Struct, frozen=True):
+    """A domain of one service."""
+
+    id: str
+    domain: Domain
+    service: Service
+    source: DomainSource
+
+
+class DomainRows(msgspec.Struct, frozen=True):
+    """All domains of a state by their ids, and what they show of other rows."""
+
+    rows: Mapping[str, DomainRow] = {}
+    balancers: Mapping[int, Service] = {}
+    """By environment."""
+    certificates: Mapping[tuple[int, str], DomainCertificate] = {}
+    """By environment and name."""
+
+
+def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
+    state, rows = index.state, {}
+    for domain, service, source in published_domains(state):
+        digest = blake2b(f"{domain.name}{domain.path}".encode(), digest_size=6).hexdigest()
+        row = DomainRow(f"{format_id('service', service.id)}-{digest}", domain, service, source)
+        rows[row.id] = row
+        if len(rows) % 500 == 0:
+            yield
+    if not rows:
+        return DomainRows()
+    balancers = {row.environment_id: row for row in state.services.values() if is_built_in(row) and not is_leaving(row)}
+    return DomainRows(rows, balancers, {(row.environment_id, row.name): row for row in state.domain_certificates.values()})
+
+
+def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None]:
+    """Return how a domain is, and why: first the balancer, then the containers behind it."""
+    balancer = call.index.found(domain_rows).balancers.get(row.service.environment_id)
+    if balancer is None:
+        return "activating", f"the balancer {_BALANCER} is not there yet"
+    if not STAGES[balancer.state].runs:
+        return "inactive", f"the balancer is stopped: `node service start {_BALANCER}`"
+    trouble = describe_failure(call, balancer) or balancer.message
+    if not _serves(call, balancer):
+        state: DomainState = "activating" if balancer.state == "activating" and not balancer.is_stuck else "degraded"
+        return state, f"the balancer {_BALANCER} runs on no host{f': {trouble}' if trouble else ' yet'}"
+    service = row.service
+    if not STAGES[service.state].runs:
+        return "inactive", f"service {service.name} is stopped"
+    if KINDS[service.kind].has_containers and not _is_served(call, service):
+        why = describe_failure(call, service) or service.message
+        state = "activating" if service.state == "activating" and not service.is_stuck else "degraded"
+        return state, f"no container of {service.name} is ready{f': {why}' if why else ''}"
+    if trouble:
+        return "degraded", f"not served on every host: {trouble}"
+    port = single_port(service.launch)
+    is_other = port not in (None, row.domain.port)
+    return "active", f"{service.name} exposes port {port}: does it listen on {row.domain.port}?" if is_other else None
+
+
+def _is_served(call: Call, service: Service) -> bool:
+    """Containers that a selector finds are taken on trust."""
+    services = filter(None, map(call.state.services.get, serving(service)))
+    return bool(service.selector_container) or any(_serves(call, each) for each in services)
+
+
+def _serves(call: Call, service: Service) -> bool:
+    rows = call.index.containers_of_service.get(service.id, ())
+    return any(not each.sidekick and container_condition(call, each) == "ok" for each in rows)
+
+
+def _with_traefik(index: Index) -> Generator[None, None, set[int]]:
+    yield
+    return environments_with_traefik(index.state)
+
+
+def label_warnings(call: Call, row: Service) -> list[str]:
+    """Return what the labels of a service ask of Traefik and do not get, unless Traefik is there."""
+    asked = read_labels(row.launch)
+    if not (asked.domains or asked.warnings) or is_leaving(row) or row.environment_id in call.index.found(_with_traefik):
+        return []
+    if why := why_unreachable(row):
+        return [f"Traefik's labels are not published: {why}"]
+    refused = "is not published: another stack has it, or there are too many domains; see `node domain ls`"
+    return [*asked.warnings, *(f"{name} {refused}" for name in row.refused_names)]

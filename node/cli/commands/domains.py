@@ -1,0 +1,112 @@
+"""`domain`: the host names under which services are published with HTTPS."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from node.cli.completing import complete_names
+from node.cli.errors import CliError
+from node.cli.lazy import CliGroup
+from node.cli.options import list_options, reach_options, wait_options
+from node.cli.output import Column, clean, message_of
+from node.cli.session import ApiSession, pass_session
+
+Json = dict[str, Any]
+DOMAIN = "NAME[:PORT][/PATH]"
+
+
+@click.group("domain", cls=CliGroup, examples=("node domain add shop/web shop.example.com:8000", "node domain ls"))
+def command() -> None:
+    """Publish services under host names, with HTTPS."""
+
+
+def _certificate_of(row: Json) -> str:
+    state = str(row["certificateState"])
+    return f"{state}, until {row['certificateExpiresAt'][:10]}" if state == "issued" else state
+
+
+@command.command("ls", examples=("node domain ls", "node domain ls --format '{{.url}} {{.certificateState}}'"))
+@list_options()
+@reach_options()
+@pass_session
+def ls(session: ApiSession) -> None:
+    """List domains, with their certificates and what is wrong with them.
+
+    Browsers warn of a certificate that is private: the environment's own authority has signed it.
+    """
+    names = {each.id: each.names[0] for each in session.candidates("service")}
+    columns = [
+        Column("ID", lambda row: row["id"], is_extra=True),
+        Column("URL", lambda row: row["url"]),
+        Column("SERVICE", lambda row: f"{names.get(row['serviceId'], '?')}:{row['port']}"),
+        Column("SOURCE", lambda row: row["source"], is_wide=True),
+        Column("STATE", lambda row: row["state"], is_state=True),
+        Column("CERTIFICATE", _certificate_of),
+        Column("MESSAGE", lambda row: "; ".join(filter(None, (message_of(row), row["certificateFailure"]))), is_whole=True),
+    ]
+    session.printer.rows(columns, sorted(session.list("domain"), key=lambda row: row["url"]))
+
+
+def _place_of(text: str) -> str:
+    """Return name and path of a domain or its URL: they identify it, whatever the port."""
+    host, slash, path = text.removeprefix("https://").partition("/")
+    name = host.partition(":")[0].lower().removesuffix(".")
+    with suppress(UnicodeError):
+        name = name.encode("idna").decode()
+    return name + (slash + path if path else "")
+
+
+def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = ()) -> None:
+    """Say where a service will be reached, besides the `known` domains, and what is left to do for that."""
+    new = [each for each in service.get("domains") or () if each not in known]
+    for each in new:
+        session.note(f"https://{_place_of(each)} leads to port {each.partition(':')[2].partition('/')[0]}")
+    if new:
+        session.note(
+            "next: point DNS at hosts of this environment, and open their ports 80 and 443; "
+            "`node domain ls` shows when the certificate is there"
+        )
+
+
+@command.command(
+    "add", examples=("node domain add shop/web shop.example.com:8000", "node domain add shop/api shop.example.com/api")
+)
+@click.argument("service", shell_complete=complete_names("service"))
+@click.argument("domains", nargs=-1, required=True, metavar=f"{DOMAIN}...")
+@wait_options()
+@reach_options()
+@pass_session
+def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
+    """Publish a service under more domains, or give one of them another port; its containers stay.
+
+    PORT is that of the containers; without it, the only one that the service exposes or publishes, or else 80.
+    """
+    found = session.find("service", service)
+    known, places = found.row.get("domains") or (), set(map(_place_of, domains))
+    wanted = [*(each for each in known if _place_of(each) not in places), *domains]
+    changed = session.client.put(session.path("service", found.id), {"domains": wanted})
+    session.printer.one(changed, f"{found.names[0]} has {', '.join(changed['domains'])}")
+    announce_domains(session, changed, known)
+
+
+@command.command("rm", examples=("node domain rm shop.example.com", "node domain rm shop.example.com/api"))
+@click.argument("domains", nargs=-1, required=True, metavar="NAME[/PATH]...")
+@wait_options()
+@reach_options()
+@pass_session
+def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
+    """Stop publishing domains; their services stay."""
+    rows = {_place_of(row["url"]): row for row in session.list("domain")}
+    places = dict.fromkeys(map(_place_of, domains))
+    for place in places:
+        if place not in rows:
+            raise CliError(f"no domain {clean(place[:100])!r}{session.where}", None, "see `node domain ls`")
+        if rows[place]["source"] == "label":
+            try_ = "upgrade its service without that label, or with traefik.enable=false"
+            raise CliError(f"{place} cannot be removed here", "it comes from a label for Traefik", try_)
+    for place in places:
+        path = session.path("service", rows[place]["serviceId"])
+        session.client.put(path, {"domains": [each for each in session.client.get(path)["domains"] if _place_of(each) != place]})
+        session.printer.one(rows[place], f"removed {place}")
