@@ -36,6 +36,7 @@ ENTRIES = {
     "service": _entry("services", "List, create, scale, upgrade, start, stop and remove services."),
     "lb": _entry("balancers", "Create, list, change and remove load balancers."),
     "container": _entry("containers", "List, create, start, stop and remove containers."),
+    "domain": _entry("domains", "Publish services under host names, with HTTPS."),
     "volume": _entry("volumes", "List the volumes on all hosts, and remove those that nothing uses."),
     "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),
     "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),

@@ -41,6 +41,7 @@ PLURALS = {
     "registry": "registries",
     "login": "registrycredentials",
     "certificate": "certificates",
+    "domain": "domains",
     "secret": "secrets",
     "volume": "volumes",
 }

@@ -16,6 +16,7 @@ from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
 from node.state.rules.privileges import PULL_LABEL, host_privileges
+from node.state.traffic.domains import is_built_in
 from node.state.units import launches_of
 
 Kind = Literal["stack", "service", "container", "volume", "secret", "registry", "image"]
@@ -56,6 +57,8 @@ def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
 
 def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
     """Yield the fields that give a row privileges on its host, with their values."""
+    if isinstance(row, Service) and is_built_in(row):
+        yield "builtIn", "with the keys of all domains"
     for launch in launches_in(row):
         yield from host_privileges(launch)
         if row.host_volume and row.host_volume in launch.named_volumes:

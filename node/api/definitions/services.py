@@ -42,6 +42,7 @@ from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, upgrad
 from node.api.derived.builds import describe_mixed_builds, digest_values
 from node.api.derived.conditions import CONDITION, TROUBLES, Condition, describe_failure, service_condition
 from node.api.derived.container_states import container_state
+from node.api.derived.domains import label_warnings
 from node.api.derived.reach import runs
 from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
@@ -94,7 +95,8 @@ def _values(call: Call, row: Service) -> Values:
     mixed = describe_mixed_builds(call.state, row, containers_of(call, row))
     condition = service_condition(call, row)
     own = row.message or (describe_failure(call, row) if condition in TROUBLES else None)
-    message = "; ".join(filter(None, (row.upgrade_failure, own, mixed)))
+    warnings = label_warnings(call, row)
+    message = "; ".join(filter(None, (row.upgrade_failure, own, mixed, *(() if row.domains else warnings[:1]))))
     version = version_of(row.id, row.version_stamp)
     values = common_values(row, kind=row.kind, owner=row.environment_id, state=row.state, message=message)
     return {
@@ -104,6 +106,7 @@ def _values(call: Call, row: Service) -> Values:
         "condition": condition,
         "createIndex": row.create_index or None,
         "currentScale": _count_running(call, row) if runs_containers(row) else None,
+        "domainWarnings": warnings or None,
         "domains": [format_domain(each) for each in row.domains],
         "environmentId": format_id("environment", row.stack_id),
         "imageDigests": digest_values(row.builds),
@@ -199,6 +202,7 @@ SERVICE = Definition(
             options=get_args(DependencyCondition),
             description="services of its stack that it waits for when it is activated",
         ),
+        "domainWarnings": define("array[string]", "N", description="what Traefik's labels ask for and do not get"),
         "domains": define(
             "array[string]", "cuN", max_items=MAX_DOMAINS, description="NAME[:PORT][/PATH], published with HTTPS"
         ),
@@ -279,7 +283,7 @@ def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more
     said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig")) if call.state.feature_level >= 4 else NO_LAUNCH
-    return msgspec.convert(said | given | {"launch": launch} | more, CreateService)
+    return msgspec.convert(said | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService)
 
 
 def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
@@ -294,7 +298,7 @@ def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
 
 _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    "domains",
+    "domainWarnings",
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
 )
 

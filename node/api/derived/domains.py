@@ -13,7 +13,7 @@ from node.api.derived.index import Index
 from node.model import Domain, DomainCertificate, Service
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import single_port, why_unreachable
-from node.state.service_kinds import KINDS
+from node.state.service_kinds import runs_containers
 from node.state.service_states import STAGES
 from node.state.traffic.domains import (
     BUILT_IN_SERVICE,
@@ -77,7 +77,7 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
     service = row.service
     if not STAGES[service.state].runs:
         return "inactive", f"service {service.name} is stopped"
-    if KINDS[service.kind].has_containers and not _is_served(call, service):
+    if runs_containers(service) and not _is_served(call, service):
         why = describe_failure(call, service) or service.message
         state = "activating" if service.state == "activating" and not service.is_stuck else "degraded"
         return state, f"no container of {service.name} is ready{f': {why}' if why else ''}"

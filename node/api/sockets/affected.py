@@ -4,7 +4,7 @@ One row can show as several resources, and one resource can show parts of severa
 """
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -15,16 +15,20 @@ from node.api.calls.call import Call
 from node.api.definitions import BY_PATH, DEFINITIONS, definition_of_row, listed_types
 from node.api.definitions.common import RowsOf
 from node.api.definitions.definition import Definition
+from node.api.definitions.domains import DOMAIN
 from node.api.derived.conditions import as_reported
+from node.api.derived.domains import DomainRow, DomainRows, domain_rows
 from node.api.derived.index import Index
 from node.api.resources.output import id_of, is_visible
 from node.model import TABLES, Change, Container, Host, Service, State, Table
 from node.plan.engine_health import answers
 from node.state.tables.drains import runs_nothing
+from node.state.traffic.domains import serving
 
 log = logging.getLogger(__name__)
 
 CHANGES_AT_A_TIME = 100
+_OF_DOMAINS = ("services", "containers", "domain_certificates")
 
 Key = tuple[str, str]
 """Type and id of a resource."""
@@ -55,13 +59,32 @@ async def differences(old: State, new: State) -> list[Change]:
 def affected(call: Call, changes: Iterable[Change], before: State | None = None) -> Iterable[Changed]:
     """Return the resources that changes since `before` affect, each once, without purged rows."""
     seen: set[tuple[str, int]] = set()
+    touched = list[Change]()
     for change in _with_derived(call, changes, before):
+        touched.append(change)
         try:
             found = tuple(_resources_of(call, change, seen))
         except Exception:
             log.exception("row %d of %s cannot be shown to subscribers", change.id, change.table)
             continue
         yield from found
+    yield from (Changed(DOMAIN, row) for row in _changed_domains(call, set(touched), before))
+
+
+def _changed_domains(call: Call, changes: Collection[Change], before: State | None) -> Iterator[DomainRow]:
+    """Return the domains that are new, and those whose service, balancer or certificate is among the changes."""
+    found = call.index.found(domain_rows) if any(each.table in _OF_DOMAINS for each in changes) else DomainRows()
+    known = Index(before, call.index).found(domain_rows).rows if found.rows and before is not None else {}
+    for row in found.rows.values():
+        balancer = found.balancers.get(row.service.environment_id)
+        certificate = found.certificates.get((row.service.environment_id, row.domain.name))
+        services = (*serving(row.service), *([] if balancer is None else [balancer.id]))
+        if (
+            row.id not in known
+            or any(Change("services", each) in changes for each in services)
+            or (certificate is not None and Change("domain_certificates", certificate.id) in changes)
+        ):
+            yield row
 
 
 def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Iterable[Changed]:
@@ -91,6 +114,9 @@ def find_gone(call: Call, changes: Iterable[Change], before: State) -> Iterator[
                 continue
             if _may_find(earlier, definition, identity):
                 yield definition.id, identity
+    if is_visible(call, DOMAIN) and (known := earlier.index.found(domain_rows).rows):
+        left = call.index.found(domain_rows).rows
+        yield from ((DOMAIN.id, key) for key, row in known.items() if key not in left and DOMAIN.may_see(call, row))
 
 
 def _may_find(call: Call, definition: Definition, identity: str) -> bool:
@@ -101,7 +127,7 @@ def _may_find(call: Call, definition: Definition, identity: str) -> bool:
 def event_types(name: str) -> frozenset[str]:
     """Return the types that events have for the resources in a type's list; none if there are no such events."""
     definition = BY_PATH.get(name.lower())
-    if definition is None or not isinstance(definition.rows, RowsOf):
+    if definition is None or not (isinstance(definition.rows, RowsOf) or definition is DOMAIN):
         return frozenset()
     return frozenset(each.id for each in listed_types(definition))
 

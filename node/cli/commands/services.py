@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
 from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
@@ -130,6 +131,7 @@ def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
         "node service create web/nginx nginx:1.8-alpine --scale 2 --port 10086:80",
         "node service create shop/redis redis:alpine --create-stack --env MODE=fast",
         "node service create web/api example/api --scale 3 --health-port 8080 --health-path /ping",
+        "node service create shop/web example/shop --domain shop.example.com:8000",
         "node service create ops/agent example/agent --global",
     ),
 )
@@ -138,6 +140,7 @@ def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
 @click.option("--scale", type=click.IntRange(min=0), show_default="1", help="How many containers.")
 @click.option("--global", "everywhere", is_flag=True, help="One container on each host, also on those that join later.")
 @click.option("--retain-ip", is_flag=True, help="A container that replaces another on its host gets its address.")
+@click.option("--domain", "domains", multiple=True, metavar=DOMAIN, help="Publish it with HTTPS; PORT is its own.")
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @click.option("--description", help="Description.")
 @launch_options()
@@ -152,6 +155,7 @@ def create(
     scale: int | None,
     everywhere: bool,
     retain_ip: bool,
+    domains: tuple[str, ...],
     create_stack: bool,
     description: str | None,
     no_start: bool,
@@ -167,6 +171,7 @@ def create(
     body: Json = {"name": service, "scale": 1 if scale is None else scale, "startOnCreate": not no_start}
     body |= {"launchConfig": config} | ({"description": description} if description else {})
     body |= {"retainIp": True} if retain_ip else {}
+    body |= {"domains": domains} if domains else {}
     body["environmentId"] = stack_for(session, stack, may_create=create_stack)
     made = session.client.post(session.path("service"), body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
@@ -174,6 +179,7 @@ def create(
         made = session.act("service", made["id"], "activate")
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
+    announce_domains(session, made)
 
 
 @command.command("alias", examples=("node service alias web/db shop/mysql", "node service alias web/all web/a web/b"))

@@ -1,14 +1,19 @@
 """Gives an environment its built-in balancer with the first domain, and removes it some time after the last one."""
 
 from node.commands import AddBuiltInBalancer, RemoveService, RemoveStack
-from node.model import Service, Stack, State
+from node.model import LaunchConfig, Service, Stack, State
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.state.traffic.domains import BUILT_IN_STACK, built_in_launch, is_built_in, published_domains
+from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.traffic.balancers import balancer_image, balancer_launch
+from node.state.traffic.domains import BUILT_IN_STACK, HTTP_PORT, HTTPS_PORT, is_built_in, published_domains
 
 GRACE_MS = 60_000
 """Who removes a stack and makes it again does not wait for a new balancer."""
 RETRY_MS = 10_000
 DESCRIPTION = "Serves the domains of this environment; it comes and goes with them."
+_LAUNCH = LaunchConfig(
+    image_uuid="", labels={GLOBAL_LABEL: "true"}, ports=tuple(f"{port}:{port}" for port in (HTTP_PORT, HTTPS_PORT))
+)
 
 
 class BuiltInBalancers:
@@ -54,7 +59,7 @@ def _add(plan: PlanBuilder, environment_id: int) -> None:
             stack_uuid=plan.new_uuid(),
             uuid=plan.new_uuid(),
             description=DESCRIPTION,
-            launch=built_in_launch(plan.state),
+            launch=balancer_launch(balancer_image(plan.state), _LAUNCH),
         )
     )
 

@@ -50,11 +50,6 @@ def is_built_in(row: Service) -> bool:
     return row.balancer is not None and row.balancer.is_built_in
 
 
-def built_in_launch(state: State) -> LaunchConfig:
-    """Return the launch config of a new built-in balancer."""
-    raise NotImplementedError
-
-
 def environments_with_traefik(state: State) -> set[int]:
     """Return where Traefik itself reads its labels; one that is stopped counts too, since it may be back soon."""
     alone = (row for row in state.containers.values() if row.service_id is None and row.desired != "removed")
