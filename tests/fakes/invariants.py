@@ -27,6 +27,7 @@ def check_invariants(state: State) -> None:
     _check_pulls(state)
     _check_access(state)
     _check_events(state)
+    _check_domains(state)
 
 
 def _each_once(items: Iterable[Hashable], what: str) -> None:
@@ -203,6 +204,15 @@ def _check_events(state: State) -> None:
         assert all(len(msgspec.msgpack.encode(event)) <= EVENT_BYTES for event in row.events), row.name
 
 
+def _check_domains(state: State) -> None:
+    """A name belongs to one stack, its path to one field, and an environment has at most one built-in balancer."""
+    rows = [row for row in state.services.values() if row.state not in ("removing", "removed")]
+    owners = {(row.environment_id, each.name, row.stack_id) for row in rows for each in row.domains + row.label_domains}
+    _each_once((each[:2] for each in owners), "domain name")
+    _each_once(((row.environment_id, each.name, each.path) for row in rows for each in row.domains), "domain")
+    _each_once((row.environment_id for row in rows if row.balancer and row.balancer.is_built_in), "built-in balancer")
+
+
 def check_indexes(indexes: Indexes, state: State) -> None:
     """Raise AssertionError if indexes that were kept up are not those of the state."""
     assert indexes.told(state.histories.values()) == sum(len(row.events) for row in state.histories.values())
@@ -210,6 +220,7 @@ def check_indexes(indexes: Indexes, state: State) -> None:
     assert contents(indexes.allocations(())) == contents(fresh.allocations(()))
     assert indexes.influences((), ()).protection == fresh.influences((), ()).protection
     assert vars(indexes.named((), ())) == vars(fresh.named(*tables))
+    assert vars(indexes.domain_claims(tables[1])) == vars(fresh.domain_claims(()))
     named, again = (each.service_ports(tables[1]).by_environment for each in (indexes, fresh))
     assert {key: _uses(ports) for key, ports in named.items() if ports._holders} == {
         key: _uses(ports) for key, ports in again.items() if ports._holders

@@ -5,6 +5,7 @@ from random import Random
 from node.commands import SingleCommand
 from node.model import State
 from node.plan.leader.builder import PlanBuilder, finish
+from node.plan.leader.built_in_balancers import BuiltInBalancers
 from node.plan.leader.hosts import plan_hosts
 from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
@@ -24,5 +25,6 @@ def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[Single
         if not builder.is_full and row.service_id is None:
             finish(plan_container(builder, row))
     finish(plan_stacks(builder))
+    finish(BuiltInBalancers().steps(builder))
     finish(plan_pull_tasks(builder))
     return tuple(builder.commands)

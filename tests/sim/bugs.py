@@ -1364,6 +1364,13 @@ BUGS: tuple[Bug, ...] = (
         STATE,
     ),
     Bug(
+        "another stack takes a path of a domain",
+        "node.state.tables.domains",
+        "if other.stack_id != row.stack_id:",
+        "if False:",
+        ONLY_STATE,
+    ),
+    Bug(
         "scale counted with sidekicks",
         "node.plan.leader.services.steps",
         "found = {row.deployment_unit or row.uuid: row for",

@@ -18,7 +18,7 @@ from node.auth.sessions import Session
 from node.commands import SingleCommand
 from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
-from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
+from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, Domain, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
 from node.state.rules.privileges import PULL_LABEL
 from node.state.service_states import Move, states_before
 from node.state.units import PRIMARY_LAUNCH_CONFIG
@@ -51,6 +51,7 @@ LAUNCHES = launches(
     *({"labels": labels} for labels in (EVERYWHERE, ON_LABELLED, APART)),
     *[{"data_volumes": (OWN_DATA,)}] * 3,
     {"secrets": (MOUNT,)},
+    {"labels": {"traefik.http.routers.web.rule": "Host(`a.example`)"}, "expose": ("80",)},
     {"memory_reservation": 3 * 2**30, "milli_cpu_reservation": 300},
 )
 FOOLISH_LAUNCHES = launches(
@@ -111,7 +112,7 @@ OFTEN: Mapping[type[Any], float] = {
 USUALLY = 0.4
 OTHERS_SAY = (
     *(c.AddContainer, c.PlaceContainer, c.SetServiceState, c.FinishStackRemoval, c.PurgeRows, c.ReportContainers),
-    *(c.MarkHostDown, c.MarkHostUp, c.DelayMove, c.StopDrainedHost, c.RollBackFailedUpgrade),
+    *(c.MarkHostDown, c.MarkHostUp, c.DelayMove, c.StopDrainedHost, c.RollBackFailedUpgrade, c.AddBuiltInBalancer),
 )
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
@@ -277,6 +278,7 @@ FIELDS: dict[str, Draw] = {
     **dict.fromkeys(("CreateService.sidekicks", "StackService.sidekicks"), one_of((), (), *UNITS)),
     "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
     "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
+    "domains": one_of(*[()] * 6, *((Domain(name="a.example", path=path),) for path in ("", "/a", "/b", "b"))),
     "skip_dependencies": one_of(*[()] * 4, ("db",), ("web", "nobody")),
     "UpdateService.scale": some(0, 5),
     "ImageBuild.id": one_of(LOADED.id, LOADED.id, LOADED.id, "sha256:"),

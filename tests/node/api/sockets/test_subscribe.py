@@ -54,7 +54,7 @@ from node.commands import (
     UpdateStack,
     UpgradeService,
 )
-from node.model import MemberRole
+from node.model import Domain, MemberRole
 from protocol.seal import Keyring
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, launch
@@ -559,6 +559,18 @@ async def test_container_that_is_purged_is_told_with_the_type_of_its_changes(aut
         one.apply(PurgeRows(rows=(("containers", number),)))
         (gone,) = await heard(peer)
         assert (gone["resourceType"], gone["resourceId"]) == (changed["resourceType"], changed["resourceId"])
+
+
+async def test_domains_are_told_when_they_come_change_and_go(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        own, foreign = one.with_shop(), one.with_shop(one.apply(CreateEnvironment(uuid="e", name="Other")))
+        peer = await one.open("/v1/projects/1a5/subscribe?eventNames=resource.change&corral=1&resourceTypes=domain")
+        for domains in ((Domain(name="a.example"),), (Domain(name="a.example", port=81),), ()):
+            for service in (own, foreign):
+                one.apply(UpdateService(id=service, domains=domains))
+            (frame,) = await heard(peer)
+            assert frame["resourceId"].startswith("1s1-")
+            assert frame["data"]["resource"]["port"] == domains[0].port if domains else frame["name"] == "resource.gone"
 
 
 async def test_what_another_environment_has_lost_is_not_told(autojump_clock: MockClock) -> None:

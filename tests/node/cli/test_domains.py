@@ -1,0 +1,63 @@
+"""`node domain` and `--domain`: what they print, and what a domain says when requests do not get through."""
+
+from typing import Any
+
+from tests.node.cli.conftest import Typed
+
+CREATE = ("service", "create", "--create-stack")
+ROUTER = "traefik.http.routers.web"
+
+
+def only_domain(typed: Typed) -> Any:
+    (row,) = typed("domain", "ls", "--json").json
+    return row
+
+
+def test_domains_are_added_listed_and_removed(typed: Typed) -> None:
+    made = typed(*CREATE, "shop/web", "nginx", "--port", "8000", "--domain", "Shop.example")
+    assert (made.code, "https://shop.example leads to port 8000" in made.err) == (0, True)
+    assert typed("domain", "add", "shop/web", "bücher.example/x", "shop.example:81").code == 0
+    assert typed("service", "inspect", "shop/web").json["domains"] == ["xn--bcher-kva.example:8000/x", "shop.example:81"]
+    listed = typed("domain", "ls").out
+    assert "shop/web:81" in listed
+    assert "web exposes port 8000: does it listen on 81?" in listed
+    taken = typed(*CREATE, "other/web", "nginx", "--domain", "shop.example")
+    assert (taken.code, "belongs to the stack of shop/web" in taken.err) == (1, True)
+    assert typed("domain", "rm", "https://shop.example", "bücher.example/x").code == 0
+    assert typed("domain", "ls", "--json").json == []
+    assert typed("domain", "rm", "shop.example").code == 1
+
+
+def test_domain_says_why_requests_do_not_get_through(typed: Typed) -> None:
+    typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example")
+    row = only_domain(typed)
+    assert (row["state"], row["transitioningMessage"], row["certificateState"]) == ("active", None, "pending")
+    for command, said in (
+        (("scale", "shop/web=0"), "no container of web is ready"),
+        (("stop", "shop/web"), "service web is stopped"),
+        (("stop", "corral-domains/balancer"), "node service start corral-domains/balancer"),
+    ):
+        assert typed("service", *command, "--yes").code == 0
+        assert said in only_domain(typed)["transitioningMessage"]
+
+
+def test_domain_says_who_has_port_80(typed: Typed) -> None:
+    typed(*CREATE, "old/proxy", "nginx", "--port", "80:80")
+    typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example")
+    row = only_domain(typed)
+    assert row["state"] == "degraded"
+    assert "80/tcp" in row["transitioningMessage"], row
+
+
+def test_labels_are_domains_or_warnings_on_their_service(typed: Typed) -> None:
+    rule = ("nginx", "--port", "8000", "--label", f"{ROUTER}.rule=Host(`shop.example`)")
+    typed(*CREATE, "shop/admin", *rule, "--label", f"{ROUTER}.middlewares=auth")
+    typed(*CREATE, "shop/web", *rule)
+    typed(*CREATE, "other/web", *rule)
+    assert (only_domain(typed)["source"], only_domain(typed)["serviceId"]) == ("label", "1s2")
+    assert "label for Traefik" in typed("domain", "rm", "shop.example").err
+    listed = typed("service", "ls").out
+    assert "may be a login" in listed
+    assert "shop.example is not published: another stack has it" in listed
+    typed(*CREATE, "edge/traefik", "traefik:3")
+    assert "published" not in typed("service", "ls").out
