@@ -283,7 +283,9 @@ def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more
     said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig")) if call.state.feature_level >= 4 else NO_LAUNCH
-    return msgspec.convert(said | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService)
+    return msgspec.convert(
+        said | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService
+    )
 
 
 def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:

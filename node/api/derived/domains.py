@@ -8,7 +8,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.derived.conditions import container_condition, describe_failure
+from node.api.derived.conditions import container_condition, describe_failure, service_condition
 from node.api.derived.index import Index
 from node.model import Domain, DomainCertificate, Service
 from node.state.resources.domain_claims import is_leaving
@@ -60,7 +60,9 @@ def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
     if not rows:
         return DomainRows()
     balancers = {row.environment_id: row for row in state.services.values() if is_built_in(row) and not is_leaving(row)}
-    return DomainRows(rows, balancers, {(row.environment_id, row.name): row for row in state.domain_certificates.values()})
+    return DomainRows(
+        rows, balancers, {(row.environment_id, row.name): row for row in state.domain_certificates.values()}
+    )
 
 
 def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None]:
@@ -72,20 +74,24 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
         return "inactive", f"the balancer is stopped: `node service start {_BALANCER}`"
     trouble = describe_failure(call, balancer) or balancer.message
     if not _serves(call, balancer):
-        state: DomainState = "activating" if balancer.state == "activating" and not balancer.is_stuck else "degraded"
-        return state, f"the balancer {_BALANCER} runs on no host{f': {trouble}' if trouble else ' yet'}"
+        return _not_ready(
+            call, balancer
+        ), f"the balancer {_BALANCER} is ready on no host{f': {trouble}' if trouble else ''}"
     service = row.service
     if not STAGES[service.state].runs:
         return "inactive", f"service {service.name} is stopped"
     if runs_containers(service) and not _is_served(call, service):
         why = describe_failure(call, service) or service.message
-        state = "activating" if service.state == "activating" and not service.is_stuck else "degraded"
-        return state, f"no container of {service.name} is ready{f': {why}' if why else ''}"
+        return _not_ready(call, service), f"no container of {service.name} is ready{f': {why}' if why else ''}"
     if trouble:
         return "degraded", f"not served on every host: {trouble}"
     port = single_port(service.launch)
     is_other = port not in (None, row.domain.port)
     return "active", f"{service.name} exposes port {port}: does it listen on {row.domain.port}?" if is_other else None
+
+
+def _not_ready(call: Call, service: Service) -> DomainState:
+    return "activating" if service_condition(call, service) == "changing" else "degraded"
 
 
 def _is_served(call: Call, service: Service) -> bool:
@@ -107,7 +113,11 @@ def _with_traefik(index: Index) -> Generator[None, None, set[int]]:
 def label_warnings(call: Call, row: Service) -> list[str]:
     """Return what the labels of a service ask of Traefik and do not get, unless Traefik is there."""
     asked = read_labels(row.launch)
-    if not (asked.domains or asked.warnings) or is_leaving(row) or row.environment_id in call.index.found(_with_traefik):
+    if (
+        not (asked.domains or asked.warnings)
+        or is_leaving(row)
+        or row.environment_id in call.index.found(_with_traefik)
+    ):
         return []
     if why := why_unreachable(row):
         return [f"Traefik's labels are not published: {why}"]

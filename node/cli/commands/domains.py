@@ -44,7 +44,9 @@ def ls(session: ApiSession) -> None:
         Column("SOURCE", lambda row: row["source"], is_wide=True),
         Column("STATE", lambda row: row["state"], is_state=True),
         Column("CERTIFICATE", _certificate_of),
-        Column("MESSAGE", lambda row: "; ".join(filter(None, (message_of(row), row["certificateFailure"]))), is_whole=True),
+        Column(
+            "MESSAGE", lambda row: "; ".join(filter(None, (message_of(row), row["certificateFailure"]))), is_whole=True
+        ),
     ]
     session.printer.rows(columns, sorted(session.list("domain"), key=lambda row: row["url"]))
 
@@ -108,5 +110,7 @@ def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
             raise CliError(f"{place} cannot be removed here", "it comes from a label for Traefik", try_)
     for place in places:
         path = session.path("service", rows[place]["serviceId"])
-        session.client.put(path, {"domains": [each for each in session.client.get(path)["domains"] if _place_of(each) != place]})
+        session.client.put(
+            path, {"domains": [each for each in session.client.get(path)["domains"] if _place_of(each) != place]}
+        )
         session.printer.one(rows[place], f"removed {place}")

@@ -37,7 +37,9 @@ class BuiltInBalancers:
             if now - since >= GRACE_MS:
                 _remove(plan, stacks[environment_id], balancers.get(environment_id))
         missing = wanted - balancers.keys()
-        self._asked_at = {each: at for each, at in self._asked_at.items() if each in missing and 0 <= now - at < RETRY_MS}
+        self._asked_at = {
+            each: at for each, at in self._asked_at.items() if each in missing and 0 <= now - at < RETRY_MS
+        }
         for environment_id in sorted(missing - self._asked_at.keys()):
             if not plan.is_full and (environment_id not in stacks or stacks[environment_id].state == "active"):
                 self._asked_at[environment_id] = now
@@ -66,9 +68,8 @@ def _add(plan: PlanBuilder, environment_id: int) -> None:
 
 def _remove(plan: PlanBuilder, stack: Stack, balancer: Service | None) -> None:
     """A stack that had this name before it was reserved may have other services: they stay."""
-    if balancer is not None:
-        if balancer.state != "removing":
-            plan.emit(RemoveService(id=balancer.id))
-    elif stack.state == "active":
-        if not any(row.stack_id == stack.id and row.removed is None for row in plan.state.services.values()):
-            plan.emit(RemoveStack(id=stack.id))
+    if balancer is not None and balancer.state != "removing":
+        plan.emit(RemoveService(id=balancer.id))
+    is_used = any(row.stack_id == stack.id and row.removed is None for row in plan.state.services.values())
+    if stack.state == "active" and not is_used:
+        plan.emit(RemoveStack(id=stack.id))

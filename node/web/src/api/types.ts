@@ -448,6 +448,7 @@ export interface DnsService extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
   readonly fqdn: string | null;
@@ -480,6 +481,26 @@ export interface DockerBuild extends Resource {
 
 export interface DoctorReport extends Resource {
   readonly findings: readonly unknown[];
+}
+
+export interface Domain extends Resource {
+  readonly accountId: string;
+  readonly certificateExpiresAt: string | null;
+  readonly certificateExpiresAtTS: number | null;
+  readonly certificateFailure: string | null;
+  readonly certificateIssuer: string | null;
+  readonly certificateState: "pending" | "private" | "issued";
+  readonly environmentId: string;
+  readonly name: string;
+  readonly path: string | null;
+  readonly port: number;
+  readonly serviceId: string;
+  readonly source: "field" | "label";
+  readonly state: "active" | "activating" | "degraded" | "inactive";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly url: string;
 }
 
 export interface Environment extends Resource {
@@ -557,6 +578,7 @@ export interface ExternalService extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
   readonly externalIpAddresses: readonly string[] | null;
@@ -995,6 +1017,7 @@ export interface LoadBalancerService extends Resource {
   readonly defaultCertificateId: string | null;
   readonly dependsOn: Readonly<Record<string, string>> | null;
   readonly description: string | null;
+  readonly domainWarnings: readonly string[] | null;
   readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
@@ -1513,6 +1536,7 @@ export interface Service extends Resource {
   readonly currentScale: number | null;
   readonly dependsOn: Readonly<Record<string, string>> | null;
   readonly description: string | null;
+  readonly domainWarnings: readonly string[] | null;
   readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;

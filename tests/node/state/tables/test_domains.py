@@ -153,10 +153,15 @@ def test_balancer_stays_stopped_and_comes_again_if_it_is_removed() -> None:
 
 def test_people_can_neither_make_nor_join_the_built_in_balancer() -> None:
     state = play(Planner(), site(), Random(0))
-    own = create(1, kind="loadBalancerService", launch=state.services[2].launch, balancer=BalancerConfig(is_built_in=True))
+    own = create(
+        1, kind="loadBalancerService", launch=state.services[2].launch, balancer=BalancerConfig(is_built_in=True)
+    )
     for command in (own, create(3), c.UpdateStack(id=3, name="mine")):
         assert "kept for domains" in refusal(state, command)
-    for early in (c.CreateStack(uuid="u", environment_id=5, name=BUILT_IN_STACK.upper()), c.UpdateStack(id=1, name=BUILT_IN_STACK)):
+    for early in (
+        c.CreateStack(uuid="u", environment_id=5, name=BUILT_IN_STACK.upper()),
+        c.UpdateStack(id=1, name=BUILT_IN_STACK),
+    ):
         assert "kept for domains" in refusal(site(), early)
 
 

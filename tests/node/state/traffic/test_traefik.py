@@ -62,7 +62,11 @@ def test_open_router_does_not_lead_around_a_login() -> None:
 
 
 def test_router_that_only_redirects_to_https_is_no_obstacle() -> None:
-    plain = {"routers.plain.rule": RULE, "routers.plain.middlewares": "up", "middlewares.up.redirectscheme.scheme": "https"}
+    plain = {
+        "routers.plain.rule": RULE,
+        "routers.plain.middlewares": "up",
+        "middlewares.up.redirectscheme.scheme": "https",
+    }
     assert read(plain) == ([], "")
     assert read(plain | {"routers.secure.rule": RULE}) == (["a.example:8000"], "")
 
