@@ -12,6 +12,7 @@ from node.plan.host.agent_steps import AgentMemory, AnyAction
 from node.plan.leader.rounds import Planner
 from node.ports import EngineContainer
 from node.state.indexes import Indexes
+from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE
 from protocol.seal import new_private_key, public_of
 from tests.fakes.states import admit, node_id
 
@@ -43,7 +44,7 @@ class Seat:
         self.number = number + 1
         self.name = f"h{self.number}"
         self.node = node_id(self.number)
-        self.engine = MemoryEngine(now, images=(), pullable={IMAGE})
+        self.engine = MemoryEngine(now, images=(), pullable={IMAGE, DEFAULT_BALANCER_IMAGE})
         self.seal_private = seal_private(self.number)
         self.skew_ms = skew_ms
         self.is_dead = False

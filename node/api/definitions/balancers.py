@@ -134,7 +134,7 @@ def _own(action: Action) -> Action:
     return action
 
 
-_LACKING = ("secondaryLaunchConfigs", "selectorContainer")
+_LACKING = ("domains", "domainWarnings", "secondaryLaunchConfigs", "selectorContainer")
 
 LOAD_BALANCER_SERVICE = replace(
     SERVICE,

@@ -41,6 +41,7 @@ SAMPLES: Mapping[str, Any] = {
     "dnsService.launchConfig": {"labels": {"tier": "db"}},
     "dnsSearch": ["example.com"],
     "dockerCompose": "added: {image: nginx}",
+    "domains": ["www.example:80"],
     "expose": ["90"],
     "externalIpAddresses": ["192.0.2.7"],
     "externalService.launchConfig": {"labels": {"tier": "db"}},

@@ -1017,8 +1017,6 @@ export interface LoadBalancerService extends Resource {
   readonly defaultCertificateId: string | null;
   readonly dependsOn: Readonly<Record<string, string>> | null;
   readonly description: string | null;
-  readonly domainWarnings: readonly string[] | null;
-  readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
   readonly fqdn: string | null;
