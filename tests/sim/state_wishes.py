@@ -73,6 +73,7 @@ UNITS = (
     (Sidekick(name="logs", launch=_SHARING), Sidekick(name="admin", launch=_PORTED)),
 )
 """Sidekicks of one service."""
+DOMAINS = tuple((Domain(name="a.example", path=path),) for path in ("", "/a", "/b", "/c"))
 NAMES = ("web", "db", "cache", "mail")
 FOOLISH_TEXTS = ("", " ", "x" * 300, "a\nb", "-", "a.b", "web", "rancher-metadata", "x" * 70_000)
 FOOLISH_NUMBERS = (0, -1, 10**6)
@@ -278,7 +279,7 @@ FIELDS: dict[str, Draw] = {
     **dict.fromkeys(("CreateService.sidekicks", "StackService.sidekicks"), one_of((), (), *UNITS)),
     "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
     "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
-    "domains": one_of(*[()] * 6, *((Domain(name="a.example", path=path),) for path in ("", "/a", "/b", "b"))),
+    **dict.fromkeys(("domains", "CreateService.domains", "UpdateService.domains"), one_of(*[()] * 8, *DOMAINS)),
     "skip_dependencies": one_of(*[()] * 4, ("db",), ("web", "nobody")),
     "UpdateService.scale": some(0, 5),
     "ImageBuild.id": one_of(LOADED.id, LOADED.id, LOADED.id, "sha256:"),
@@ -335,6 +336,7 @@ FOOLISH_FIELDS: dict[str, Sequence[Any]] = {
     **dict.fromkeys(("scale", "number", "api_port", "service_id", "stack_id", "host_id"), FOOLISH_NUMBERS),
     "launch": FOOLISH_LAUNCHES,
     "who": ("x" * 70_000, "é" * 100),
+    "domains": ((Domain(name="*"),), DOMAINS[0] * 2),
     "uuid": ("u", "u"),
     "image": ("", "a b"),
     "username": ("x" * 5000,),

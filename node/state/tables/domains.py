@@ -84,7 +84,7 @@ def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
     elif old is None:
         is_taken = is_built_in(new) or txn.table(Stack)[new.stack_id].name.lower() == BUILT_IN_STACK
     else:
-        is_taken = is_built_in(old) != is_built_in(new)
+        is_taken = is_built_in(old) != is_built_in(new) or (is_built_in(new) and old.name != new.name)
     if is_taken:
         message = f"the stack {BUILT_IN_STACK} and its balancer are kept for domains: use another stack"
         raise RefusedError("InvalidOption", message, "name")

@@ -14,7 +14,7 @@ from node.model import Domain, LaunchConfig
 from node.state.rules.domains import MAX_DOMAINS, find_domain_fault, single_port
 
 MAX_RULE, MAX_BRACKETS = 2048, 64
-_TOKEN = re.compile(r"""\w++\((?:\s*+(?:`[^`]*+`|"[^"]*+")\s*+,?)++\)|&&|\|\||\S""")
+_TOKEN = re.compile(r"""[A-Za-z]++\((?:\s*+(?:`[^`]*+`|"[^"]*+")\s*+,?)++\)|&&|\|\||\S""", re.ASCII)
 _TEXT = re.compile(r"""[`"]([^`"]*+)[`"]""")
 _HARMLESS = re.compile(r"rule|service|entrypoints|priority|tls|tls\.certresolver|tls\.domains.*|observability\..*")
 _PUBLIC = frozenset({"web", "websecure", "web-secure", "http", "https"})

@@ -156,7 +156,7 @@ def test_people_can_neither_make_nor_join_the_built_in_balancer() -> None:
     own = create(
         1, kind="loadBalancerService", launch=state.services[2].launch, balancer=BalancerConfig(is_built_in=True)
     )
-    for command in (own, create(3), c.UpdateStack(id=3, name="mine")):
+    for command in (own, create(3), c.UpdateStack(id=3, name="mine"), c.UpdateService(id=2, name="mine")):
         assert "kept for domains" in refusal(state, command)
     for early in (
         c.CreateStack(uuid="u", environment_id=5, name=BUILT_IN_STACK.upper()),
