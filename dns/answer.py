@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from dns import wire
 from dns.search import find_name, is_kept_inside
 from dns.wire import NOERROR, NXDOMAIN, Query, Rejected
-from dns.zone import NAMESERVER_ADDRESS, Alias, Aname, Network, Record, Zone
+from dns.zone import NAMESERVER_ADDRESS, Alias, Network, Record, Zone
 
 TTL = 1
 MAX_PLAIN_ADDRESSES = 25
@@ -118,7 +118,7 @@ class _Answer:
 
     def _from_record(self, record: Record) -> Decision:
         aliases: list[str] = []
-        while isinstance(record, Alias):
+        while isinstance(record := self.zone.resolve(record), Alias):
             aliases.append(record.target)
             if self.query.qtype == wire.CNAME or len(aliases) == MAX_ALIASES:
                 return self._fixed(self._encode_aliases(aliases), len(aliases))
@@ -126,13 +126,12 @@ class _Answer:
             if found is None and not self.zone.is_ours(record.target):
                 return Chase(self.query, record.target, self._encode_aliases(aliases), len(aliases))
             record = found or ()
-        addresses = self.zone.gather(record) if isinstance(record, Aname) else record
         prefix = self._encode_aliases(aliases)
         # The addresses belong to the last alias' target, which is at the end of the prefix.
         at = wire.HEADER_BYTES
         if aliases:
             at += len(self.query.question) + len(prefix) - len(wire.encode_name(aliases[-1]))
-        records = self._address_records(wire.encode_pointer(at), addresses)
+        records = self._address_records(wire.encode_pointer(at), record)
         if records or prefix:
             return self._addresses(prefix, len(aliases), records)
         return self._empty(NOERROR)

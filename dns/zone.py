@@ -51,7 +51,7 @@ class Alias:
 class Aname:
     """A name with the addresses that other names have at the time of the query (ANAME).
 
-    Only one step: a target that is itself an `Alias` or an `Aname` adds nothing.
+    Only one step: a target that is itself an `Alias` or an `Aname` adds no address.
     """
 
     targets: tuple[str, ...]
@@ -114,6 +114,14 @@ class Zone:
             if len(found) >= MAX_ADDRESSES:
                 break
         return tuple(found)[:MAX_ADDRESSES]
+
+    def resolve(self, record: Record) -> tuple[str, ...] | Alias:
+        """Return what a record stands for now.  An `Aname` without any address is the first `Alias` among its targets:
+        a CNAME cannot stand beside other records."""
+        if not isinstance(record, Aname):
+            return record
+        aliases = (each for each in map(self.names.get, record.targets) if isinstance(each, Alias))
+        return self.gather(record) or next(aliases, ())
 
     def is_ours(self, name: str) -> bool:
         """Say whether `name` is the domain or below it."""

@@ -44,6 +44,7 @@ from node.state.tables import (  # Each registers its handlers.
     stacks as stacks,
     upgrades as upgrades,
 )
+from node.state.traffic.selected_links import follow_selectors
 from node.state.txn import MAX_WRITES, TOO_MUCH, Txn
 
 TOO_OLD = Refused(code="TooOld", message="it was sent so long ago that its result is not known any more")
@@ -145,6 +146,7 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     try:
         protection = txn.influences.protection if command.is_restricted else None
         done = HANDLERS[type(command)](txn, command)
+        follow_selectors(txn, txn.changed_since(before))
         if txn.feature_level >= BOUNDS_SINCE:
             check_bounds(command, txn.changed_since(before))
         if protection is not None:

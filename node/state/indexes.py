@@ -13,6 +13,7 @@ from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
+from node.state.traffic.selectors import Selecting
 
 Rows = dict[int, Any]
 
@@ -70,6 +71,7 @@ class Indexes:
         self._named: Named | None = None
         self._service_ports: ServicePorts | None = None
         self._influences: Influences | None = None
+        self._selecting: Selecting | None = None
         self._told: int | None = None
         self._domain_claims: DomainClaims | None = None
         self.results = KnownResults()
@@ -103,6 +105,12 @@ class Indexes:
             self._service_ports = ServicePorts(services)
         return self._service_ports
 
+    def selecting(self, services: Iterable[Service]) -> Selecting:
+        """Return which services have selectors; `services` are all of the state, and are read only the first time."""
+        if self._selecting is None:
+            self._selecting = Selecting(services)
+        return self._selecting
+
     def influences(self, services: Iterable[Service], containers: Iterable[Container]) -> Influences:
         """Return what can influence what; the rows are all of the state, and are read only the first time."""
         if self._influences is None:
@@ -134,11 +142,10 @@ class Indexes:
             if self._told is not None:
                 self._told += len(new.events if new else ()) - len(old.events if old else ())
             return
-        if kind is Service and self._service_ports is not None:
-            self._service_ports.replace(old, new)
-        if kind is Service and self._domain_claims is not None:
-            self._domain_claims.replace(old, new)
-        if (kind is Stack or kind is Service) and self._named is not None:
+        if kind is Service:
+            for index in filter(None, (self._service_ports, self._domain_claims, self._selecting, self._named)):
+                index.replace(old, new)
+        elif kind is Stack and self._named is not None:
             self._named.replace(old, new)
 
     def undo(self, written: Sequence[tuple[AnyRow | None, AnyRow | None]]) -> None:
@@ -149,7 +156,7 @@ class Indexes:
         except Exception:
             # The last write may have failed half way.  All indexes are built again on next use.
             self._allocations = self._named = self._service_ports = self._influences = self._told = None
-            self._domain_claims = None
+            self._domain_claims = self._selecting = None
 
 
 def indexes_of(state: State) -> Indexes:
@@ -158,6 +165,7 @@ def indexes_of(state: State) -> Indexes:
     indexes.allocations(state.containers.values())
     indexes.named(state.stacks.values(), state.services.values())
     indexes.service_ports(state.services.values())
+    indexes.selecting(state.services.values())
     indexes.influences(state.services.values(), state.containers.values())
     indexes.domain_claims(state.services.values())
     indexes.told(state.histories.values())

@@ -17,9 +17,10 @@ from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
 from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.traffic.domains import is_built_in
+from node.state.traffic.selectors import label_keys, selector_keys
 from node.state.units import launches_of
 
-Kind = Literal["stack", "service", "container", "volume", "secret", "registry", "image"]
+Kind = Literal["stack", "service", "container", "volume", "secret", "registry", "image", "label"]
 Asset = tuple[Kind, int, str]
 """A row by its id and without a name, or a name in the environment with this id."""
 
@@ -28,13 +29,17 @@ _OTHER_WAYS: Mapping[Kind, str] = {
     "stack": "use another stack, or ",
     "volume": "use another volume, or ",
     "secret": "use another secret, or ",
+    "label": "use another label, or ",
     "image": "use it without a pull, digest or platform (a forced upgrade takes its newest build), or ",
 }
 _HARMLESS = (m.Account, m.Certificate, m.DomainCertificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
 _JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
 _BASIS: Mapping[type, Any] = {
-    Service: attrgetter("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
+    Service: attrgetter(
+        *("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
+        *("selector_link", "selector_container", "balancer"),
+    ),
     Container: attrgetter("removed", "launch", "host_volume"),
 }
 """The fields that can change the edges of a row."""
@@ -96,10 +101,22 @@ def _shared(row: Service | Container) -> Iterator[Asset]:
         yield from (("volume", row.environment_id, name) for name in launch.named_volumes)
 
 
+def _labels(row: Service | Container) -> Iterator[Asset]:
+    """Yield the labels by which selectors may find a row, and give it their traffic."""
+    for launch in launches_in(row):
+        yield from (("label", row.environment_id, key) for key in sorted(label_keys(launch.labels)))
+
+
+def _selectors(row: Service) -> list[str]:
+    rules = row.balancer.port_rules if row.balancer else ()
+    return [row.selector_link, row.selector_container, *(rule.selector for rule in rules)]
+
+
 def _read(row: Service | Container) -> Iterator[Asset]:
     """Yield what a row is influenced by, and only reads."""
     if isinstance(row, Service):
         yield from (("service", link.service_id, "") for link in row.links)
+        yield from (("label", row.environment_id, key) for each in _selectors(row) for key in selector_keys(each))
     for launch in launches_in(row):
         yield "registry", row.environment_id, registry_of(launch.image)
         yield _image(row.environment_id, launch.image)
@@ -109,9 +126,11 @@ def _read(row: Service | Container) -> Iterator[Asset]:
 def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     """Return pairs of which the second can influence the first."""
     owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row))
-    if not shared and not is_privileged:
-        return set()  # A stand-alone container that nothing leads to.
-    edges = {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
+    is_copy = isinstance(row, Container) and row.service_id is not None  # Its service has the same labels.
+    edges = set() if is_copy else {(each, owner) for each in _labels(row)}
+    if not shared and not is_privileged and not edges:
+        return edges  # A stand-alone container that nothing leads to.
+    edges |= {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
     return {*edges, (_HOST, owner)} if is_privileged else edges
 
 
@@ -119,7 +138,7 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
     """Yield what the writer of a row can influence."""
     match row:
         case Service() | Container():
-            yield from (_owner(row), *_shared(row))
+            yield from (_owner(row), *_shared(row), *_labels(row))
             yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
         case m.Stack():
             yield "stack", row.id, ""

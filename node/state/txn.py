@@ -38,6 +38,7 @@ from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
+from node.state.traffic.selectors import Selecting
 from protocol.ids import NodeId
 
 MAX_WRITES = 10_000
@@ -180,6 +181,11 @@ class Txn:
     def service_ports(self) -> ServicePorts:
         """Which public ports services name, including the writes so far."""
         return self._indexes.service_ports(self.table(Service).values())
+
+    @property
+    def selecting(self) -> Selecting:
+        """Which services have selectors, including the writes so far."""
+        return self._indexes.selecting(self.table(Service).values())
 
     @property
     def influences(self) -> Influences:

@@ -200,3 +200,17 @@ def test_failure_repeats_the_question() -> None:
     assert isinstance(query, wire.Query)
     reply = read(fail(query, wire.SERVFAIL))
     assert (reply.header.id, reply.header.rcode, str(reply.q.qname)) == (0x1234, wire.SERVFAIL, "Web.")
+
+
+def test_name_for_others_follows_a_cname_among_them_only_if_none_has_an_address() -> None:
+    outside, db = "ext.shop.rancher.internal", "db.shop.rancher.internal"
+    names: dict[str, Record] = {
+        outside: Alias("db.example.com"),
+        "only.shop.rancher.internal": Aname(("gone.shop.rancher.internal", outside)),
+        "mixed.shop.rancher.internal": Aname((outside, db)),
+    }
+    zone = make_zone(1, {**names, db: (DB_1,)})
+    chase = decide(ask("only"), zone)
+    assert isinstance(chase, Chase)
+    assert chase.target == "db.example.com"
+    assert addresses_in(reply_to(ask("mixed"), zone)) == [DB_1]

@@ -15,6 +15,7 @@ from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
 from node.api.definitions.definition import Definition, define
 from node.api.definitions.domains import DOMAIN
 from node.api.definitions.endpoints import PUBLIC_ENDPOINT
+from node.api.definitions.expose_maps import SERVICE_EXPOSE_MAP
 from node.api.definitions.external_services import EXTERNAL_SERVICE
 from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST, HOST_DATA
@@ -33,7 +34,7 @@ from node.api.definitions.projects import PROJECT
 from node.api.definitions.pull_tasks import PULL_TASK
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
 from node.api.definitions.secrets import SECRETS
-from node.api.definitions.services import DNS_SERVICE, SERVICE, SERVICE_EXPOSE_MAP
+from node.api.definitions.services import DNS_SERVICE, SERVICE
 from node.api.definitions.settings import ACTIVE_SETTING, SETTING
 from node.api.definitions.stack_plans import STACK_PLAN
 from node.api.definitions.stacks import STACK

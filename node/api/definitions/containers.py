@@ -21,6 +21,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.expose_maps import maps_of_container
 from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values, version_of
 from node.api.definitions.logs import CONTAINER_LOG_ACTION, LOG_FILE
 from node.api.definitions.lookups import LOOKUP
@@ -156,10 +157,6 @@ def _services(call: Call, row: Container) -> list[Service]:
     return [] if service is None else [service]
 
 
-def _maps(call: Call, row: Container) -> list[Container]:
-    return [] if row.service_id is None else [row]
-
-
 def _labels(call: Call, row: Container) -> Iterator[Label | None]:
     return labels_named(call, row.environment_id, row.launch.labels)
 
@@ -191,7 +188,7 @@ _LINKS = (
     Relationship("mounts", "mount", lambda call, row: mounts_of(row), many=True),
     Relationship("ports", "port", lambda call, row: ports_of(row), many=True),
     Relationship("serviceEvents", "serviceEvent", none_yet, many=True),
-    Relationship("serviceExposeMaps", "serviceExposeMap", _maps, many=True),
+    Relationship("serviceExposeMaps", "serviceExposeMap", maps_of_container, many=True),
     Relationship("services", "service", _services, many=True),
     Relationship("targetInstanceLinks", "instanceLink", none_yet, many=True),
     Relationship("volumes", "volume", _volumes, many=True),

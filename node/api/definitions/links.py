@@ -124,6 +124,7 @@ def _map_values(call: Call, row: ConsumeMap) -> Values:
         "consumedServiceId": format_id("service", row.consumed.id),
         "name": row.link.name or None,
         "ports": list(row.link.ports),
+        "selected": row.link.is_selected,
         "serviceId": format_id("service", row.service.id),
     }
 
@@ -137,6 +138,7 @@ SERVICE_CONSUME_MAP = Definition(
         "consumedServiceId": define("reference[service]", "N", max_length=255),
         "name": define("string", "N", max_length=255),
         "ports": define("array[string]", "NR"),
+        "selected": define("boolean", description="the selectorLink of its service has made it"),
         "serviceId": define("reference[service]", "N", max_length=255),
     },
     links=(

@@ -16,6 +16,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.expose_maps import maps_of_environment
 from node.api.definitions.links import maps_of
 from node.api.definitions.logs import PROJECT_LOG_ACTION
 from node.api.definitions.members import members_of
@@ -83,7 +84,7 @@ def _consumed(call: Call, row: Environment) -> Iterator[Any]:
 
 
 def _exposed(call: Call, row: Environment) -> Iterator[Any]:
-    return filter_rows(owned("containers")(call, row), lambda child: child.service_id is not None)
+    return maps_of_environment(call, row.id)
 
 
 def _may_see(call: Call, row: Environment) -> bool:

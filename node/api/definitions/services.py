@@ -1,6 +1,5 @@
-"""Services, and the maps that connect them with their containers."""
+"""Services and aliases."""
 
-import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, get_args
@@ -8,12 +7,11 @@ from typing import Any, get_args
 import msgspec
 
 from node.api.calls.call import Call
-from node.api.calls.ids import format_id, parse_id
+from node.api.calls.ids import format_id
 from node.api.definitions.balances import BALANCE_OF_SERVICE
 from node.api.definitions.common import (
     LABEL_CHARS,
     LEAVING,
-    MAP_STATES,
     SERVICE_STATES,
     RowsOf,
     account_of,
@@ -26,6 +24,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
+from node.api.definitions.expose_maps import maps_of_service
 from node.api.definitions.launch import (
     labels_of,
     launch_config_values,
@@ -241,7 +240,7 @@ SERVICE = Definition(
         Relationship("consumedservices", "service", consumed_services, many=True),
         Relationship("environment", "environment", lambda call, row: call.state.stacks.get(row.stack_id)),
         Relationship("instances", "instance", containers_of, many=True),
-        Relationship("serviceExposeMaps", "serviceExposeMap", containers_of, many=True),
+        Relationship("serviceExposeMaps", "serviceExposeMap", maps_of_service, many=True),
         *_OF_OWN_CONTAINERS,
     ),
     files=(LOG_FILE,),
@@ -317,56 +316,3 @@ DNS_SERVICE = replace(
     create=lambda call, data: Creation(create_without_containers(call, data, "dnsService")),
 )
 """A name for other services: those that it is linked to."""
-
-
-mapped_containers = RowsOf("containers", lambda row: row.service_id is not None)
-"""Containers of services: each is a serviceExposeMap, `1sem5` for `1i5`."""
-
-
-def _find_map(call: Call, text: str) -> Container | None:
-    number = parse_id(text)
-    row = None if number is None else call.state.containers.get(number)
-    return row if row is not None and row.service_id is not None else None
-
-
-def _map_values(call: Call, row: Container) -> Values:
-    state = "removed" if row.removed is not None else "removing" if row.desired == "removed" else "active"
-    values = common_values(row, kind="serviceExposeMap", owner=row.environment_id, state=state)
-    return {
-        **values,
-        "description": None,
-        "instanceId": format_id("instance", row.id),
-        "ipAddress": None,
-        "managed": True,
-        "name": None,
-        "serviceId": format_id("service", row.service_id),
-        "uuid": str(uuid.uuid5(uuid.NAMESPACE_URL, f"serviceExposeMap/{row.uuid}")),
-    }
-
-
-def _service_of(call: Call, row: Container) -> Service | None:
-    return None if row.service_id is None else call.state.services.get(row.service_id)
-
-
-SERVICE_EXPOSE_MAP = Definition(
-    id="serviceExposeMap",
-    prefix="1sem",
-    plural="serviceExposeMaps",
-    fields={
-        **common_fields(MAP_STATES),
-        "instanceId": define("reference[instance]", "N", max_length=255),
-        "ipAddress": define("string", "N", max_length=255),
-        "managed": define("boolean", max_length=255),
-        "serviceId": define("reference[service]", "N", max_length=255),
-    },
-    links=(
-        Relationship("account", "project", account_of),
-        Relationship("instance", "instance", lambda call, row: row),
-        Relationship("service", "service", _service_of),
-    ),
-    acl={"admin": "r", "project": "r"},
-    rows=mapped_containers,
-    find=_find_map,
-    may_see=may_see_owned,
-    values=_map_values,
-)

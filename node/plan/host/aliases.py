@@ -96,6 +96,11 @@ class ServiceNames:
         self._moved[service_id] = None
         return True
 
+    def note_overwritten(self, name: str) -> None:
+        """Render the record of an alias once more, after its name was rendered like that of other services."""
+        if any(each in self._alias_services for each in self.with_name.get(name, ())):
+            self._due[name] = None
+
     def has_link(self, name: str) -> bool:
         """Whether a name without the domain is the alias of a link."""
         return f"{name}.{DEFAULT_DOMAIN}" in self._given.get(".".join(name.split(".")[-2:]), ())

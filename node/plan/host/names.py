@@ -3,6 +3,7 @@
 A name leads to running containers on hosts that are not dead, and only to healthy ones if there are any.  A name
 without any still exists, with an empty answer.
 Containers with the same name share it, as those of a service do.
+A service's name also leads to the containers that it adopts; that of an external service to its addresses or host name.
 A name that no DNS message can carry is left out.  Pure.  Rules: what the DNS of Rancher 1.0 answered, and its search
 lists.
 """
@@ -15,13 +16,15 @@ from typing import Any, TypeVar
 import msgspec
 
 from dns.frozenmap import FrozenMap, Mutation
-from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Record, is_address, is_name
+from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Alias, Record, is_address, is_name
 from node.model import Container, Host, Service, State
+from node.plan.host.adopted import Adopted
 from node.plan.host.aliases import PIECE, Groups, ServiceNames
 from node.plan.host.net_aliases import NetAliases, bare_alias
 from node.state.rules.engine import uses_names
 from node.state.service_states import STAGES
 from node.state.tables.health import container_health
+from node.state.traffic.external import dns_name
 from protocol.ids import NodeId
 
 DOMAIN = DEFAULT_DOMAIN
@@ -74,6 +77,7 @@ class NameRenderer:
         self._by_host: Groups[int] = Groups()
         """Containers by their own name, by service, by service and sidekick, and by host."""
 
+        self._adopted = Adopted()
         self._aliases = NetAliases()
         self._due: dict[str, None] = {}
         """Names of containers and services that must be rendered, without the domain."""
@@ -110,10 +114,18 @@ class NameRenderer:
                 for sidekick in known.sidekicks if (known := row or old) else ():
                     self._due |= dict.fromkeys(f"{sidekick.name.lower()}.{each}" for each in names)
                 yield from self._move_aliases(old, name)
+            if any(each and (each.external or each.selector_container) for each in (old, row)):
+                yield from self._note_targets(service_id, row if name else None)
             work += 1 + (len(row.links) if row else 0)
             if work >= PIECE:
                 work = 0
                 yield
+
+    def _note_targets(self, service_id: int, row: Service | None) -> Iterator[None]:
+        """Note a service that stands for more than its own containers."""
+        yield from self._adopted.note_service(service_id, row, self._state.containers.values() if self._state else ())
+        if row is not None:
+            self._due[self.services.by_id[service_id]] = None
 
     def _move_aliases(self, service: Service | None, name: str | None) -> Iterator[None]:
         """Note the aliases of the containers that a service had so far under its new name."""
@@ -146,18 +158,23 @@ class NameRenderer:
         for count, (_, old, new) in enumerate(_differences(before, state.containers), 1):
             if (old and _essence(old)) != (new and _essence(new)):
                 self._note_container(old, new)
-            if count % PIECE == 0 or ((row := new or old) and row.launch.net_alias):
+            if count % PIECE == 0 or ((row := new or old) and self._takes_long(row)):
                 yield
+
+    def _takes_long(self, row: Container) -> bool:
+        return bool(row.launch.net_alias or (row.launch.labels and self._adopted.selecting))
 
     def _note_container(self, old: Container | None, new: Container | None) -> None:
         if old is not None and self._is_inside(old):
             for groups, key in self._groups_of(old):
                 groups.discard(key, old.id)
             self._touch(old)
+            self._adopted.forget_container(old.id)
             self._aliases.note(old.id, (), None)
         if new is not None and self._is_inside(new):
             for groups, key in self._groups_of(new):
                 groups.add(key, new.id)
+            self._adopted.note_container(new)
             self._touch(new)
             self._aliases.note(new.id, new.launch.net_alias, self.services.by_id.get(new.service_id or 0))
             if new.name and not _is_label(new.name.lower()):
@@ -183,6 +200,8 @@ class NameRenderer:
         if service and row.sidekick:
             service = f"{row.sidekick.lower()}.{service}"
         self._due |= dict.fromkeys(name for name in (row.name.lower(), service) if name)
+        for each in self._adopted.adopters_of(row.id):
+            self._due[self.services.by_id[each]] = None
 
     def _note_lost(self, state: State, dead: frozenset[NodeId]) -> Iterator[None]:
         lost = frozenset(host.id for host in state.hosts.values() if host.node in dead or host.removed is not None)
@@ -198,11 +217,13 @@ class NameRenderer:
         work = 0
         for name in self._due:
             self._aliases.note_other(name)
+            self.services.note_overwritten(name)
             rows = self._rows_behind(name, state)
             if rows is None:
                 names.drop(f"{name}.{DOMAIN}")
             else:
-                names.set(f"{name}.{DOMAIN}", self._addresses_of([state.containers[each] for each in rows], state))
+                addresses = self._addresses_of([state.containers[each] for each in rows], state)
+                names.set(f"{name}.{DOMAIN}", addresses or self._external_record(name, state))
                 work += len(rows)
             work += 1
             if work >= PIECE:
@@ -210,6 +231,14 @@ class NameRenderer:
                 yield
         self._due = {}
         names.set(METADATA_NAME, (NAMESERVER_ADDRESS,))
+
+    def _external_record(self, name: str, state: State) -> Record:
+        """Return what an active external service of this name stands for; health checks count only in balancers."""
+        for row in map(state.services.__getitem__, sorted(self.services.with_name.get(name, ()))):
+            if row.external is not None and STAGES[row.state].runs:
+                hostname = dns_name(row.external)
+                return Alias(hostname) if hostname else tuple(sorted(row.external.addresses))
+        return ()
 
     def _render_aliases(self, names: Mutation[Record], state: State) -> Iterator[None]:
         due, self._aliases.due = self._aliases.due, {}
@@ -239,7 +268,8 @@ class NameRenderer:
         services = self.services.with_name.get(name)
         if services is None:
             return None
-        return [row_id for each in services for row_id in self._by_service.get(each, ())]
+        groups = (self._by_service, self._adopted.by_service)
+        return [row_id for each in services for group in groups for row_id in group.get(each, ())]
 
     def _rows_of_sidekick(self, sidekick: str, service: str, state: State) -> Collection[int] | None:
         having = [
@@ -293,7 +323,8 @@ def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterato
 def _essence(row: Container) -> tuple[object, ...]:
     """Return everything of a container that its names depend on."""
     answers = _answers(row, frozenset()), is_preferred(row)
-    return row.environment_id, row.removed is None, row.name, row.service_id, row.host_id, row.address, answers
+    place = row.environment_id, row.service_id, row.host_id, row.address
+    return place, row.removed is None, row.name, row.launch.labels, answers
 
 
 def address_of(row: Container, state: State) -> str | None:

@@ -4,7 +4,7 @@ All terms must hold, and each needs its key to be there.  Case is ignored, excep
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 import msgspec
@@ -12,6 +12,9 @@ import msgspec
 from node.model import Container, RefusedError, Service, State
 
 MAX_SELECTOR = 1024
+MAX_TERMS = 16
+MAX_SELECTING = 32
+"""Services with a selector in one environment: each new service or container is matched against all of them."""
 _WORD = r"[^\s,=!()]++"
 _TERM = re.compile(
     rf"\s*+(?P<key>{_WORD})"
@@ -30,8 +33,10 @@ class SelectorTerm(msgspec.Struct, frozen=True):
     def holds(self, labels: Mapping[str, str]) -> bool:
         if self.values is None:
             return self.key in labels
-        found = (value.lower() for key, value in labels.items() if key.lower() == self.key)
-        return any((value in self.values) != self.is_negated for value in found)
+        for key, value in labels.items():
+            if key.lower() == self.key and (value.lower() in self.values) != self.is_negated:
+                return True
+        return False
 
 
 @lru_cache(maxsize=4096)
@@ -46,6 +51,8 @@ def parse_selector(text: str) -> tuple[SelectorTerm, ...]:
             raise ValueError(f"expected a term such as k, k=v, k!=v, k in (a,b) or k notin (a,b), got {text[at:]!a}")
         terms.append(_term_of(found))
         at = found.end()
+    if len(terms) > MAX_TERMS:
+        raise ValueError(f"a selector has at most {MAX_TERMS} terms")
     return tuple(terms)
 
 
@@ -86,3 +93,39 @@ def adopts(service: Service, row: Container) -> bool:
     if row.environment_id != service.environment_id or row.service_id == service.id:
         return False
     return row.removed is None and service.removed is None and matches(service.selector_container, row.launch.labels)
+
+
+def label_keys(labels: Mapping[str, str]) -> set[str]:
+    """Return the keys under which labels can be indexed: `k` and `k=v` for each, in lower case."""
+    return {text.lower() for key, value in labels.items() for text in (key, f"{key}={value}")}
+
+
+def selector_keys(selector: str) -> list[str]:
+    """Return keys of which all labels that satisfy a selector have one: those of its narrowest term."""
+    terms = parse_selector(selector)
+    for term in terms:
+        if term.values is not None and not term.is_negated:
+            return [f"{term.key}={value}" for value in sorted(term.values)]
+    return [term.key.lower() for term in terms[:1]]
+
+
+def has_selector(row: Service) -> bool:
+    """Whether a service that is not removed selects services or containers."""
+    return row.removed is None and bool(row.selector_link or row.selector_container)
+
+
+class Selecting:
+    """A mutable index: the services that have a selector."""
+
+    def __init__(self, services: Iterable[Service]) -> None:
+        self.environments: dict[int, int] = {row.id: row.environment_id for row in services if has_selector(row)}
+        """By the id of the service."""
+
+    def replace(self, old: Service | None, new: Service | None) -> None:
+        if old is not None:
+            self.environments.pop(old.id, None)
+        if new is not None and has_selector(new):
+            self.environments[new.id] = new.environment_id
+
+    def of(self, environment_id: int) -> set[int]:
+        return {service_id for service_id, each in self.environments.items() if each == environment_id}

@@ -325,3 +325,26 @@ async def test_no_requests_of_a_restricted_member_change_what_a_privileged_conta
                 fresh = Influences((*state.containers.values(), *state.services.values()))
                 assert watch.protection_in(state) == fresh.protection
     assert changes > 50
+
+
+@pytest.mark.parametrize("way", ["selectorLink", "selectorContainer", "portRules"])
+async def test_labels_that_a_protected_service_selects_are_protected(site: Site, way: str) -> None:
+    root, selector, chosen = site.world.root, "tier,app in (shop)", {"labels": {"tier": "a", "APP": "Shop"}}
+    ops, free = site.made["stack ops"], site.made["stack free"]
+    alone = await root.make(f"{INSIDE}/containers", {**PLAIN, **chosen})
+    if way == "portRules":
+        rules = [{"sourcePort": 80, "targetPort": 80, "selector": selector}]
+        await root.make(f"{INSIDE}/loadbalancerservices", {"name": "lb", "environmentId": ops["id"], way: rules})
+    else:
+        await make_service(root, ops, "front", **{way: selector})
+    service = {"name": "thief", "environmentId": free["id"], "launchConfig": {**PLAIN, **chosen}}
+    for method, what, body in (
+        ("POST", "containers", {**PLAIN, **chosen}),
+        ("POST", "services", service),
+        ("POST", "externalservices", service),
+        ("POST", "mine?upgrade", upgrade({"dataVolumes": ["mine:/mine"], **chosen})),
+        ("DELETE", alone["links"]["self"], None),
+    ):
+        answer = await site.ask(method, what, body)
+        assert (answer.status, "ops/main" in answer.body["detail"]) == (403, True), (what, answer.body)
+    assert (await site.ask("POST", "containers", {**PLAIN, "labels": {"tier": "a", "app": "mine"}})).status == 201

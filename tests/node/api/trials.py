@@ -34,7 +34,9 @@ WRONG: Mapping[str, tuple[tuple[Any, str], ...]] = {
 UNSEEN = {
     "certificate.key": "it is never shown, not even once",
     "container.name": "a container keeps its name for life: changing it is refused",
+    "dnsService.launchConfig": "only its labels are kept",
     "environment.startOnCreate": "it is about the services that come with the stack",
+    "externalService.launchConfig": "only its labels are kept",
     "launchConfig.description": "services and containers have descriptions of their own",
     "launchConfig.dataVolumesFromLaunchConfigs": "it names a sidekick, of which there is none",
     "launchConfig.networkLaunchConfig": "it names a sidekick, of which there is none",

@@ -1578,6 +1578,7 @@ export interface ServiceConsumeMap extends Resource {
   readonly ports: readonly string[] | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
+  readonly selected: boolean;
   readonly serviceId: string | null;
   readonly state: "activating" | "active" | "removed" | "removing" | "requested" | "updating-active";
   readonly transitioning: "yes" | "no" | "error";
@@ -1612,6 +1613,7 @@ export interface ServiceExposeMap extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly hostname: string | null;
   readonly instanceId: string | null;
   readonly ipAddress: string | null;
   readonly kind: string | null;

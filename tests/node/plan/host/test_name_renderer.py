@@ -10,7 +10,17 @@ from msgspec.structs import replace
 from dns.frozenmap import FrozenMap
 from dns.messages import decode_body, encode_frame, parts_of
 from dns.zone import Aname, Record, make_zone
-from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, Host, Service, ServiceLink, Stack, State
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    Container,
+    ContainerStatus,
+    ExternalTarget,
+    Host,
+    Service,
+    ServiceLink,
+    Stack,
+    State,
+)
 from node.plan.host import aliases
 from node.plan.host.names import NameRenderer, NameTable, render_names
 from node.plan.leader.builder import Steps
@@ -37,6 +47,7 @@ NAMES = (
 )
 ALIASES = (*NAMES, "db.internal", ".".join(["abc"] * 32), "a." * 70, "corral-dns")
 ADDRESSES = ("10.42.0.2", "10.42.0.3", "10.42.1.2", None, "", "nonsense", "10.42.0.02", "::1", "10.42.0.2/24")
+EXTERNALS = (ExternalTarget(addresses=("192.0.2.7",)), ExternalTarget(hostname="DB.example.com."))
 ENVIRONMENTS = (DEFAULT_ENVIRONMENT_ID, DEFAULT_ENVIRONMENT_ID, DEFAULT_ENVIRONMENT_ID, 7)
 
 
@@ -63,13 +74,16 @@ def random_row(table: str, row_id: int, rng: Random) -> Any:
                 "kind": rng.choice(("service", "service", "dnsService")),
                 "state": rng.choice(("active", "active", "inactive")),
             }
+            if kind["kind"] == "service":
+                kind["selector_container"] = rng.choice(("", "", "tier", "tier=a", "tier!=a"))
+                kind["external"] = rng.choice((None, None, None, *EXTERNALS))
             return Service(**common, **place, **kind, stack_id=rng.randrange(1, 5), launch=launch(), links=links)
         case _:
             seen = ContainerStatus(status=rng.choice(("running", "running", "exited", "gone")))
             return Container(
                 **common,
                 **place,
-                launch=launch(),
+                launch=launch(labels=rng.choice(({}, {"tier": "a"}, {"tier": "b"}))),
                 service_id=rng.choice((None, *range(8))),
                 host_id=rng.choice((None, *range(5))),
                 address=rng.choice(ADDRESSES),

@@ -1,0 +1,169 @@
+"""What a service's name stands for, as maps: its containers, those that it adopts, or its external addresses.
+
+The map of a service's own container is that container's row: `1sem5` for `1i5`.  The others are derived.  Their ids are
+made of the service's and their target's, so one that was dropped is still found, as `removed`.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from typing import Any
+from zlib import crc32
+
+import msgspec
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id, parse_id
+from node.api.definitions.common import MAP_STATES, RowsOf, account_of, common_fields, common_values, may_see_owned
+from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.derived.rows import uuid_of
+from node.api.http_server.turns import filter_rows
+from node.model import Container, Service
+from node.state.service_states import STAGES
+from node.state.traffic.selectors import adopts
+
+PER_SERVICE = 10**9
+"""Ids of derived maps; those below are containers'."""
+
+
+class DerivedMap(msgspec.Struct, frozen=True):
+    """An adopted container, an external address or an external host name as a row of its own."""
+
+    service: Service
+    number: int
+    container: Container | None = None
+    target: str = ""
+    is_active: bool = True
+
+    @property
+    def id(self) -> int:
+        return self.service.id * PER_SERVICE + self.number
+
+    @property
+    def environment_id(self) -> int:
+        return self.service.environment_id
+
+    @property
+    def created(self) -> int:
+        return max(self.service.created, self.container.created if self.container else 0)
+
+    @property
+    def removed(self) -> int | None:
+        return None if self.is_active else self.service.since
+
+    @property
+    def uuid(self) -> str:
+        return f"{self.service.uuid}/{self.number}"
+
+
+ExposeMap = Container | DerivedMap
+
+
+def _external_maps(row: Service) -> list[DerivedMap]:
+    if row.external is None or not STAGES[row.state].runs:
+        return []
+    targets = filter(None, (*row.external.addresses, row.external.hostname))
+    return [DerivedMap(row, crc32(each.encode()) % PER_SERVICE, target=each) for each in targets]
+
+
+def _derived_maps(call: Call, services: Iterable[Service | None]) -> Iterator[DerivedMap | None]:
+    for row in filter_rows(services, lambda row: bool(row.external or row.selector_container)):
+        yield None
+        if row is not None:
+            yield from _external_maps(row) if row.external else _adopted_maps(call, row)
+
+
+def _adopted_maps(call: Call, row: Service) -> Iterator[DerivedMap | None]:
+    found = filter_rows(call.index.owned("containers", row.environment_id), lambda each: adopts(row, each))
+    return (each and DerivedMap(row, each.id, each) for each in found)
+
+
+def maps_of_service(call: Call, row: Service) -> Iterator[ExposeMap | None]:
+    """Yield the maps of a service, with pauses."""
+    return chain(call.index.containers_of_service.get(row.id, ()), _derived_maps(call, (row,)))
+
+
+def maps_of_container(call: Call, row: Container) -> Iterator[ExposeMap | None]:
+    """Yield the maps that lead to a container, with pauses."""
+    if row.service_id is not None:
+        yield row
+    services = call.index.owned("services", row.environment_id) if row.launch.labels else ()
+    for each in filter_rows(services, lambda each: bool(each.selector_container) and adopts(each, row)):
+        yield each and DerivedMap(each, row.id, row)
+
+
+def maps_of_environment(call: Call, environment_id: int) -> Iterator[ExposeMap | None]:
+    """Yield the maps of an environment, with pauses."""
+    own = filter_rows(call.index.owned("containers", environment_id), lambda row: row.service_id is not None)
+    return chain(own, _derived_maps(call, call.index.owned("services", environment_id)))
+
+
+class _AllMaps(RowsOf, frozen=True):
+    """Subscribers hear only of the maps that are rows of the table."""
+
+    def __call__(self, call: Call) -> Any:
+        return chain(super().__call__(call), _derived_maps(call, call.index.rows("services")))
+
+
+def _find(call: Call, text: str) -> ExposeMap | None:
+    service_id, number = divmod(parse_id(text) or 0, PER_SERVICE)
+    row, service = call.state.containers.get(number), call.state.services.get(service_id)
+    if not service_id:
+        return row if row is not None and row.service_id is not None else None
+    if service is not None and service.external is not None:
+        dropped = DerivedMap(service, number, is_active=False)
+        return next((each for each in _external_maps(service) if each.number == number), dropped)
+    if service is None or row is None or row.environment_id != service.environment_id:
+        return None
+    return DerivedMap(service, number, row, is_active=adopts(service, row))
+
+
+def _values(call: Call, row: ExposeMap) -> Values:
+    container, service = _container_of(call, row), _service_of(call, row)
+    is_leaving = container is not None and container.desired == "removed"
+    state = "removed" if row.removed is not None else "removing" if is_leaving else "active"
+    target = row.target if isinstance(row, DerivedMap) else ""
+    is_name = service is not None and service.external is not None and service.external.hostname == target
+    return {
+        **common_values(row, kind="serviceExposeMap", owner=row.environment_id, state=state),
+        "description": None,
+        "hostname": (target or None) if is_name else None,
+        "instanceId": container and format_id("instance", container.id),
+        "ipAddress": None if is_name else target or None,
+        "managed": container is None or container is row,
+        "name": None,
+        "serviceId": format_id("service", row.service_id if isinstance(row, Container) else row.service.id),
+        "uuid": uuid_of(f"serviceExposeMap/{row.uuid}"),
+    }
+
+
+def _container_of(call: Call, row: ExposeMap) -> Container | None:
+    return row if isinstance(row, Container) else row.container
+
+
+def _service_of(call: Call, row: ExposeMap) -> Service | None:
+    return call.state.services.get(row.service_id or 0) if isinstance(row, Container) else row.service
+
+
+SERVICE_EXPOSE_MAP = Definition(
+    id="serviceExposeMap",
+    prefix="1sem",
+    plural="serviceExposeMaps",
+    fields={
+        **common_fields(MAP_STATES),
+        "hostname": define("string", "N", max_length=255, description="of an external service"),
+        "instanceId": define("reference[instance]", "N", max_length=255),
+        "ipAddress": define("string", "N", max_length=255),
+        "managed": define("boolean", max_length=255),
+        "serviceId": define("reference[service]", "N", max_length=255),
+    },
+    links=(
+        Relationship("account", "project", account_of),
+        Relationship("instance", "instance", _container_of),
+        Relationship("service", "service", _service_of),
+    ),
+    acl={"admin": "r", "project": "r"},
+    rows=_AllMaps("containers", lambda row: row.service_id is not None),
+    find=_find,
+    may_see=may_see_owned,
+    values=_values,
+)

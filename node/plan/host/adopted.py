@@ -1,0 +1,46 @@
+"""Which containers the running services of one environment adopt by `selector_container`, row by row.  Pure."""
+
+from collections.abc import Iterable, Iterator
+
+from node.model import Container, Service
+from node.plan.host.aliases import Groups
+from node.state.service_states import STAGES
+from node.state.traffic.selectors import adopts
+
+MATCHED_AT_ONCE = 100
+
+
+class Adopted:
+    """A changed container is matched against all selectors, a changed selector against all containers."""
+
+    def __init__(self) -> None:
+        self.by_service: Groups[int] = Groups()
+        self.selecting: dict[int, Service] = {}
+
+    def note_service(self, service_id: int, row: Service | None, containers: Iterable[Container]) -> Iterator[None]:
+        """Update a service, with pauses; `containers` are those noted so far."""
+        old = self.selecting.pop(service_id, None)
+        if row is None or not row.selector_container or not STAGES[row.state].runs:
+            self.by_service.pop(service_id, None)
+            return
+        self.selecting[service_id] = row
+        if old is not None and old.selector_container == row.selector_container:
+            return
+        self.by_service.pop(service_id, None)
+        for count, each in enumerate(containers, 1):
+            if adopts(row, each):
+                self.by_service.add(service_id, each.id)
+            if count % MATCHED_AT_ONCE == 0:
+                yield
+
+    def note_container(self, row: Container) -> None:
+        for service in self.selecting.values():
+            if adopts(service, row):
+                self.by_service.add(service.id, row.id)
+
+    def forget_container(self, row_id: int) -> None:
+        for service_id in self.selecting:
+            self.by_service.discard(service_id, row_id)
+
+    def adopters_of(self, row_id: int) -> list[int]:
+        return [service_id for service_id, rows in self.by_service.items() if row_id in rows]
