@@ -242,16 +242,10 @@ async def test_service_with_sidekicks_is_started_scaled_upgraded_and_removed(ser
     assert await compose.find("web") is None
 
 
-@pytest.mark.parametrize(
-    ("wanted", "reason"),
-    [
-        (Wanted("rancher/load-balancer-service"), "Resource type [loadBalancerService] is not creatable"),
-    ],
-    ids=["load balancer"],
-)
-async def test_service_that_needs_what_is_not_built_is_refused_whole(
-    server: Server, wanted: Wanted, reason: str
-) -> None:
-    compose = await server.run({"web": replace(wanted, links=())})
-    assert reason in await refusal(compose.up())
-    assert await compose.find("web") is None
+async def test_load_balancer_is_made_without_an_image_and_has_its_links(server: Server) -> None:
+    balancer = Wanted("rancher/load-balancer-service", ports={"8080/tcp": "80"}, links=("web",))
+    compose = await server.run({"web": Wanted("nginx"), "lb": balancer})
+    await compose.up()
+    made = await compose.find("lb")
+    assert made is not None
+    assert (made["kind"], made["state"]) == ("loadBalancerService", "active")
