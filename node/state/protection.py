@@ -1,5 +1,6 @@
 """The one rule for restricted members: what has privileges on a host, and all that can influence it, is read-only.
 
+So are load balancers, which hold private keys, with what they run and serve; their targets and stacks are not.
 `Influences` is a graph of what influences what; `Protection` is all that it reaches from privileged services and
 containers.  `Protection.check` judges the rows that a command has written, whatever the command is, and refuses rows of
 a type that it does not know.  Pure.  docs/security.md, "Restricted members", says what the rule leaves open.
@@ -16,11 +17,14 @@ from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
 from node.state.rules.privileges import PULL_LABEL, host_privileges
+from node.state.traffic.balancers import certificate_ids
 from node.state.traffic.domains import is_built_in
 from node.state.traffic.selectors import label_keys, selector_keys
 from node.state.units import launches_of
 
-Kind = Literal["stack", "service", "container", "volume", "secret", "registry", "image", "label"]
+Kind = Literal[
+    "stack", "service", "container", "volume", "secret", "registry", "image", "label", "balancer", "certificate"
+]
 Asset = tuple[Kind, int, str]
 """A row by its id and without a name, or a name in the environment with this id."""
 
@@ -32,9 +36,9 @@ _OTHER_WAYS: Mapping[Kind, str] = {
     "label": "use another label, or ",
     "image": "use it without a pull, digest or platform (a forced upgrade takes its newest build), or ",
 }
-_HARMLESS = (m.Account, m.Certificate, m.DomainCertificate, m.EnvironmentKey, m.History)
+_HARMLESS = (m.Account, m.DomainCertificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
-_JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey)
+_JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey, m.Certificate)
 _BASIS: Mapping[type, Any] = {
     Service: attrgetter(
         *("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
@@ -44,7 +48,7 @@ _BASIS: Mapping[type, Any] = {
 }
 """The fields that can change the edges of a row."""
 _HOST: Asset = ("service", 0, "")
-"""The root of the graph: it has an edge to each privileged service and container."""
+"""The root of the graph: it has an edge to each privileged service and container, and to each load balancer."""
 
 
 def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
@@ -115,8 +119,9 @@ def _selectors(row: Service) -> list[str]:
 def _read(row: Service | Container) -> Iterator[Asset]:
     """Yield what a row is influenced by, and only reads."""
     if isinstance(row, Service):
-        yield from (("service", link.service_id, "") for link in row.links)
         yield from (("label", row.environment_id, key) for each in _selectors(row) for key in selector_keys(each))
+        targets = (*row.links, *(row.balancer.port_rules if row.balancer else ()))
+        yield from (("service", each.service_id, "") for each in targets if each.service_id is not None)
     for launch in launches_in(row):
         yield "registry", row.environment_id, registry_of(launch.image)
         yield _image(row.environment_id, launch.image)
@@ -134,14 +139,29 @@ def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     return {*edges, (_HOST, owner)} if is_privileged else edges
 
 
+def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
+    """Return the edges to what could get at the keys of a load balancer, or replace them."""
+    if not row.launch.is_balancer:
+        return set()
+    balancer: Asset = ("balancer", _owner(row)[1], "")
+    used = [each for each in (*_shared(row), *_read(row)) if each[0] in ("volume", "secret", "registry", "image")]
+    if isinstance(row, Service):
+        used += (("certificate", each, "") for each in certificate_ids(row.balancer))
+    return {(_HOST, balancer), *((balancer, each) for each in used)}
+
+
 def _touched(state: State, row: object) -> Iterator[Asset]:
     """Yield what the writer of a row can influence."""
     match row:
         case Service() | Container():
+            if row.launch.is_balancer:
+                yield "balancer", _owner(row)[1], ""
             yield from (_owner(row), *_shared(row), *_labels(row))
             yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
         case m.Stack():
             yield "stack", row.id, ""
+        case m.Certificate():
+            yield "certificate", row.id, ""
         case m.Secret():
             yield "secret", row.environment_id, row.name
         case m.Registry():
@@ -174,7 +194,8 @@ class Protection(msgspec.Struct, frozen=True):
         subject, way = _title(state, reason), _OTHER_WAYS.get(asset[0], "")
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
-        return f"{subject} has privileges on its host, so your role restricted may only read it: {way}{ASK}"
+        power = "can read private keys" if reason[0] == "balancer" else "has privileges on its host"
+        return f"{subject} {power}, so your role restricted may only read it: {way}{ASK}"
 
     def check(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
         """Raise RefusedError unless a restricted member may write these rows, given as before and after.
@@ -189,6 +210,8 @@ class Protection(msgspec.Struct, frozen=True):
             if (why := self.why_read_only(state, row)) is not None:
                 raise RefusedError("Forbidden", why)
         for row in rows:
+            if isinstance(row, Service) and row.launch.is_balancer:
+                raise RefusedError("Forbidden", f"your role restricted makes no load balancers: use a domain, or {ASK}")
             if isinstance(row, Service | Container) and (found := next(privileges_of(row), None)):
                 detail = f"{found[0]} {found[1][:60]!a} gives privileges on the host that your role restricted lacks"
                 raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
@@ -206,7 +229,9 @@ def _title(state: State, asset: Asset) -> str:
         name = state.stacks[number].name
     elif kind == "container":
         name = state.containers[number].title
-    elif kind == "service":
+    elif kind == "certificate":
+        name = state.certificates[number].name
+    elif kind in ("service", "balancer"):
         name = f"{state.stacks[state.services[number].stack_id].name}/{state.services[number].name}"
     return f"{kind} {name}"
 
@@ -239,8 +264,9 @@ class Influences:
         for (kind, _), (old, new) in waiting.items():
             if old is None or new is None or _BASIS[kind](old) != _BASIS[kind](new):
                 for row, change in ((new, 1), (old, -1)):
-                    for source, target in () if row is None or row.removed is not None else _edges(row):
-                        self._count(source, target, change)
+                    if row is not None and row.removed is None:
+                        for source, target in _edges(row) | _balancer_edges(row):
+                            self._count(source, target, change)
 
     def _count(self, source: Asset, target: Asset, change: int) -> None:
         targets = self._edges.setdefault(source, {})

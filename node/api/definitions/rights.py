@@ -17,7 +17,7 @@ VIEWABLE: tuple[Role, ...] = (
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin",
 )  # fmt: skip
 
-_HOSTS = ("host", "physicalHost", "machine", "volume")
+_GUARDED = ("host", "physicalHost", "machine", "volume", "loadBalancerService")
 """Types that restricted members can only read."""
 READING = ("logs",)
 """Actions that change nothing."""
@@ -41,7 +41,7 @@ def letters_of(definition: Definition, role: Role) -> str | None:
         case "user":
             return acl["user"] if "user" in acl else _only_read(acl.get("project"))
         case "restricted" | "readonly":
-            reads = role == "readonly" or definition.id in _HOSTS
+            reads = role == "readonly" or definition.id in _GUARDED
             return _only_read(acl.get("project")) if reads else acl.get("project")
         case "readAdmin":
             return _only_read(acl.get("admin"))
@@ -56,6 +56,5 @@ def _only_read(letters: str | None) -> str | None:
 
 def may_act(definition: Definition, action: Action, role: Role) -> bool:
     """Whether a role may run an action."""
-    if role in ("readonly", "readAdmin"):
-        return action.name in READING
-    return not (role == "restricted" and definition.id in _HOSTS)
+    only_reads = role in ("readonly", "readAdmin") or (role == "restricted" and definition.id in _GUARDED)
+    return action.name in READING or not only_reads

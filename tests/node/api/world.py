@@ -173,6 +173,9 @@ class World:
         body = maker.body(definition.id)
         if definition.id.endswith("Service"):  # All kinds of services share the names of a stack.
             body["name"] += f"-{definition.id}"
+        if definition.id == "loadBalancerService":  # Restricted members cannot remove its stack or its registry.
+            stack = await client.make(f"{url}/environments", {"name": "front"})
+            body |= {"environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:front.example/haproxy"}}
         answer = await client.post(f"{url}/{definition.plural}", body)
         return answer.status == 201
 
