@@ -27,6 +27,11 @@ def find_domain_fault(domain: Domain) -> str | None:
     return None
 
 
+def route_of(domain: Domain) -> tuple[str, str]:
+    """Return what requests are told apart by; the balancer ignores the case of paths."""
+    return domain.name, domain.path.lower()
+
+
 def check_domains(domains: Sequence[Domain]) -> None:
     """Raise RefusedError unless one service may have these domains."""
     if len(domains) > MAX_DOMAINS:
@@ -35,7 +40,7 @@ def check_domains(domains: Sequence[Domain]) -> None:
     for place, domain in enumerate(domains):
         if (fault := find_domain_fault(domain)) is not None:
             raise RefusedError("InvalidFormat", fault, "domains")
-        if any((each.name, each.path) == (domain.name, domain.path) for each in domains[:place]):
+        if any(route_of(each) == route_of(domain) for each in domains[:place]):
             raise RefusedError("NotUnique", f"{domain.name}{domain.path} is there twice: keep one", "domains")
 
 

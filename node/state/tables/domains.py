@@ -13,7 +13,7 @@ from node.commands import AddBuiltInBalancer, CreateService, SingleCommand
 from node.model import BalancerConfig, Domain, Done, RefusedError, Service, Stack
 from node.state.handlers import handles
 from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
-from node.state.rules.domains import check_domains, why_unreachable
+from node.state.rules.domains import check_domains, route_of, why_unreachable
 from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
 from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in
@@ -100,7 +100,7 @@ def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
             if other.stack_id != row.stack_id:
                 message = f"{domain.name} belongs to the stack of {title}: remove it there first, or use that stack"
                 raise RefusedError("NotUnique", message, "domains")
-            if any((each.name, each.path) == (domain.name, domain.path) for each in other.domains):
+            if route_of(domain) in map(route_of, other.domains):
                 message = f"{domain.name}{domain.path} leads to {title}: remove it there first, or use another path"
                 raise RefusedError("NotUnique", message, "domains")
     if len(row.domains) > len(known) and txn.domain_claims.counts[row.environment_id] > MAX_ENVIRONMENT_DOMAINS:

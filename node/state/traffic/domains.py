@@ -7,7 +7,7 @@ from typing import Literal
 
 from node.model import Domain, LaunchConfig, PortRule, Service, State
 from node.state.resources.domain_claims import is_leaving
-from node.state.rules.domains import MAX_NAME, find_domain_fault, single_port
+from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port
 from node.state.traffic.traefik import is_traefik
 
 DomainSource = Literal["field", "label"]
@@ -62,14 +62,14 @@ def published_domains(state: State) -> list[tuple[Domain, Service, DomainSource]
     rows = [row for row in state.services.values() if (row.domains or row.label_domains) and not is_leaving(row)]
     found: list[tuple[Domain, Service, DomainSource]] = [(each, row, "field") for row in rows for each in row.domains]
     if labelled := [row for row in rows if row.label_domains]:
-        taken = {(row.environment_id, each.name, each.path) for each, row, _ in found}
+        taken = {(row.environment_id, route_of(each)) for each, row, _ in found}
         with_traefik = environments_with_traefik(state)
         found += [
             (each, row, "label")
             for row in labelled
             if row.environment_id not in with_traefik
             for each in row.label_domains
-            if (row.environment_id, each.name, each.path) not in taken
+            if (row.environment_id, route_of(each)) not in taken
         ]
     return found
 

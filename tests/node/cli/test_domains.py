@@ -2,9 +2,7 @@
 
 from typing import Any
 
-from node.commands import HealthVerdict, ReportHealth
 from tests.node.cli.conftest import Typed
-from tests.node.cli.served import Served
 
 CREATE = ("service", "create", "--create-stack")
 ROUTER = "traefik.http.routers.web"
@@ -15,16 +13,7 @@ def only_domain(typed: Typed) -> Any:
     return row
 
 
-def pass_health_checks(served: Served) -> None:
-    state = served.replica.state
-    checked = (row for row in state.containers.values() if row.launch.health_check)
-    verdicts = tuple(HealthVerdict(container_id=row.id, starts=1, is_healthy=True) for row in checked)
-    for host in state.hosts.values():
-        served.replica.apply(ReportHealth(node=host.node, verdicts=verdicts))
-    served.replica.settle()
-
-
-def test_domains_are_added_listed_and_removed(typed: Typed, served: Served) -> None:
+def test_domains_are_added_listed_and_removed(typed: Typed) -> None:
     made = typed(*CREATE, "shop/web", "nginx", "--port", "8000", "--domain", "Shop.example")
     assert (made.code, "https://shop.example leads to port 8000" in made.err) == (0, True)
     assert typed("domain", "add", "shop/web", "bücher.example/x", "shop.example:81").code == 0
@@ -32,7 +21,6 @@ def test_domains_are_added_listed_and_removed(typed: Typed, served: Served) -> N
         "xn--bcher-kva.example:8000/x",
         "shop.example:81",
     ]
-    pass_health_checks(served)
     listed = typed("domain", "ls").out
     assert "shop/web:81" in listed
     assert "web exposes port 8000: does it listen on 81?" in listed
@@ -43,10 +31,8 @@ def test_domains_are_added_listed_and_removed(typed: Typed, served: Served) -> N
     assert typed("domain", "rm", "shop.example").code == 1
 
 
-def test_domain_says_why_requests_do_not_get_through(typed: Typed, served: Served) -> None:
+def test_domain_says_why_requests_do_not_get_through(typed: Typed) -> None:
     typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example")
-    assert only_domain(typed)["state"] == "activating"
-    pass_health_checks(served)
     row = only_domain(typed)
     assert (row["state"], row["transitioningMessage"], row["certificateState"]) == ("active", None, "pending")
     for command, said in (
@@ -58,10 +44,9 @@ def test_domain_says_why_requests_do_not_get_through(typed: Typed, served: Serve
         assert said in only_domain(typed)["transitioningMessage"]
 
 
-def test_domain_says_who_has_port_80(typed: Typed, served: Served) -> None:
+def test_domain_says_who_has_port_80(typed: Typed) -> None:
     typed(*CREATE, "old/proxy", "nginx", "--port", "80:80")
     typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example")
-    pass_health_checks(served)
     row = only_domain(typed)
     assert row["state"] == "degraded"
     assert "80/tcp" in row["transitioningMessage"], row

@@ -14,7 +14,8 @@ from node.state.rules.domains import MAX_DOMAINS
 from node.state.tables.domains import MAX_ENVIRONMENT_DOMAINS
 from node.state.traffic.domains import BUILT_IN_STACK, domain_rules, format_domain, is_built_in, parse_domain
 from tests.fakes.states import done, grown, launch, with_service, with_stack
-from tests.node.plan.leader.test_rounds import NOW, play
+from tests.node.plan.leader.services.test_lifecycle import NOW
+from tests.node.plan.leader.test_rounds import play
 
 SHOP = Domain(name="shop.example")
 
@@ -81,6 +82,7 @@ def test_name_belongs_to_one_stack_and_a_path_to_one_service() -> None:
     api = Domain(name=SHOP.name, path="/api")
     assert "belongs to the stack of shop/web" in refusal(site(), create(2, api))
     assert "leads to shop/web" in refusal(site(), create(1, SHOP))
+    assert "leads to shop/web" in refusal(site(domains=(api,)), create(1, Domain(name=SHOP.name, path="/API")))
     assert targets(done(site(), create(1, api))) == [("shop.example", 1), ("shop.example/api", 2)]
     assert targets(done(done(site(), c.RemoveStack(id=1)), create(2, SHOP))) == [("shop.example", 2)]
 
