@@ -151,7 +151,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """Slot → the address of its last container, for the next one; only with `retain_ip`."""
     links: tuple[ServiceLink, ...] = ()
     vip: Annotated[str, Since(4)] = ""
-    """Its stable address, while it `has_vip`."""
+    """Its stable address, while it `has_vip` and can use one: node.state.traffic.vips."""
     label_domains: Annotated[tuple[Domain, ...], Since(4)] = ()
     """Those that Traefik's labels ask for, and that no other stack had."""
     refused_names: Annotated[tuple[str, ...], Since(4)] = ()

@@ -45,6 +45,7 @@ from node.state.tables import (  # Each registers its handlers.
     upgrades as upgrades,
 )
 from node.state.traffic.selected_links import follow_selectors
+from node.state.traffic.vips import settle_vips
 from node.state.txn import MAX_WRITES, TOO_MUCH, Txn
 
 TOO_OLD = Refused(code="TooOld", message="it was sent so long ago that its result is not known any more")
@@ -155,6 +156,7 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
                 txn.put(row)
         if txn.feature_level >= domains.DOMAINS_SINCE:
             domains.settle_domains(txn, command, txn.changed_since(before))
+        settle_vips(txn, txn.changed_since(before))
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:

@@ -26,13 +26,15 @@ class Named:
         self.services: dict[tuple[int, str], int] = {}
         self.sidekicks: dict[tuple[int, str], int] = {}
         """Stack and name → the service with this sidekick; an upgrade keeps the names."""
+        self.vips: dict[int, set[str]] = {}
+        """Environment → the stable addresses in use."""
         for stack in stacks:
             self.add(stack)
         for service in services:
             self.add(service)
 
     def replace(self, old: Stack | Service | None, new: Stack | Service | None) -> None:
-        if old is not None and new is not None and old.name == new.name and old.removed == new.removed:
+        if old is not None and new is not None and _keys_of(old) == _keys_of(new):
             return  # Its key stays the same: a row never moves to another parent.
         if old is not None:
             self.discard(old)
@@ -45,6 +47,8 @@ class Named:
             names[key] = row.id
             for name in _names_of_sidekicks(row):
                 self.sidekicks[name] = row.id
+            if isinstance(row, Service) and row.vip:
+                self.vips.setdefault(row.environment_id, set()).add(row.vip)
 
     def discard(self, row: Stack | Service) -> None:
         if row.removed is None:
@@ -52,11 +56,19 @@ class Named:
             names.pop(key, None)
             for name in _names_of_sidekicks(row):
                 self.sidekicks.pop(name, None)
+            if isinstance(row, Service) and row.vip:
+                self.vips[row.environment_id].discard(row.vip)
+                if not self.vips[row.environment_id]:
+                    del self.vips[row.environment_id]
 
     def _place(self, row: Stack | Service) -> tuple[dict[tuple[int, str], int], tuple[int, str]]:
         if isinstance(row, Stack):
             return self.stacks, (row.environment_id, row.name.lower())
         return self.services, (row.stack_id, row.name.lower())
+
+
+def _keys_of(row: Stack | Service) -> tuple[object, ...]:
+    return row.name, row.removed, isinstance(row, Service) and row.vip
 
 
 def _names_of_sidekicks(row: Stack | Service) -> list[tuple[int, str]]:

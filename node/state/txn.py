@@ -241,8 +241,11 @@ class Txn:
 
     def next_id(self, kind: type[Row | AuditRow | ServiceLink | HistoryEvent]) -> int:
         """Return the next id for a type of row or link; ids are never used again."""
+        return self.next_number(kind.COUNTER or TABLE_OF[kind])
+
+    def next_number(self, counter: str) -> int:
+        """Return the next number of a counter, from 1."""
         next_ids = self._base.next_ids if self._next_ids is None else self._next_ids
-        counter = kind.COUNTER or TABLE_OF[kind]
         number = next_ids.get(counter, 1)
         self._replace("_next_ids", {**next_ids, counter: number + 1})
         return number

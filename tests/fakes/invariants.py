@@ -43,6 +43,8 @@ def _check_unique_names(state: State) -> None:
     _each_once(((row.environment_id, row.name.lower()) for row in stacks), "stack name")
     services = [row for row in state.services.values() if row.removed is None]
     _each_once(((row.stack_id, row.name.lower()) for row in services), "service name")
+    _each_once(((row.environment_id, row.vip) for row in services if row.vip), "stable address")
+    assert not any(row.vip for row in state.services.values() if row.removed is not None or not row.has_vip)
 
 
 def newest_of_slots(state: State) -> list[Container]:

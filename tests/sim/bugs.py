@@ -64,6 +64,14 @@ BUGS: tuple[Bug, ...] = (
         "if False:",
         SELF_UPGRADE,
     ),
+    # Stable addresses.
+    Bug(
+        "two services get one stable address",
+        "node.state.traffic.vips",
+        "if vip not in taken:\n            return vip",
+        "return min(taken, default=vip)",
+        ONLY_STATE,
+    ),
     # Rights.
     Bug(
         "what a restricted member writes is not judged",

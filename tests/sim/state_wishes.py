@@ -282,6 +282,7 @@ FIELDS: dict[str, Draw] = {
     **dict.fromkeys(("domains", "CreateService.domains", "UpdateService.domains"), one_of(*[()] * 8, *DOMAINS)),
     "skip_dependencies": one_of(*[()] * 4, ("db",), ("web", "nobody")),
     "UpdateService.scale": some(0, 5),
+    "has_vip": one_of(False, True),
     "ImageBuild.id": one_of(LOADED.id, LOADED.id, LOADED.id, "sha256:"),
     "ImageBuild.digest": one_of(""),
     "batch_size": some(1, 3),

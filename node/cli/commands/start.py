@@ -139,6 +139,9 @@ def _check_network(text: str, bits: int) -> str:
             f"--overlay-network {text} cannot be divided into subnets of /{bits}, one for each host: "
             f"take a wider private range such as {OVERLAY_NETWORK}, or other --overlay-subnet-bits"
         )
+    if network.is_link_local:
+        why = "Corral uses that range for names and stable addresses"
+        raise click.UsageError(f"--overlay-network {text} is link-local, and {why}: take one such as {OVERLAY_NETWORK}")
     return str(network)
 
 

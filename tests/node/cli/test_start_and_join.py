@@ -78,6 +78,7 @@ def test_start_with_a_port_in_use_prints_the_finding_and_writes_nothing(
         ("--overlay-network", "10.42.0.0"),
         ("--overlay-network", "10.42.0.0/24"),
         ("--overlay-network", "8.8.0.0/16"),
+        ("--overlay-network", "169.254.0.0/16"),
         ("--api-port", "0"),
         ("--label", "novalue"),
         ("--overlay", "ipsec"),

@@ -1,0 +1,50 @@
+"""Gives services their stable addresses, and takes them back.
+
+One rule, applied after every command: a service has an address while it asks for one, is not removed, and has
+containers on the overlay.  Addresses are unique in an environment, whose hosts alone forward them.  They are given in
+turn, so that a client that still knows a freed one is refused, and does not reach another service.
+"""
+
+from collections.abc import Collection, Iterable
+from typing import Any
+
+import msgspec
+
+from node.model import RefusedError, Service, ServiceConfig
+from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
+from node.state.service_kinds import KINDS
+from node.state.txn import Txn
+from node.state.units import part_named
+
+VIP_NETWORK = "169.254.64.0/18"
+MAX_VIPS = 4096
+"""In one environment: each is a chain in the kernel of all its hosts."""
+
+
+def is_on_overlay(config: ServiceConfig) -> bool:
+    """Whether the containers behind the name of a service have addresses of the overlay."""
+    launch, sidekicks = config.launch, {each.name: each.launch for each in config.sidekicks}
+    if launch.network_launch_config is not None:
+        launch = sidekicks.get(part_named(launch.network_launch_config, sidekicks), launch)
+    return KINDS[config.kind].has_containers and launch.network_mode == "managed"
+
+
+def settle_vips(txn: Txn, written: Iterable[tuple[Any, Any]]) -> None:
+    """Apply the rule to the rows that a command has written; raise RefusedError if no address is left."""
+    for _, row in written:
+        if isinstance(row, Service) and (row.has_vip or row.vip):
+            is_due = row.has_vip and row.removed is None and is_on_overlay(row)
+            if is_due != bool(row.vip):
+                vip = _next_vip(txn, txn.named.vips.get(row.environment_id, ())) if is_due else ""
+                txn.put(msgspec.structs.replace(row, vip=vip))
+
+
+def _next_vip(txn: Txn, taken: Collection[str]) -> str:
+    if len(taken) >= MAX_VIPS:
+        message = f"an environment has at most {MAX_VIPS} stable addresses: turn off that of this or another service"
+        raise RefusedError("MaxLimitExceeded", message, "assignServiceIpAddress")
+    network = parse_subnet(VIP_NETWORK)
+    while True:
+        vip = network.address(FIRST_CONTAINER_OFFSET + (txn.next_number("vips") - 1) % network.places)
+        if vip not in taken:
+            return vip
