@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from dns import wire
-from dns.search import find_name, is_kept_inside
+from dns.search import find_record, is_kept_inside
 from dns.wire import NOERROR, NXDOMAIN, Query, Rejected
 from dns.zone import NAMESERVER_ADDRESS, Alias, Network, Record, Zone
 
@@ -104,9 +104,9 @@ class _Answer:
 
     def decide(self, suffixes: tuple[str, ...], networks: tuple[Network, ...]) -> Decision:
         query, zone = self.query, self.zone
-        name = find_name(zone, query.name, suffixes)
-        if name is not None:
-            return self._from_record(zone.lookup(name) or ())
+        record = find_record(zone, query.name, suffixes)
+        if record is not None:
+            return self._from_record(record)
         if query.name == zone.domain:
             return self._apex()
         if is_kept_inside(zone, query.name):

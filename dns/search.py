@@ -8,7 +8,34 @@ cluster.
 from collections.abc import Iterator
 from ipaddress import ip_address
 
-from dns.zone import Zone, parse_networks
+from dns.zone import Aname, Record, Zone, parse_networks, tasks_name
+
+TASKS = "tasks."
+
+
+def find_record(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Record | None:
+    """Return what a client gets for `name`, or None if that is none of ours.
+
+    It gets containers instead of a stable address for `tasks.NAME`, unless something has that very name, and for its
+    own service, which is in its search list: programs bind to that name.
+    """
+    full = find_name(zone, name, suffixes)
+    wants_tasks = full is None and name.startswith(TASKS)
+    if wants_tasks:
+        full = find_name(zone, name.removeprefix(TASKS), suffixes)
+    if full is None or (wants_tasks and "." not in full.removesuffix(f".{zone.domain}")):
+        return None
+
+    def meant(each: str) -> str:
+        tasks = tasks_name(each, zone.domain)
+        return tasks if (wants_tasks or each in suffixes) and tasks in zone.names else each
+
+    record = zone.lookup(meant(full))
+    if not isinstance(record, Aname):
+        return record
+    # Among several, a stable address without containers would refuse its share of the connections.
+    serving = [each for each in record.targets if zone.names.get(tasks_name(each, zone.domain), zone.names.get(each))]
+    return Aname(tuple(map(meant, serving or record.targets)))
 
 
 def find_name(zone: Zone, name: str, suffixes: tuple[str, ...]) -> str | None:

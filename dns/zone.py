@@ -34,6 +34,9 @@ DEFAULT_DOMAIN = "rancher.internal"
 NAMESERVER_LABEL = "corral-dns"
 NAMESERVER_ADDRESS = "169.254.169.250"
 
+TASKS_LABEL = "_tasks"
+"""No stack can have this name, so nothing else is below it."""
+
 Network = IPv4Network | IPv6Network
 
 _NAME = re.compile(r"[^.A-Z\x80-\U0010ffff]{1,63}+(?:\.[^.A-Z\x80-\U0010ffff]{1,63}+)*+\Z")
@@ -338,6 +341,11 @@ def _entries(old: Zone, new: Zone) -> Iterator[_Entry]:
 def _size_of(value: Record) -> int:
     texts = value if isinstance(value, tuple) else value.targets if isinstance(value, Aname) else (value.target,)
     return sum(map(len, texts)) + len(texts)
+
+
+def tasks_name(name: str, domain: str = DEFAULT_DOMAIN) -> str:
+    """Return where a zone has the containers of a service whose own name has a stable address."""
+    return f"{name.removesuffix(domain)}{TASKS_LABEL}.{domain}"
 
 
 def is_name(name: str) -> bool:

@@ -28,7 +28,7 @@ from node.host.claims import Place, find_place
 from node.host.container_path import StandIn
 from node.host.health_checks import check_health
 from node.host.machine import Machine
-from node.host.names import ZoneServer
+from node.host.names import Forwarder, ZoneServer
 from node.host.overlay_loop import BRIDGE
 from node.host.resolvers import HostResolvers
 from node.installation.layout import running_release
@@ -93,6 +93,7 @@ class Adapters:
     open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
     engine: StreamingEngine
     overlay: "Overlay | None" = None
+    forwarder: Forwarder | None = None
     find_address: Callable[[Identity], str | None] = lambda identity: identity.address
     """Returns the address that this host has now, or None if that is unclear."""
     host_answers: Callable[[str, int], Awaitable[bool]] | None = None
@@ -162,10 +163,12 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
 def _with_overlay(adapters: Adapters) -> Adapters:
     from node.overlay.bridge_probe import BridgeProbe
     from node.overlay.overlay import Overlay
+    from node.overlay.vips import VipForwarder
 
     return replace(
         adapters,
         overlay=Overlay(),
+        forwarder=VipForwarder(BRIDGE),
         find_address=_find_address,
         host_answers=answers,
         has_lost_rules=has_lost_rules,

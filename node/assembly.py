@@ -333,6 +333,7 @@ class Node:
             unreachable=reachability.unreachable if reachability else None,
             resolvers=adapters.resolvers,
             bridge_addresses=lambda: self._agent.bridge_addresses,
+            forwarder=adapters.forwarder,
         )
 
     def _make_for_api(self, identity: Identity, folder: DataFolder) -> None:

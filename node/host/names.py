@@ -1,7 +1,8 @@
 """Feeds this host's DNS server: renders the names of its environment from the state and gossip, and sends changes.
 
 The server is a separate process that outlives the daemon; it is started here if it does not run.  Level-triggered:
-after a failure the next attempt comes later each time, and a lasting failure is an alarm.
+after a failure the next attempt comes later each time, and a lasting failure is an alarm.  The kernel gets the
+targets of stable addresses in the same round, and first: no name leads to an address that is not forwarded yet.
 """
 
 import logging
@@ -19,8 +20,10 @@ from node.consensus.driver import Consensus
 from node.host.resolvers import HostResolvers
 from node.model import host_of_node
 from node.parts import Part
-from node.plan.host.names import NameRenderer, bridge_clients
+from node.plan.host.names import Forward, NameRenderer, bridge_clients
+from node.plan.host.overlay_model import TUNNELS
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
+from node.state.traffic.vips import VIP_NETWORK
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
@@ -54,6 +57,14 @@ class ZoneServer(Protocol):
     async def aclose(self) -> None: ...
 
 
+class Forwarder(Protocol):
+    """What forwards stable addresses: node.overlay.vips."""
+
+    problem: str
+
+    async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None: ...
+
+
 @dataclass(slots=True, eq=False)
 class NameProblems:
     """Problems with this host's names, and the time until the next attempt."""
@@ -66,6 +77,12 @@ class NameProblems:
     server: str = ""
     """Where the server cannot listen, as it reports."""
     unserved_links: int = 0
+    forwarding: str = ""
+    """Why stable addresses are not forwarded as they should be."""
+    forwarding_since: float = inf
+
+    def note_forwarding(self, why: str, now: float) -> None:
+        self.forwarding, self.forwarding_since = why[:MAX_WHY], min(self.forwarding_since, now) if why else inf
 
     def note_failed(self, why: str, now: float) -> float:
         """Count a failure; return how long to wait."""
@@ -78,7 +95,7 @@ class NameProblems:
 
     def is_serious(self, now: float) -> bool:
         """Whether containers of this host get wrong answers, or none."""
-        return now >= self.since + ALARM_AFTER or bool(self.server)
+        return now >= min(self.since, self.forwarding_since) + ALARM_AFTER or bool(self.server)
 
     def alarms(self, now: float) -> tuple[str, ...]:
         """Return the current problems, each with advice."""
@@ -87,6 +104,8 @@ class NameProblems:
             found.append(
                 f"names on this host may be old: {self.why}; it is tried again by itself, see the daemon's log"
             )
+        if now >= self.forwarding_since + ALARM_AFTER:
+            found.append(f"stable addresses may not work on this host: {self.forwarding}; it is tried again by itself")
         if self.server:
             find = "see who holds the address with `ss -lntup 'sport = :53'` and stop that"
             found.append(f"the DNS server of this host does not listen everywhere: {self.server}; {find}")
@@ -116,6 +135,7 @@ class Names:
     resolvers: HostResolvers = field(default_factory=HostResolvers)
     bridge_addresses: Callable[[], Mapping[str, str]] = dict
     """Returns the addresses of containers on Docker's own bridge, by uuid."""
+    forwarder: Forwarder | None = None
     _doubtful: bool = False
     """Whether a host is reachable without its daemon: it may go away at any time, and only polling would show that."""
     _client: ZoneServer | None = None
@@ -177,6 +197,7 @@ class Names:
                 continue
             self._problem.note_mended()
             at_most = REACHABILITY_EVERY if self._doubtful else AT_LEAST_EVERY
+            at_most = RETRY_AFTER if self._problem.forwarding else at_most
             await self.wakeup.wait(at_most=at_most, settle=SETTLE, apart=APART)
 
     async def _fail(self, why: str) -> None:
@@ -191,6 +212,7 @@ class Names:
         self._is_ending = True
         self._loop.cancel()
         await self._ended.wait()
+        await self._forward({})
         try:
             await end_server(self.options.control)
         except ControlError as error:
@@ -200,9 +222,13 @@ class Names:
         is_new = self._client is None
         if self._client is None:
             self._client = await self.find_server(self.options)
+        is_current = self.consensus.is_current
         # The server has a zone from before; until this node has caught up, a new one would be older.
-        zone = await self._render(await self._find_lost()) if self.consensus.is_current else None
-        if zone is not None and (is_new or zone is not self._zone):
+        # But the kernel has lost its table if the host has restarted.
+        zone = await self._render(await self._find_lost()) if is_current or self.forwarder else None
+        if zone is not None and self._renderer is not None:
+            await self._forward(self._renderer.table.forwards, is_current=is_current)
+        if zone is not None and is_current and (is_new or zone is not self._zone):
             await self._client.publish(zone)
             self._zone = zone
         if trio.current_time() >= self._asked_at + ASK_EVERY:
@@ -211,6 +237,12 @@ class Names:
             if said and said != self._problem.server:
                 log.warning("the DNS server does not listen everywhere: %s", said)
             self._problem.server, self._asked_at = said, trio.current_time()
+
+    async def _forward(self, forwards: Mapping[str, Forward], *, is_current: bool = True) -> None:
+        if self.forwarder is not None:
+            tunnel = TUNNELS[self.consensus.state.cluster.overlay_mode]
+            await self.forwarder.apply(forwards, tunnel, is_current=is_current)
+            self._problem.note_forwarding(self.forwarder.problem, trio.current_time())
 
     async def _find_lost(self) -> frozenset[NodeId]:
         dead = self.dead() - {self.me}
@@ -234,6 +266,7 @@ class Names:
         self._problem.unserved_links = renderer.services.unserved_links
         _log_left_out(renderer)
         previous, (scopes, resolvers) = self._zone, bridge_clients(state, host.id, self.bridge_addresses())
+        networks = (state.cluster.overlay_network, *([VIP_NETWORK] if renderer.table.forwards else ()))
         # The serial must grow over restarts of the daemon, since the server outlives them.
         zone = Zone(
             serial=max(previous.serial + 1 if previous else 0, self.now_ms()),
@@ -243,7 +276,7 @@ class Names:
             resolvers={**renderer.table.resolvers, **resolvers},
             # The host itself asks from our own address.  An invalid prefix would make the server refuse the whole zone.
             allow=tuple(filter(is_prefix, (host.subnet, NAMESERVER_ADDRESS, *self.also_allow))),
-            networks=tuple(filter(is_prefix, (state.cluster.overlay_network,))),
+            networks=tuple(filter(is_prefix, networks)),
         )
         return previous if previous is not None and _same(previous, zone) else zone
 

@@ -11,7 +11,7 @@ import trio
 
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import TRUSTED_ZONE, TUNNELS
-from node.plan.host.overlay_rules import CHAINS, COMMENT, TABLE, digest
+from node.plan.host.overlay_rules import CHAINS, COMMENT, TABLE, VIP_TABLE, digest
 
 PROGRAM_TIMEOUT = 30.0
 
@@ -37,16 +37,33 @@ def read_table() -> str | None:
 
 def load_rules(script: str) -> None:
     """Replace the table with `script` atomically, and store its listing's digest in it."""
-    _run(["nft", "-f", "-"], script)
+    run_script(script)
     listing = _listing()
     if listing is None:
         raise FirewallError(f"{TABLE} vanished right after it was loaded: does another program flush the ruleset?")
-    _run(["nft", "-f", "-"], f"add chain {TABLE} listing_{_digest_of_listing(listing)}\n")
+    run_script(f"add chain {TABLE} listing_{_digest_of_listing(listing)}\n")
 
 
 def drop_rules() -> None:
-    """Remove the table."""
-    _run(["nft", "-f", "-"], f"table {TABLE}\ndelete table {TABLE}\n")
+    """Remove our tables."""
+    drop_table(VIP_TABLE)
+    drop_table(TABLE)
+
+
+def drop_table(table: str) -> None:
+    """Remove a table, if it is there."""
+    run_script(f"table {table}\ndelete table {table}\n")
+
+
+def run_script(script: str) -> None:
+    """Carry out a script of nft as one transaction."""
+    _run(["nft", "-f", "-"], script)
+
+
+def read_comment(table: str, chain: str) -> str | None:
+    """Return the first comment in a chain, "" if it has none, or None without the chain."""
+    listing = _listing(f"chain {table} {chain}")
+    return listing and listing.partition('comment "')[2].partition('"')[0]
 
 
 def check_nftables() -> str | None:
@@ -120,9 +137,9 @@ def _read_chain(chain: str) -> list[str] | None:
         return None
 
 
-def _listing() -> str | None:
+def _listing(what: str = f"table {TABLE}") -> str | None:
     try:
-        return _run(["nft", "--stateless", "list", "table", *TABLE.split()])
+        return _run(["nft", "--stateless", "list", *what.split()])
     except FirewallError as error:
         if "No such file" in str(error):
             return None

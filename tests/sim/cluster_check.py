@@ -284,6 +284,7 @@ def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
 def _not_running(zone: Zone, state: State) -> list[str]:
     """Return addresses that a zone gives out and where no container runs."""
     runs = {row.address for row in state.containers.values() if row.removed is None and _runs(row)}
+    runs |= {row.vip for row in state.services.values()}
     given = {each for answer in zone.names.values() if isinstance(answer, tuple) for each in answer}
     return sorted(each for each in given if each not in runs and each != NAMESERVER_ADDRESS)
 

@@ -187,6 +187,11 @@ class StateChecker:
         places = {row.id: _place(row, state) for row in inside if _runs(row) and row.host_id in alive}
         rows = [row for row in inside if places.get(row.id)]
         running = {*places.values()} - {None}
+        vips = {row.vip for row in state.services.values() if row.environment_id == host.environment_id} - {""}
+        forwarded = dict(table.forwards.values())
+        self.require(forwarded.keys() <= vips, f"{seat.name} forwards an address that no service has")
+        self.require(all({*each} <= running for each in forwarded.values()), f"{seat.name} forwards to nothing")
+        running |= forwarded.keys()
         for name, record in table.names.items():
             if isinstance(record, Aname):
                 self.require(

@@ -2,6 +2,7 @@
 
 A name leads to running containers on hosts that are not dead, and only to healthy ones if there are any.  A name
 without any still exists, with an empty answer.
+The name of a service with a stable address leads to that, and the address to the same containers.
 Containers with the same name share it, as those of a service do.
 A service's name also leads to the containers that it adopts; that of an external service to its addresses or host name.
 A name that no DNS message can carry is left out.  Pure.  Rules: what the DNS of Rancher 1.0 answered, and its search
@@ -16,7 +17,17 @@ from typing import Any, TypeVar
 import msgspec
 
 from dns.frozenmap import FrozenMap, Mutation
-from dns.zone import DEFAULT_DOMAIN, MAX_ADDRESSES, NAMESERVER_ADDRESS, Alias, Record, is_address, is_name
+from dns.zone import (
+    DEFAULT_DOMAIN,
+    MAX_ADDRESSES,
+    NAMESERVER_ADDRESS,
+    Alias,
+    Aname,
+    Record,
+    is_address,
+    is_name,
+    tasks_name,
+)
 from node.model import Container, Host, Service, State
 from node.plan.host.adopted import Adopted
 from node.plan.host.aliases import PIECE, Groups, ServiceNames
@@ -35,6 +46,8 @@ MAX_LABEL = 63
 """A longer container name cannot be queried, so it gets no record."""
 
 Row = TypeVar("Row")
+Forward = tuple[str, tuple[str, ...]]
+"""A stable address, and the addresses behind it."""
 
 
 class NameTable(msgspec.Struct, frozen=True):
@@ -48,6 +61,9 @@ class NameTable(msgspec.Struct, frozen=True):
 
     resolvers: Mapping[str, tuple[str, ...]]
     """Address of a container on this host → the resolvers of its launch config, for names that are not ours."""
+
+    forwards: FrozenMap[Forward] = msgspec.field(default_factory=FrozenMap)
+    """By `service.stack`."""
 
 
 def render_names(state: State, environment_id: int, dead: frozenset[NodeId], local_host_id: int) -> NameTable:
@@ -91,11 +107,11 @@ class NameRenderer:
         yield from self._note_containers(state)
         yield from self._note_lost(state, dead)
         self._state = state
-        names = self.table.names.mutate()
-        yield from self._render(names, state)
+        names, forwards = self.table.names.mutate(), self.table.forwards.mutate()
+        yield from self._render(names, forwards, state)
         yield from self.services.render(names, self.left_out, self._aliases.note_other)
         yield from self._render_aliases(names, state)
-        self.table = NameTable(names.finish(), self._scopes(state), self._resolvers(state))
+        self.table = NameTable(names.finish(), self._scopes(state), self._resolvers(state), forwards.finish())
 
     def _note_services(self, state: State) -> Iterator[None]:
         before: Mapping[int, Service] = self._state.services if self._state else {}
@@ -108,7 +124,8 @@ class NameRenderer:
             is_alias = row is not None and row.kind == "dnsService"
             # An alias leads somewhere only while it is active.
             links = row.links if row and not (is_alias and not STAGES[row.state].runs) else ()
-            if self.services.note(service_id, name, links, is_alias=is_alias):
+            has_other_vip = old is not None and row is not None and old.vip != row.vip
+            if self.services.note(service_id, name, links, is_alias=is_alias) or has_other_vip:
                 names = [each for each in (was, name) if each is not None]
                 self._due |= dict.fromkeys(names)
                 for sidekick in known.sidekicks if (known := row or old) else ():
@@ -213,7 +230,7 @@ class NameRenderer:
                 self._touch(state.containers[row_id])
             yield
 
-    def _render(self, names: Mutation[Record], state: State) -> Iterator[None]:
+    def _render(self, names: Mutation[Record], forwards: Mutation[Forward], state: State) -> Iterator[None]:
         work = 0
         for name in self._due:
             self._aliases.note_other(name)
@@ -225,6 +242,7 @@ class NameRenderer:
                 addresses = self._addresses_of([state.containers[each] for each in rows], state)
                 names.set(f"{name}.{DOMAIN}", addresses or self._external_record(name, state))
                 work += len(rows)
+            self._render_vip(name, names, forwards, state)
             work += 1
             if work >= PIECE:
                 work = 0
@@ -240,6 +258,27 @@ class NameRenderer:
                 return Alias(hostname) if hostname else tuple(sorted(row.external.addresses))
         return ()
 
+    def _render_vip(self, name: str, names: Mutation[Record], forwards: Mutation[Forward], state: State) -> None:
+        """If a name that was just rendered has a stable address, put that in front of its containers."""
+        full = f"{name}.{DOMAIN}"
+        if (vip := self._vip_of(name, state)) and isinstance(addresses := names.get(full), tuple):
+            names.set(full, (vip,))
+            names.set(tasks_name(full), addresses)
+            forwards.set(name, (vip, addresses))
+        elif forwards.get(name):
+            names.drop(tasks_name(full))
+            forwards.drop(name)
+
+    def _vip_of(self, name: str, state: State) -> str:
+        return max((state.services[each].vip for each in self.services.with_name.get(name, ())), default="")
+
+    def _alias_record(self, rows: list[Container], state: State) -> Record:
+        """An alias of one service's containers stands for that service, if it has a stable address."""
+        owner, *others = {None if row.sidekick else self.services.by_id.get(row.service_id or 0) for row in rows}
+        if owner and not others and self._vip_of(owner, state):
+            return Aname((f"{owner}.{DOMAIN}",))
+        return self._addresses_of(rows, state)
+
     def _render_aliases(self, names: Mutation[Record], state: State) -> Iterator[None]:
         due, self._aliases.due = self._aliases.due, {}
         for name in due:
@@ -249,7 +288,7 @@ class NameRenderer:
             rows = [state.containers[each] for each in self._aliases.containers.get(name, ())]
             # In its own stack, the alias `db.shop` would be found before the service db of the stack shop.
             if rows and not self._is_service(bare_alias(name), state):
-                names.set(f"{name}.{DOMAIN}", self._addresses_of(rows, state))
+                names.set(f"{name}.{DOMAIN}", self._alias_record(rows, state))
             else:
                 names.drop(f"{name}.{DOMAIN}")
 

@@ -10,6 +10,8 @@ from node.plan.host.overlay_model import OverlayConfig
 from protocol.probe import MAGIC
 
 TABLE = "inet corral"
+VIP_TABLE = "ip corral_vips"
+"""That of node.plan.host.vip_rules."""
 DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of others in iptables."""

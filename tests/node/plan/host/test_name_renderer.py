@@ -77,6 +77,8 @@ def random_row(table: str, row_id: int, rng: Random) -> Any:
             if kind["kind"] == "service":
                 kind["selector_container"] = rng.choice(("", "", "tier", "tier=a", "tier!=a"))
                 kind["external"] = rng.choice((None, None, None, *EXTERNALS))
+            if (kind["kind"], kind["state"]) == ("service", "active"):
+                kind["vip"] = f"169.254.64.{row_id}"
             return Service(**common, **place, **kind, stack_id=rng.randrange(1, 5), launch=launch(), links=links)
         case _:
             seen = ContainerStatus(status=rng.choice(("running", "running", "exited", "gone")))
