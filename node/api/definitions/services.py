@@ -56,10 +56,11 @@ from node.state.service_states import STAGES, states_before
 from node.state.traffic.domains import format_domain, parse_domain
 from node.state.units import MAX_SIDEKICKS
 
-_VIPS = "virtual addresses of services are not built"
-
 _CONFIGS = ("launch", "sidekicks")
-_API_NAMES = {field: name for field in ServiceConfig.__struct_fields__ if (name := api_name(field)) not in _CONFIGS}
+_API_NAMES = {
+    **{field: name for field in ServiceConfig.__struct_fields__ if (name := api_name(field)) not in _CONFIGS},
+    "has_vip": "assignServiceIpAddress",
+}
 """Fields that a service's row and its commands share, with their names in the API."""
 _EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
 """The values that null stands for; for other fields, null changes nothing."""
@@ -121,6 +122,7 @@ def _values(call: Call, row: Service) -> Values:
         "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
         "upgradeFailure": row.upgrade_failure or None,
+        "vip": row.vip or None,
     }
 
 
@@ -155,6 +157,8 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         if field in said:
             text = (said[field] or "").strip()
             said[field] = None if text == getattr(row, field) else text
+    if said.get("has_vip") == row.has_vip:
+        del said["has_vip"]
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
     if said.pop("domains", None) or ("domains" in data and row.domains):
@@ -191,7 +195,9 @@ SERVICE = Definition(
     fields={
         **common_fields(SERVICE_STATES),
         "anonymousVolumes": define("array[string]", "N", description="paths of anonymous volumes with data"),
-        "assignServiceIpAddress": define("boolean", "c", default=False, later=_VIPS, is_filter=False),
+        "assignServiceIpAddress": define(
+            "boolean", "cu", default=False, description="whether it is to have a stable address", is_filter=False
+        ),
         "condition": CONDITION,
         "createIndex": define("int", "N", max_length=255),
         "currentScale": define("int", "N", description="containers that run, without sidekicks"),
@@ -232,7 +238,9 @@ SERVICE = Definition(
         "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
         "upgrade": define("serviceUpgrade", "N"),
         "upgradeFailure": define("string", "N", description="why its last upgrade was taken back", is_filter=False),
-        "vip": define("string", "cN", max_length=255, later=_VIPS),
+        "vip": define(
+            "string", "cN", max_length=255, later="the cluster chooses stable addresses: set assignServiceIpAddress"
+        ),
     },
     links=(
         Relationship("account", "project", account_of),

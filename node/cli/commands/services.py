@@ -24,13 +24,13 @@ Json = dict[str, Any]
 AT_STOP = frozenset({"inactive", "deactivating", "updating-inactive", "removing"})
 """The states of a service whose containers are not to run."""
 
+VIP_HELP = "Its name answers with a stable address, which leads to its containers."
 HINTS = {
     "exec": "exec STACK/NAME COMMAND",
     "logs": "logs STACK/NAME",
     "ps": "container ls --service STACK/NAME",
     "run": "service create STACK/NAME IMAGE",
     "stats": "stats STACK/NAME",
-    "update": "service upgrade STACK/NAME IMAGE",
 }
 
 
@@ -141,6 +141,7 @@ def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
 @click.option("--global", "everywhere", is_flag=True, help="One container on each host, also on those that join later.")
 @click.option("--retain-ip", is_flag=True, help="A container that replaces another on its host gets its address.")
 @click.option("--domain", "domains", multiple=True, metavar=DOMAIN, help="Publish it with HTTPS; PORT is its own.")
+@click.option("--vip", is_flag=True, help=VIP_HELP)
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @click.option("--description", help="Description.")
 @launch_options()
@@ -156,6 +157,7 @@ def create(
     everywhere: bool,
     retain_ip: bool,
     domains: tuple[str, ...],
+    vip: bool,
     create_stack: bool,
     description: str | None,
     no_start: bool,
@@ -172,6 +174,7 @@ def create(
     body |= {"launchConfig": config} | ({"description": description} if description else {})
     body |= {"retainIp": True} if retain_ip else {}
     body |= {"domains": domains} if domains else {}
+    body |= {"assignServiceIpAddress": True} if vip else {}
     body["environmentId"] = stack_for(session, stack, may_create=create_stack)
     made = session.client.post(session.path("service"), body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
@@ -213,6 +216,27 @@ def alias(session: ApiSession, name: str, targets: tuple[str, ...]) -> None:
 def inspect(session: ApiSession, service: str) -> None:
     """Print all fields of a service, as JSON."""
     session.printer.one(session.find("service", service).row)
+
+
+@command.command("update", examples=("node service update shop/api --vip", "node service update shop/api --no-vip"))
+@click.argument("service", shell_complete=complete_names("service"))
+@click.option("--vip/--no-vip", default=None, help=VIP_HELP)
+@one_options()
+@reach_options()
+@pass_session
+def update(session: ApiSession, service: str, vip: bool | None) -> None:
+    """Change a service without replacing its containers.
+
+    For another image or other options of the containers, use `node service upgrade`.
+    """
+    if vip is None:
+        raise click.UsageError("give --vip or --no-vip; `node service upgrade` changes the containers")
+    found = session.find("service", service)
+    row = session.client.put(session.path("service", found.id), {"assignServiceIpAddress": vip})
+    if vip and not row.get("vip"):
+        session.note("only a service with containers in the managed network gets a stable address")
+    has = f"the stable address {row['vip']}" if row.get("vip") else "no stable address"
+    session.printer.one(row, f"{found.names[0]} has {has}")
 
 
 def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:

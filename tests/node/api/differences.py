@@ -61,6 +61,7 @@ DIFFERENCES = (
     (rf"type (ulimit|volumeOptions)|\w+ field extra ({'|'.join(NEWER_FIELDS)})", "options that Docker has today"),
     (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
     (r"\w+ field extra upgradeFailure", "an upgrade that is taken back may leave the one before it `upgraded`"),
+    (r"\w+ field assignServiceIpAddress\.(update|description)", "a running service can get a stable address"),
     (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),
     (r"\w+ field extra skipDependencies", "one start or upgrade need not wait for others: `compose up --no-deps`"),
     (

@@ -401,3 +401,14 @@ def test_reservations_are_read_as_docker_reads_sizes_and_shown_for_each_host(typ
     assert "1.5 GiB / 4.0 GiB, 0.25 / 2 CPUs" in first
     odd = typed("service", "create", "web/odd", "nginx", "--reserve-memory", "much")
     assert (odd.code, "write a size such as 512m or 2g" in odd.err) == (2, True)
+
+
+def test_stable_address_is_given_with_a_new_service_and_changed_later(typed: Typed) -> None:
+    typed("service", "create", "web/api", "nginx", "--create-stack", "--vip")
+    shown = typed("service", "inspect", "web/api", "--format", "{{.assignServiceIpAddress}} {{.vip}}")
+    assert shown.out.lower() == "true 169.254.64.2\n"
+    assert typed("service", "update", "web/api", "--no-vip").out == "web/api has no stable address\n"
+    assert typed("service", "update", "web/api", "--vip").out == "web/api has the stable address 169.254.64.3\n"
+    assert typed("service", "update", "web/api").code == 2
+    typed("service", "alias", "web/other", "web/api")
+    assert "only a service with containers" in typed("service", "update", "web/other", "--vip").err
