@@ -161,6 +161,7 @@ _RESERVATIONS: Converters = {
     "memory": LAUNCH_KEYS["mem_reservation"],
     "cpus": ("milli_cpu_reservation", values.thousandths),
 }
+_ENDPOINT_MODE: Converters = {"endpoint_mode": ("has_vip", lambda value: values.one_of("vip", "dnsrr")(value) == "vip")}
 _STRATEGY: Converters = {
     **_same("start_first", values.boolean),
     **_same("batch_size", values.integer),
@@ -350,6 +351,7 @@ def _aliases(value: Value) -> Iterator[str]:
 def _read_deploy(entry: ServiceEntry) -> None:
     said = known(entry.said.get("deploy"), "service.deploy")
     entry.take(entry.service, said, {"replicas": SERVICE_KEYS["scale"]})
+    entry.take(entry.service, said, _ENDPOINT_MODE)
     entry.sets_scale |= "replicas" in said
     if "labels" in said:
         entry.labels = values.mapping(said["labels"]) | entry.labels

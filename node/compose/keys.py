@@ -138,7 +138,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
         **_honoured("replicas", "every `up` sets it"),
         **_translated("mode", "`global` runs a container on every host; containers of jobs run until they succeed"),
         **_translated("labels", "labels of the containers"),
-        **_ignored("endpoint_mode", "the name of a service answers with the addresses of its containers"),
+        **_honoured("endpoint_mode", "`vip`, a stable address, is the default except in version 1"),
         **_ignored("rollback_config", "a rollback has the pace of its upgrade"),
     },
     "service.deploy.resources": _honoured("limits reservations"),

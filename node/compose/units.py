@@ -191,6 +191,7 @@ def _arrows(cycle: Sequence[ServiceEntry]) -> str:
 def _service(unit: Sequence[ServiceEntry], links: tuple[NamedLink, ...], needs: dict[str, Any]) -> ComposeService:
     primary, *others = unit
     fields: dict[str, Any] = {"name": primary.name, "depends_on": needs, **primary.service}
+    fields.setdefault("has_vip", not primary.value.source.is_legacy)
     strategy = UpgradeStrategy(**primary.strategy)
     with _placed(primary):
         check_name(primary.name, "service")

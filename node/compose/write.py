@@ -18,7 +18,7 @@ from node.compose.syntax import render_yaml
 from node.compose.units import CONDITIONS
 from node.model import LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
 from node.state.jobs import START_ONCE
-from node.state.service_kinds import NO_LAUNCH
+from node.state.service_kinds import KINDS, NO_LAUNCH
 from node.state.units import launches_of, part_named
 
 UNSAID = {
@@ -55,7 +55,7 @@ def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[Comp
         yield ComposeFiles("services:\n", 'version: "2"\nservices:\n')
     for number, (each, own) in enumerate(zip(services, entries, strict=True)):
         gap, indent = "\n" if number else "", "" if is_legacy else "  "
-        docker = _remarks(each.config) + _render(own if is_legacy else {name: _modern(own[name]) for name in own})
+        docker = _remarks(each.config) + _render(own if is_legacy else _modern_entries(each.config, own))
         rancher = _render(_rancher_entries(each.config))
         yield ComposeFiles(gap + _LINE.sub(indent, docker), gap + _LINE.sub(indent, rancher))
     if declared and not is_legacy:
@@ -70,8 +70,8 @@ def resolved(stack: str, services: Collection[ComposeService]) -> Keys:
         rancher = _rancher_entries(each.config)
         if each.config.scale == 1 and not each.sets_scale:
             del rancher[each.config.name]["scale"]
-        for name, keys in _entries(stack, each, names).items():
-            found["services"][name] = _modern(keys) | rancher.get(name, {})
+        for name, keys in _modern_entries(each.config, _entries(stack, each, names)).items():
+            found["services"][name] = keys | rancher.get(name, {})
         _declare(each.config, found)
     return {"name": stack, **_escaped(found)}
 
@@ -82,7 +82,7 @@ def _names(services: Collection[ComposeService]) -> set[str]:
 
 def _fits_version_1(config: ServiceConfig, entries: Mapping[str, Keys]) -> bool:
     has_options = any(each.volume_options for each in launches_of(config.launch, config.sidekicks))
-    return not has_options and all(
+    return not (has_options or config.has_vip) and all(
         name not in KEYS["file"] and keys.keys() <= VERSION_1 for name, keys in entries.items()
     )
 
@@ -151,6 +151,14 @@ def _duration(milliseconds: int) -> str:
 def _secret(mount: SecretMount) -> Keys:
     owner = {key: str(number) for key, number in (("uid", mount.uid), ("gid", mount.gid)) if number}
     return {"source": mount.name, "target": mount.target, **owner, "mode": f"0{mount.mode:o}"}
+
+
+def _modern_entries(config: ServiceConfig, entries: Mapping[str, Keys]) -> dict[str, Keys]:
+    """After version 1 a service has a stable address unless it says otherwise."""
+    found = {name: _modern(keys) for name, keys in entries.items()}
+    if KINDS[config.kind].has_containers and not config.has_vip:
+        found[config.name]["deploy"] = {"endpoint_mode": "dnsrr"}
+    return found
 
 
 def _modern(keys: Keys) -> Keys:

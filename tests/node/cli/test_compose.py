@@ -31,6 +31,8 @@ from tests.node.compose.test_round_trip import ACCEPTED
 
 SHOP = "web: {image: 'web:1', links: [my_db], ports: [80]}\nmy_db: {image: 'db:1'}\n"
 NEVER = "z: {image: a, ports: [81:80], deploy: {mode: global, update_config: {order: start-first}}}"
+DNSRR = {"deploy": {"endpoint_mode": "dnsrr"}}
+"""What a file of version 1 means in the words of later ones."""
 
 Compose = Callable[[str], Result]
 
@@ -373,10 +375,24 @@ def test_files_come_from_standard_input_and_need_no_cluster(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     write("a: {image: a}\n# file: compose.override.yml\na: {tty: true}\n# file: vars\nWHO=ann")
-    assert away("compose", "config", "--json").json["services"] == {"a": {"image": "a", "tty": True}}
+    assert away("compose", "config", "--json").json["services"] == {"a": {"image": "a", "tty": True, **DNSRR}}
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"a: {user: $WHO}")))
     said = away("compose", "-p", "X_1", "-e", "vars", "-f", "compose.yaml", "-f", "-", "config").out
-    assert said == "name: x-1\nservices:\n  a:\n    image: a\n    user: ann\n"
+    assert said == "name: x-1\nservices:\n  a:\n    image: a\n    user: ann\n    deploy:\n      endpoint_mode: dnsrr\n"
+
+
+def test_every_up_gives_or_takes_a_stable_address_without_new_containers(compose: Compose, served: Served) -> None:
+    def up(text: str) -> str:
+        write(text)
+        lines(compose("up -d"))
+        return services(served)["web"].vip
+
+    assert up("web: {image: a}") == ""
+    before = running(served)
+    assert up("services: {web: {image: a}}") == "169.254.64.2"
+    assert up("services: {web: {image: a, deploy: {endpoint_mode: dnsrr}}}") == ""
+    lines(compose("up -d --upgrade"))
+    assert running(served) == before
 
 
 def test_file_of_today_comes_before_an_exported_one(compose: Compose) -> None:
@@ -390,7 +406,7 @@ def test_env_file_names_the_compose_files(compose: Compose, monkeypatch: pytest.
         "usual: {image: a}\n# file: .env\nMORE=;b.yml\nCOMPOSE_PATH_SEPARATOR=;\nCOMPOSE_FILE=in/a.yml$MORE\nTAG=2\n"
         "# file: in/a.yml\na: {image: 'a:$TAG'}\n# file: b.yml\nb: {image: b}"
     )
-    assert compose("config --json").json["services"] == {"a": {"image": "a:2"}, "b": {"image": "b"}}
+    assert compose("config --json").json["services"] == {"a": {"image": "a:2", **DNSRR}, "b": {"image": "b", **DNSRR}}
     monkeypatch.setenv("COMPOSE_FILE", "b.yml")
     assert compose("config --services").out == "b\n"
 

@@ -23,10 +23,18 @@ def written(state: State, together: tuple[int, ...] = (1,)) -> ComposeFiles:
 
 
 def test_files_have_a_later_version_only_if_a_service_needs_it() -> None:
-    files = written(shop(launch=launch(run_init=True, log_driver="local", data_volumes=("data:/data",))))
+    files = written(shop(has_vip=True, launch=launch(run_init=True, log_driver="local", data_volumes=("data:/data",))))
     web = {"image": "nginx:1.8-alpine", "init": True, "logging": {"driver": "local"}, "volumes": ["data:/data"]}
     assert yaml.safe_load(files.docker) == {"services": {"web": web}, "volumes": {"data": {"name": "data"}}}
     assert yaml.safe_load(files.rancher) == {"version": "2", "services": {"web": {"scale": 1}}}
+
+
+def test_files_say_that_a_service_has_no_stable_address_if_their_version_would_give_it_one() -> None:
+    files = written(with_service(shop(has_vip=True), "db"), (1, 2))
+    image = {"image": "nginx:1.8-alpine"}
+    db = {**image, "deploy": {"endpoint_mode": "dnsrr"}}
+    assert yaml.safe_load(files.docker) == {"services": {"web": image, "db": db}}
+    assert [name for name, each in read_back("shop", files).services.items() if each.config.has_vip] == ["web"]
 
 
 @pytest.mark.parametrize("mode", ["managed", "bridge", "host", "none"])
