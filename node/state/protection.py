@@ -120,8 +120,9 @@ def _read(row: Service | Container) -> Iterator[Asset]:
     """Yield what a row is influenced by, and only reads."""
     if isinstance(row, Service):
         yield from (("label", row.environment_id, key) for each in _selectors(row) for key in selector_keys(each))
-        targets = (*row.links, *(row.balancer.port_rules if row.balancer else ()))
-        yield from (("service", each.service_id, "") for each in targets if each.service_id is not None)
+        rules = row.balancer.port_rules if row.balancer else ()
+        yield from (("service", link.service_id, "") for link in row.links)
+        yield from (("service", rule.service_id, "") for rule in rules if rule.service_id is not None)
     for launch in launches_in(row):
         yield "registry", row.environment_id, registry_of(launch.image)
         yield _image(row.environment_id, launch.image)

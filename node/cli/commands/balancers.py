@@ -165,7 +165,7 @@ def update(session: ApiSession, /, balancer: str, **said: Any) -> None:
         raise click.UsageError("--internal and --public are about the ports of rules: name these with --rule")
     body = _changes(session, found, given, said)
     launch = _image(said["image"])
-    ports = _ports_after(session, old, body.get("portRules", old["portRules"]), given, said["internal"])
+    ports = _ports_after(session, old, (old | body)["portRules"], given, said["internal"])
     launch |= {} if ports == (old["launchConfig"].get("ports") or []) else {"ports": ports}
     if not body and not launch:
         raise click.UsageError("nothing to change: give an option such as --rule")

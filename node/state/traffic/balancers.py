@@ -41,8 +41,11 @@ MAX_CUSTOM_CONFIG = 16 * 1024
 """Characters for each section."""
 
 _HEALTH_CHECK = HealthCheck(port=HEALTH_PORT, interval=2000, response_timeout=2000)
-_COOKIE = re.compile(r"[A-Za-z0-9_.-]{0,128}")
-_COOKIE_DOMAIN = re.compile(r"[A-Za-z0-9_.-]{0,253}")
+_STICKINESS = {
+    "name": re.compile(r"[A-Za-z0-9_. -]{0,128}"),
+    "cookie": re.compile(r"[A-Za-z0-9_.-]{0,128}"),
+    "domain": re.compile(r"[A-Za-z0-9_.-]{0,253}"),
+}
 _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
@@ -185,9 +188,9 @@ def _check_rule(rule: PortRule) -> None:
 def check_balancer_texts(config: BalancerConfig) -> None:
     """Refuse stickiness and custom lines that HAProxy's configuration cannot hold."""
     sticky = config.stickiness or Stickiness()
-    for field, pattern in (("name", _COOKIE), ("cookie", _COOKIE), ("domain", _COOKIE_DOMAIN)):
+    for field, pattern in _STICKINESS.items():
         text = getattr(sticky, field) or ""
-        if not pattern.fullmatch(text) and (field != "name" or not text.isprintable() or len(text) > 128):
+        if not pattern.fullmatch(text):
             message = f"expected a short text of letters, digits, ., - and _ as the cookie's {field}, got {text[:60]!a}"
             raise RefusedError("InvalidCharacters", message, field)
     for field, text in (("global", config.custom_global), ("defaults", config.custom_defaults)):

@@ -15,20 +15,22 @@ from node.state.rules.published import parse_port
 
 SSL_PORTS_LABEL = "io.rancher.loadbalancer.ssl.ports"
 MAX_HOST_NAME, MAX_PATH = 253, 255
+MAX_LINK_RULE = 600
+"""Characters; a host name, a path and two ports have fewer."""
 
 _LABELS = r"[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63})*"
 _HOST_NAME = re.compile(rf"(?:\*\.?)?{_LABELS}|{_LABELS}\.?\*")
 _PATH = re.compile(r"/[A-Za-z0-9._~!&()*+,;=:@%/-]*")
 """The characters of RFC 3986, but for `$` and `'`, which mean something to HAProxy."""
-_HOST, _PREFIX = r"(?P<host>[^:/=]*)", r"(?P<path>/[^:=]*)?"
+_HOST, _PREFIX = r"(?P<host>[^:/=]*+)", r"(?P<path>/[^:=]*+)?"
 _LINK_RULES = tuple(
-    re.compile(each)
+    re.compile(rf"\A{each}")
     for each in (
-        r"(?P<target>[0-9]+)",
-        rf"(?P<source>[0-9]+)(?=[/=]){_PREFIX}(?:=(?P<target>[0-9]+))?",
-        rf"(?P<target>[0-9]+):(?![0-9]+(?:/|\Z)){_HOST}{_PREFIX}",
-        rf"(?![0-9]+:){_HOST}(?::(?P<source>[0-9]+))?{_PREFIX}(?:=(?P<target>[0-9]+))?",
-        rf"{_HOST}(?P<path>/[^:=]*):(?P<source>[0-9]+)(?:=(?P<target>[0-9]+))?",
+        r"(?P<target>[0-9]++)",
+        rf"(?P<source>[0-9]++)(?=[/=]){_PREFIX}(?:=(?P<target>[0-9]++))?",
+        rf"(?P<target>[0-9]++):(?![0-9]++(?:/|\Z)){_HOST}{_PREFIX}",
+        rf"(?![0-9]++:){_HOST}(?::(?P<source>[0-9]++))?{_PREFIX}(?:=(?P<target>[0-9]++))?",
+        rf"{_HOST}(?P<path>/[^:=]*+):(?P<source>[0-9]++)(?:=(?P<target>[0-9]++))?",
     )
 )
 """The first that matches counts: `8080`, `80/path=8080`, the old `8080:host/path`, `host:80/path=8080`, and
@@ -78,15 +80,15 @@ def _listeners(launch: LaunchConfig) -> Iterator[BalancerListener]:
 
 def ssl_ports(launch: LaunchConfig) -> frozenset[int]:
     """Return the ports that end TLS, by the label."""
-    texts = (each.strip() for each in launch.labels.get(SSL_PORTS_LABEL, "").split(","))
+    texts = (each.strip(" ") for each in launch.labels.get(SSL_PORTS_LABEL, "").split(","))
     return frozenset(_port(each, f"the label {SSL_PORTS_LABEL}") for each in texts if each)
 
 
 @lru_cache(maxsize=4096)
 def parse_link_rule(text: str) -> LinkRule:
     """Read `[host][:source][/path][=target]`, or one of its variants."""
-    match = next(filter(None, (each.fullmatch(text.strip()) for each in _LINK_RULES)), None)
-    if match is None:
+    match = next(filter(None, (each.fullmatch(text.strip(" ")) for each in _LINK_RULES)), None)
+    if match is None or len(text) > MAX_LINK_RULE:
         raise ValueError(f"expected [host][:source port][/path][=target port] as a rule, got {text[:80]!a}")
     parts = match.groupdict()
     host, path = (parts.get("host") or "").lower(), parts.get("path") or ""

@@ -202,7 +202,9 @@ async def test_link_that_is_added_again_gets_the_new_rules() -> None:
     assert await shop.maps() == []
 
 
-@pytest.mark.parametrize("text", ["a.com=80=81", "a.com:80:81", "a.com:0", "a b", "/a\nb", "=70000"])
+@pytest.mark.parametrize(
+    "text", ["a.com=80=81", "a.com:80:81", "a.com:0", "a b", "/a\nb", "=70000", f"{' ' * 600}a.com"]
+)
 async def test_link_with_a_rule_that_is_none_is_refused(text: str) -> None:
     shop = await balanced()
     assert error(await shop.link(web=[text])) == (422, "InvalidPort")
