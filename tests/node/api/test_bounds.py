@@ -45,6 +45,7 @@ ENTRIES: Mapping[str, Any] = {
     "extraHosts": "dbN:192.0.2.7",
     "healthCmd": "CMD",
     "members": {"externalId": "1a1", "role": "owner"},
+    "portRules": {"sourcePort": 80, "path": "/N", "selector": "a", "targetPort": 80},
     "ports": "N:80/tcp",
     "secrets": {"name": "in-1a5", "target": "/run/secrets/N"},
     "securityOpt": "no-new-privileges",

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from node.api.definitions import DEFINITIONS, definition_of_row
+from node.api.definitions import BY_ID, DEFINITIONS, definition_of_row
 from node.api.definitions.definition import Definition, define
 from node.api.resources.parse import MAX_JSON_DEPTH
 from tests.node.api.trials import trial, verdict
@@ -17,7 +17,7 @@ from tests.node.api.world import OWN, World
 MADE = [one for one in DEFINITIONS if one.create is not None]
 CHANGED = [one for one in DEFINITIONS if one.update is not None]
 ACTING = [one for one in DEFINITIONS if one.actions and one.rows is not None and one.find is not None]
-UNIQUE = {"dnsService", "environment", "externalService", "password", "project", "service"}
+UNIQUE = {"dnsService", "environment", "externalService", "loadBalancerService", "password", "project", "service"}
 """Types of which two cannot be called the same, besides those whose schema says so."""
 
 
@@ -130,7 +130,7 @@ async def test_action_with_a_bad_value_is_refused_by_its_name(definition: Defini
     tried = trial(world, definition)
     for row in await rows_of(world, definition):
         shown = (await tried.ask("GET", row["links"]["self"], None))[0].body["actions"]
-        for action in definition_of_row(None, definition).actions:
+        for action in (BY_ID[row["type"]] if definition.id == "service" else definition).actions:
             if action.name in shown and action.input is not None and action.later is None:
                 await tried.refuse("POST", shown[action.name], action.input, "create", tried.good.body(action.input))
     tried.check()

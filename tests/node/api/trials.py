@@ -40,6 +40,8 @@ UNSEEN = {
     "launchConfig.description": "services and containers have descriptions of their own",
     "launchConfig.dataVolumesFromLaunchConfigs": "it names a sidekick, of which there is none",
     "launchConfig.networkLaunchConfig": "it names a sidekick, of which there is none",
+    "loadBalancerService.launchConfig": "its image, command and health check are those of HAProxy",
+    "loadBalancerService.skipDependencies": "as of a service",
     "project.members": "read through their link",
     "service.skipDependencies": "it counts only for a dependency for which a start or an upgrade waits",
 }
