@@ -72,7 +72,7 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
         return "activating", f"the balancer {_BALANCER} is not there yet"
     if not STAGES[balancer.state].runs:
         return "inactive", f"the balancer is stopped: `node service start {_BALANCER}`"
-    trouble = describe_failure(call, balancer) or balancer.message
+    trouble = _failed_start(call, balancer) or describe_failure(call, balancer) or balancer.message
     if not _serves(call, balancer):
         return _not_ready(
             call, balancer
@@ -88,6 +88,14 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
     port = single_port(service.launch)
     is_other = port not in (None, row.domain.port)
     return "active", f"{service.name} exposes port {port}: does it listen on {row.domain.port}?" if is_other else None
+
+
+def _failed_start(call: Call, balancer: Service) -> str | None:
+    """Name the host, since mostly a program there has port 80 or 443."""
+    for row in call.index.containers_of_service.get(balancer.id, ()):
+        if row.host_id is not None and row.seen.message and container_condition(call, row) == "failed":
+            return f"on {call.state.hosts[row.host_id].name}: {row.seen.message}"
+    return None
 
 
 def _not_ready(call: Call, service: Service) -> DomainState:

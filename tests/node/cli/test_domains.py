@@ -2,7 +2,10 @@
 
 from typing import Any
 
+from node.commands import Observation, ReportContainers
+from node.model import ContainerStatus
 from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
 
 CREATE = ("service", "create", "--create-stack")
 ROUTER = "traefik.http.routers.web"
@@ -50,6 +53,16 @@ def test_domain_says_who_has_port_80(typed: Typed) -> None:
     row = only_domain(typed)
     assert row["state"] == "degraded"
     assert "80/tcp" in row["transitioningMessage"], row
+
+
+def test_domain_names_the_host_where_the_balancer_cannot_start(typed: Typed, served: Served) -> None:
+    typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example")
+    state = served.replica.state
+    row = next(row for row in state.containers.values() if row.launch.is_balancer and row.host_id == 2)
+    seen = ContainerStatus(status="exited", starts=1, step_failed=True, message="address already in use")
+    told = (Observation(container_id=row.id, seen=seen),)
+    served.replica.apply(ReportContainers(node=state.hosts[2].node, observations=told))
+    assert only_domain(typed)["transitioningMessage"] == "not served on every host: on h2: address already in use"
 
 
 def test_labels_are_domains_or_warnings_on_their_service(typed: Typed) -> None:
