@@ -2,8 +2,19 @@
 
 from typing import Annotated
 
+import msgspec
+
 from node.commands.command import Command
-from node.model import LaunchConfig, ServiceChange, ServiceConfig, ServiceHealth, ServiceState, StackConfig, WantedLink
+from node.model import (
+    LaunchConfig,
+    PortRule,
+    ServiceChange,
+    ServiceConfig,
+    ServiceHealth,
+    ServiceState,
+    StackConfig,
+    WantedLink,
+)
 from node.model.features import Since
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
@@ -18,6 +29,14 @@ class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fiel
     """Alias → service: `db` in the same stack, or `other/db`."""
 
 
+class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The rules of a load balancer, whose targets may be made by the same command; they are named as in links."""
+
+    link_ports: dict[str, tuple[str, ...]] = {}
+    port_rules: tuple[tuple[str, PortRule], ...] | None = None
+    """Each with its target, which is empty if it has a selector.  None: they stay."""
+
+
 class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a stack with all its services, or nothing; the name must be unique in the environment, without regard to
     case."""
@@ -28,6 +47,7 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
     uuid: str
     services: tuple[StackService, ...] = ()
     links: StackLinks = {}
+    routes: Annotated[dict[str, StackRoutes], Since(4)] = {}
 
 
 class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -9,10 +9,12 @@ from typing import Any, Literal
 import msgspec
 
 from node.compose.project import HASH, ComposeService
-from node.compose.write import UNSAID, launch_keys, rancher_keys
+from node.compose.write import UNSAID, launch_keys, rancher_keys, routing_keys
 from node.model import LaunchConfig, ServiceConfig
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
+from node.state.service_kinds import has_no_image
+from node.state.traffic.domains import format_domain
 
 Effect = Literal["upgrade", "update", "scale", "links", "route", "recreate"]
 """What a change takes: new containers; a change of the service, its scale, its links or its routing; or a new one."""
@@ -34,10 +36,11 @@ def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]
     old, new = current.config, wanted.config
     found = list(_differences(_fixed(old), _fixed(new), "recreate"))
     before = _launches(old)
+    effect: Effect = "recreate" if has_no_image(old.launch) or has_no_image(new.launch) else "upgrade"
     for name, launch in _launches(new).items():
         if name in before and old.kind == new.kind:
             after = _keys(new, keep_public_ports(launch, before[name]))
-            found += _differences(_keys(old, before[name]), after, "upgrade", f"sidekicks.{name}." if name else "")
+            found += _differences(_keys(old, before[name]), after, effect, f"sidekicks.{name}." if name else "")
     found += _differences(_changeable(old, new), _changeable(new, new), "update")
     if wanted.sets_scale and old.scale != new.scale and not is_global(new.launch.labels):
         found.append(Difference("scale", old.scale, new.scale, "scale"))
@@ -78,18 +81,33 @@ def _changeable(config: ServiceConfig, wanted: ServiceConfig) -> dict[str, Any]:
 
 
 def _routing(service: ComposeService) -> dict[str, Any]:
-    return {"endpoint_mode": "vip" if service.config.has_vip else "dnsrr"}
+    config = service.config
+    keys = routing_keys(service) | {
+        "endpoint_mode": "vip" if config.has_vip else "dnsrr",
+        "domains": [format_domain(each) for each in config.domains] or None,
+        "selector_link": config.selector_link or None,
+        "selector_container": config.selector_container or None,
+    }
+    for rule in keys.get("lb_config", {}).get("port_rules", ()):
+        if "service" in rule:
+            rule["service"] = rule["service"].lower()
+    return keys | {key: sorted(keys[key]) for key in ("certs", "external_ips") if key in keys}
 
 
 def _links(service: ComposeService) -> dict[str, Any]:
-    return {"links": sorted({f"{each.target}:{each.alias}".lower() for each in service.links})}
+    rules = {each.target.lower(): list(each.ports) for each in service.links if each.ports}
+    return {
+        "links": sorted({f"{each.target}:{each.alias}".lower() for each in service.links}),
+        "targets": rules or None,
+    }
 
 
 def _keys(config: ServiceConfig, launch: LaunchConfig) -> dict[str, Any]:
     keys = launch_keys(config, launch) | rancher_keys(launch)
     keys["volume_options"] = msgspec.to_builtins(launch.volume_options)
     if "ports" in keys:
-        keys["ports"] = [each.lower().removeprefix("0.0.0.0:").removesuffix("/tcp") for each in launch.ports]
+        implied = "" if launch.is_balancer else "/tcp"
+        keys["ports"] = [each.lower().removeprefix("0.0.0.0:").removesuffix(implied) for each in launch.ports]
     return keys | {key: sorted(keys[key], key=str) for key in _SETS if key in keys}
 
 

@@ -10,12 +10,13 @@ from typing import Any
 
 from node.compose import values
 from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
-from node.compose.keys import NO_BALANCERS, NO_BUILD, NO_EXTERNALS, known, required
+from node.compose.keys import NO_BUILD, known, required
 from node.compose.merging import host_entries
 from node.compose.mounts import Mounts, read_devices
 from node.compose.ports import read_exposed, read_ports
-from node.compose.project import HASH, service_name
-from node.model import HealthCheck, Quorum, Ulimit
+from node.compose.project import HASH, SELECTORS, service_name
+from node.compose.traffic import read_kind, read_selector
+from node.model import HealthCheck, Quorum, ServiceKind, Ulimit
 from node.model.launch import CAPABILITIES
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
@@ -30,8 +31,6 @@ LEGACY_BATCH_SIZE = 2
 _AFFINITY = "io.rancher.scheduler.affinity:"
 _CONSTRAINT = re.compile(r"([^=!]++)([=!])=(.+)\Z")
 _TEMPLATE = re.compile(r"\{\{ ?\.(?:Node|Service|Task)\.")
-_SELECTOR = "io.rancher.service.selector."
-_UNBUILT_IMAGES = {"rancher/load-balancer-service": NO_BALANCERS, "rancher/external-service": NO_EXTERNALS}
 
 Converters = Mapping[str, tuple[str, Callable[[Value], Any]]]
 """For each key the field that it sets, and how its value is read."""
@@ -155,6 +154,8 @@ SERVICE_KEYS: Converters = {
     **_same("retain_ip", values.boolean),
     **_same("metadata", _metadata),
 }
+_BALANCER_KEYS: Converters = {**LAUNCH_KEYS, **_same("ports expose", lambda value: read_ports(value, ""))}
+"""Both are listeners, and one without a protocol is for HTTP."""
 _LOGGING: Converters = {"driver": LAUNCH_KEYS["log_driver"], "options": LAUNCH_KEYS["log_opt"]}
 _LIMITS: Converters = {"memory": LAUNCH_KEYS["mem_limit"], "pids": LAUNCH_KEYS["pids_limit"]}
 _RESERVATIONS: Converters = {
@@ -181,6 +182,7 @@ class ServiceEntry:
     said: dict[str, Value]
     name: str
     """In the stack; `value.key` is the one in the file."""
+    kind: ServiceKind = "service"
     launch: dict[str, Any] = field(default_factory=dict)
     """Fields of LaunchConfig, but for the next two."""
     labels: dict[str, str] = field(default_factory=dict)
@@ -213,13 +215,14 @@ class ServiceEntry:
 
 def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEntry:
     """Read what both files say about a name.  Raises ComposeError."""
-    own = known(value, "service")
-    said = own | known(rancher, "rancher-compose.yml")
+    own, of_rancher = known(value, "service"), known(rancher, "rancher-compose.yml")
+    said = own | of_rancher
     entry = ServiceEntry(value, said, service_name(value.key), places=dict(said), sets_scale="scale" in own)
     if value.source.is_legacy:
         entry.strategy["batch_size"] = LEGACY_BATCH_SIZE
     _read_image(entry)
-    entry.take(entry.launch, said, LAUNCH_KEYS)
+    entry.kind = read_kind(said["image"].text(), said, of_rancher)
+    entry.take(entry.launch, said, _BALANCER_KEYS if entry.kind == "loadBalancerService" else LAUNCH_KEYS)
     entry.take(entry.launch, said, RANCHER_LAUNCH_KEYS)
     entry.take(entry.launch, known(said.get("logging"), "service.logging"), _LOGGING)
     entry.take(entry.service, said, SERVICE_KEYS)
@@ -228,6 +231,7 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEn
     entry.places.setdefault("secrets", said.get("configs", value))
     for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
         step(entry)
+    _read_selectors(entry)
     _warn_of_templates(entry)
     return entry
 
@@ -237,8 +241,6 @@ def _read_image(entry: ServiceEntry) -> None:
     if "image" not in said and "build" in entry.value.entries():
         raise entry.value.entries()["build"].key_error(f"build is not supported: {NO_BUILD}")
     image = entry.places["image_uuid"] = required(entry.value, said, "image")
-    if image.text() in _UNBUILT_IMAGES:
-        raise image.error(_UNBUILT_IMAGES[image.text()])
     entry.launch["image_uuid"] = f"docker:{image.text()}"
     if "type" in said:
         values.one_of("container")(said["type"])
@@ -254,10 +256,14 @@ def _read_labels(entry: ServiceEntry) -> None:
         entry.labels |= each.read_variables()
     if "labels" in entry.said:
         entry.labels |= values.mapping(entry.said["labels"])
-    if any(name.startswith(_SELECTOR) for name in entry.labels):
-        raise entry.said.get("labels", entry.value).key_error(
-            "there are no selectors yet: name the services in `links`"
-        )
+
+
+def _read_selectors(entry: ServiceEntry) -> None:
+    """Selectors leave the labels: so they can change without new containers."""
+    for label, name in SELECTORS.items():
+        if text := entry.labels.pop(label, ""):
+            where = entry.places[name] = entry.said.get("labels", entry.value)
+            entry.service[name] = read_selector(where, text)
 
 
 def _read_environment(entry: ServiceEntry) -> None:

@@ -11,9 +11,10 @@ from typing import Any
 
 import msgspec
 
-from node.compose.project import HASH
+from node.compose.project import HASH, selector_labels
 from node.model import LaunchConfig, ServiceConfig, Sidekick
 from node.state.rules.published import parse_port
+from node.state.service_kinds import KINDS
 
 _UNHASHED = frozenset({HASH, "links", "scale", "selector_container", "selector_link", "environment_id"})
 """Keys that count at no depth."""
@@ -30,7 +31,7 @@ def with_hashes(config: ServiceConfig, health_checks: Mapping[str, Mapping[str, 
     own = health_checks.get(config.name)
     service = _struct({"name": config.name, "metadata": config.metadata, "retain_ip": config.retain_ip})
     metadata = {**config.metadata, HASH: _digest({"service": service, **_health_check(own)})}
-    if config.kind != "service":
+    if not KINDS[config.kind].has_containers:
         return msgspec.structs.replace(config, metadata=metadata)
     sidekicks = tuple(
         Sidekick(
@@ -38,9 +39,10 @@ def with_hashes(config: ServiceConfig, health_checks: Mapping[str, Mapping[str, 
         )
         for each in config.sidekicks
     )
-    return msgspec.structs.replace(
-        config, metadata=metadata, launch=_hashed(config.launch, **_health_check(own)), sidekicks=sidekicks
-    )
+    image = "" if config.launch.is_balancer else config.launch.image_uuid
+    labels = config.launch.labels | selector_labels(config)
+    launch = _hashed(config.launch, image_uuid=image, labels=labels, **_health_check(own))
+    return msgspec.structs.replace(config, metadata=metadata, launch=launch, sidekicks=sidekicks)
 
 
 def _hashed(launch: LaunchConfig, **more: Any) -> LaunchConfig:

@@ -37,16 +37,14 @@ def _refused(names: str, why: str) -> dict[str, Key]:
 
 
 NO_BUILD = "hosts do not build images: build it, push it to a registry, and name it in `image`"
-NO_BALANCERS = "there are no load balancers yet: run a proxy such as haproxy as a service"
-NO_EXTERNALS = "there are no external services yet: use `extra_hosts`, or the outside name itself"
 _ONE_NETWORK = "all services of an environment share one network"
 _NO_GPUS = "name them in `devices`, or choose a `runtime` that brings them"
 _NO_MODELS = "run it as a service with an image"
 
 _OF_RANCHER = {
     **_honoured("health_check metadata retain_ip upgrade_strategy description start_on_create milli_cpu_reservation"),
-    **_refused("load_balancer_config lb_config certs default_cert", NO_BALANCERS),
-    **_refused("external_ips", NO_EXTERNALS),
+    **_honoured("load_balancer_config lb_config certs default_cert", "of a load balancer"),
+    **_honoured("external_ips", "of an external service"),
     **_refused("disks vcpu userdata memory", "it is for virtual machines, which Corral does not run"),
     **_honoured("type", "only `container`"),
     **_ignored("scale_policy drain_timeout_ms", "Rancher 1.0 has no such setting"),
@@ -63,6 +61,7 @@ _SERVICE = {
     **_honoured("pid uts userns_mode", "only `host`"),
     **_honoured("ipc", "`host`, `private`, `shareable` or `none`"),
     **_honoured("hostname", "from version 2 on also a name in DNS"),
+    **_honoured("x-corral", "what only Corral has"),
     **_honoured("x-hostname-alias", "`false` keeps `hostname` out of DNS"),
     **_honoured("external_links", "`STACK/SERVICE[:ALIAS]`"),
     **_translated("container_name", "a name in DNS; containers are called `STACK_SERVICE_NUMBER`"),
@@ -92,6 +91,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     },
     "include": _honoured("path project_directory env_file"),
     "service": _SERVICE,
+    "service.x-corral": _honoured("domains", "each `NAME[:PORT][/PATH]`"),
     "service.extends": _honoured("service file"),
     "service.env_file": _honoured("path required format"),
     "service.depends_on": {
@@ -184,7 +184,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     "rancher-compose.yml": {
         **_honoured("scale", "of a new service; later use `node compose scale`"),
         **_OF_RANCHER,
-        **_refused("hostname", NO_EXTERNALS),
+        **_honoured("hostname", "of an external service"),
     },
     "health_check": _honoured(
         "port request_line interval response_timeout healthy_threshold unhealthy_threshold initializing_timeout "
@@ -192,6 +192,24 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     ),
     "health_check.recreate_on_quorum_strategy_config": _honoured("quorum"),
     "upgrade_strategy": _honoured("start_first batch_size interval_millis"),
+    "load_balancer_config": {
+        **_honoured("haproxy_config lb_cookie_stickiness_policy"),
+        **_ignored("name", "the balancer has the name of its service"),
+    },
+    "load_balancer_config.haproxy_config": _honoured("global defaults", "a privilege"),
+    "lb_config": {
+        **_honoured("port_rules certs default_cert stickiness_policy"),
+        **_refused("config", "use `global` and `defaults` of `load_balancer_config.haproxy_config`"),
+    },
+    "lb_config.port_rules": {
+        **_honoured("protocol source_port hostname path selector priority send_proxy"),
+        **_honoured("service", "`SERVICE` or `STACK/SERVICE`"),
+        **_honoured("target_port", "default: `source_port`"),
+        **_ignored("backend_name", "backends have no names of your own"),
+    },
+    "stickiness_policy": _honoured(
+        "name cookie domain mode indirect nocache postonly", "the same for `lb_cookie_stickiness_policy`"
+    ),
 }
 """By the mapping that has them.  Other keys that begin with `x-` are the user's own, everywhere."""
 

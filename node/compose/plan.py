@@ -13,6 +13,7 @@ from node.compose.diff import Difference, compare, upgraded
 from node.compose.project import HASH, ComposeService, Project
 from node.state.resources.volumes import why_old_stops_first
 from node.state.rules.kept_data import abandoned_data
+from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 
 Step = Literal["create", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"]
@@ -40,6 +41,8 @@ class RunningStack:
     """Those of `secrets_of` that exist; False if the files give it another value."""
     link_targets: Collection[str] = ()
     """The environment's services, as `stack/service`."""
+    certificates: Collection[str] = ()
+    """The names of the environment's certificates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +90,12 @@ class Planned:
 
 @dataclass(eq=False)
 class PlanError(Exception):
-    """A plan that cannot work because of the service, secret or link target `name`."""
+    """A plan that cannot work because of the service, secret, certificate or link target `name`."""
 
     reason: Literal[
-        "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens"
-    ]
+        "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens",
+        "no certificate",
+    ]  # fmt: skip
     name: str = ""
     why: str = ""
 
@@ -101,10 +105,8 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     names = _chosen(project, options)
     if options.rollback:
         return _plan_rollback(stack, names)
-    if options.command in ("up", "create") and not options.is_atomic:
-        for target in sorted({link.target for each in _described(project, names) for link in each.links} - {*names}):
-            if target.lower() not in stack.services and target.lower() not in stack.link_targets:
-                raise PlanError("no link target", target)
+    if options.command in ("up", "create"):
+        _check_references(list(_described(project, names)), names, stack, options)
     secrets = [_plan_secret(name, project, stack, options) for name in secrets_of(project, options)]
     named = set(options.services or names)
     for_needed = PlanOptions(options.command, start_stopped=options.start_stopped)
@@ -114,6 +116,17 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
     removals = [Planned("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
     return [*secrets, *(replace(each, after=order.get(each.name, ())) for each in services), *removals]
+
+
+def _check_references(
+    services: Sequence[ComposeService], names: Sequence[str], stack: RunningStack, options: PlanOptions
+) -> None:
+    for target in () if options.is_atomic else sorted({one for each in services for one in each.targets} - {*names}):
+        if target.lower() not in stack.services and target.lower() not in stack.link_targets:
+            raise PlanError("no link target", target)
+    for name in sorted({name for each in services for name in each.routes.all_certificates}):
+        if name not in stack.certificates:
+            raise PlanError("no certificate", name)
 
 
 def secrets_of(project: Project, options: PlanOptions) -> list[str]:
@@ -201,8 +214,8 @@ def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeServ
     forced = "the upgrade is forced" if options.force_upgrade else ""
     is_unhashed = options.upgrade_unhashed and HASH not in old.launch.labels and "upgrade" in running.actions
     rebuilt = "its image has a new digest" if planned.name in options.new_builds else ""
-    upgrade = _changed(found, "upgrade") or rebuilt or forced or ("it has no hash" if is_unhashed else "")
-    upgrade = upgrade if new.kind == "service" else ""
+    renewed = rebuilt or forced or ("it has no hash" if is_unhashed else "")
+    upgrade = _changed(found, "upgrade") or (renewed if runs_containers(new) else "")
     # A user who may not change the service has no such actions at all, and still gets a plan.
     if upgrade and not options.is_atomic and "upgrade" not in running.actions and "update" in running.actions:
         raise PlanError("busy", planned.name)
@@ -235,7 +248,7 @@ def needed_by(project: Project, name: str, *, links: bool = True, dependencies: 
     service = project.services.get(name)
     if service is None:
         return set()
-    found = {link.target for link in service.links if links}
+    found = service.targets if links else set()
     found |= {project.names[each] for each in service.config.depends_on if dependencies}
     return {each for each in found if each in project.services and each != name}
 

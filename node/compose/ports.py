@@ -15,9 +15,9 @@ PORT_WEIGHT = 16
 _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?\Z")
 
 
-def read_ports(value: Value) -> tuple[str, ...]:
-    """Return the published ports, ranges port by port."""
-    return tuple(dict.fromkeys(port for each in value.items() for port in _published(each)))
+def read_ports(value: Value, suffix: str = "/tcp") -> tuple[str, ...]:
+    """Return the published ports, ranges port by port; those that name no protocol get the suffix."""
+    return tuple(dict.fromkeys(port for each in value.items() for port in _published(each, suffix)))
 
 
 def read_exposed(value: Value) -> tuple[str, ...]:
@@ -29,16 +29,16 @@ def read_exposed(value: Value) -> tuple[str, ...]:
     return tuple(dict.fromkeys(found))
 
 
-def _published(value: Value) -> Iterator[str]:
+def _published(value: Value, suffix: str) -> Iterator[str]:
     bind, outside, inside, protocol = _long_form(value) if isinstance(value.content, dict) else _short_form(value)
-    if protocol not in ("tcp", "udp"):
+    if protocol not in ("tcp", "udp", ""):
         raise value.expected("tcp or udp as the protocol")
     bind = f"[{bind.strip('[]')}]" if ":" in bind else bind
     private = _range(value, inside)
     public = [""] * len(private) if outside in ("", "0") else _public(value, outside, len(private))
     value.spend(PORT_WEIGHT * len(private))
     for one, other in zip(public, private, strict=True):
-        yield f"{bind}:{one}:{other}/{protocol}".lstrip(":")
+        yield f"{bind}:{one}:{other}{f'/{protocol}' if protocol else suffix}".lstrip(":")
 
 
 def _public(value: Value, text: str, count: int) -> list[str]:
@@ -53,7 +53,7 @@ def _public(value: Value, text: str, count: int) -> list[str]:
 def _short_form(value: Value) -> tuple[str, str, str, str]:
     ports, _, protocol = value.text().strip().partition("/")
     *_, bind, outside, inside = "", "", *ports.rsplit(":", 2)
-    return bind, outside, inside, protocol.lower() or "tcp"
+    return bind, outside, inside, protocol.lower()
 
 
 def _long_form(value: Value) -> tuple[str, str, str, str]:
@@ -61,7 +61,7 @@ def _long_form(value: Value) -> tuple[str, str, str, str]:
     if "mode" in said and one_of("host", "ingress")(said["mode"]) == "ingress":
         said["mode"].warn("there is no routing mesh: a port is open on the hosts that run a container of its service")
     bind, outside, protocol = (said[key].text() if key in said else "" for key in ("host_ip", "published", "protocol"))
-    return bind, outside, required(value, said, "target").text(), protocol.lower() or "tcp"
+    return bind, outside, required(value, said, "target").text(), protocol.lower()
 
 
 def _range(value: Value, text: str, most: int = MAX_PORTS) -> range:

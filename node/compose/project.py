@@ -1,13 +1,13 @@
 """What compose files ask for, after reading: a stack's services and secrets."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import msgspec
 
-from node.model import Service, ServiceConfig, State
+from node.model import PortRule, Service, ServiceConfig, ServiceKind, ServiceLink, State
 from node.state.rules.privileges import host_privileges
 from node.state.units import launches_of
 
@@ -16,10 +16,23 @@ HASH = "io.rancher.service.hash"
 """The label, and the key in a service's metadata, by which rancher-compose knows what it has deployed."""
 SIDEKICKS = "io.rancher.sidekicks"
 """The label of a service that names its sidekicks, which are services of their own in the file."""
-ALIAS_IMAGE = "rancher/dns-service"
-"""What stands for the image of an alias."""
+IMAGES: Mapping[ServiceKind, str] = {
+    "dnsService": "rancher/dns-service",
+    "externalService": "rancher/external-service",
+    "loadBalancerService": "rancher/load-balancer-service",
+}
+"""What stands for the image of the kinds that have none of their own."""
+SELECTORS = {
+    "io.rancher.service.selector.link": "selector_link",
+    "io.rancher.service.selector.container": "selector_container",
+}
+"""Labels that are fields of the service."""
+TARGET_LABEL = "io.rancher.loadbalancer.target."
+"""With the name of a balancer's target behind it: the label that has the `ports` of that link."""
 ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external")
 """The fields of a service that say how traffic reaches it or where it goes on; every `up` sets them."""
+
+Namer = Callable[[int], str | None]
 
 
 class NamedLink(NamedTuple):
@@ -27,6 +40,27 @@ class NamedLink(NamedTuple):
 
     target: str
     alias: str
+    ports: tuple[str, ...] = ()
+    """Of a balancer: its rules for the target, as in Rancher 1.0."""
+
+
+class NamedRule(NamedTuple):
+    """A port rule without the id of its service; the target is as in a link, or empty if the rule has a selector."""
+
+    target: str
+    rule: PortRule
+
+
+class NamedRoutes(NamedTuple):
+    """What a balancer refers to by ids, by names."""
+
+    rules: tuple[NamedRule, ...] = ()
+    certificates: tuple[str, ...] = ()
+    default_certificate: str = ""
+
+    @property
+    def all_certificates(self) -> set[str]:
+        return {*self.certificates, self.default_certificate} - {""}
 
 
 class ComposeFiles(msgspec.Struct, frozen=True):
@@ -58,6 +92,13 @@ class ComposeService:
     """Whether its scale also applies if it exists already."""
     says_restart: bool = field(default=True, compare=False)
     """Whether the files say what happens when its container ends."""
+    routes: NamedRoutes = field(default_factory=NamedRoutes)
+    """They stand for the rules and certificates in `config.balancer`."""
+
+    @property
+    def targets(self) -> set[str]:
+        """The services that its links and rules name."""
+        return {each.target for each in self.links} | {each.target for each in self.routes.rules if each.target}
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,14 +120,48 @@ class Project:
 
 
 def described(state: State, service: Service) -> ComposeService:
-    """Return a service of the cluster with its links by name."""
-    links = []
-    for link in service.links:
-        target = state.services.get(link.service_id)
-        if target is not None and target.removed is None:
-            prefix = "" if target.stack_id == service.stack_id else f"{state.stacks[target.stack_id].name}/"
-            links.append(NamedLink(prefix + target.name, link.name or target.name))
-    return ComposeService(service, tuple(links))
+    """Return a service of the cluster with names for what it refers to."""
+
+    def target_name(service_id: int) -> str | None:
+        target = state.services.get(service_id)
+        if target is None or target.removed is not None:
+            return None
+        return ("" if target.stack_id == service.stack_id else f"{state.stacks[target.stack_id].name}/") + target.name
+
+    def certificate_name(certificate_id: int) -> str | None:
+        row = state.certificates.get(certificate_id)
+        return None if row is None or row.removed is not None else row.name
+
+    return with_names(service, service.links, target_name, certificate_name)
+
+
+def with_names(
+    config: ServiceConfig, links: Iterable[ServiceLink], target: Namer, certificate: Namer
+) -> ComposeService:
+    """Return a service with names in place of ids; what has no name is gone, and left out.
+
+    So are the links that its selector has made: they are not for files to set.
+    """
+    named = tuple(
+        NamedLink(name, (config.balancer is None and link.name) or name.rpartition("/")[2], link.ports)
+        for link in links
+        if not link.is_selected and (name := target(link.service_id))
+    )
+    if (balancer := config.balancer) is None:
+        return ComposeService(config, named)
+    rules = tuple(
+        NamedRule(name, msgspec.structs.replace(rule, service_id=None))
+        for rule in balancer.port_rules
+        if (name := "" if rule.service_id is None else target(rule.service_id)) is not None
+    )
+    default = balancer.default_certificate_id and certificate(balancer.default_certificate_id)
+    routes = NamedRoutes(rules, tuple(filter(None, map(certificate, balancer.certificate_ids))), default or "")
+    return ComposeService(config, named, routes=routes)
+
+
+def selector_labels(config: ServiceConfig) -> dict[str, str]:
+    """Return the selectors of a service as the labels that files have for them."""
+    return {label: text for label, name in SELECTORS.items() if (text := getattr(config, name))}
 
 
 def named_volumes(services: Iterable[ServiceConfig]) -> set[str]:

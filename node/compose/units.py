@@ -7,6 +7,7 @@ checked with the rules of node.state, so that errors have a line and come before
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
@@ -15,8 +16,18 @@ from node.compose.document import Value, suggest
 from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
 from node.compose.keys import known
-from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeService, NamedLink, UpgradeStrategy, service_name
-from node.model import LaunchConfig, RefusedError, ServiceConfig, Sidekick, UpgradePace
+from node.compose.project import (
+    HASH,
+    SIDEKICKS,
+    TARGET_LABEL,
+    ComposeService,
+    NamedLink,
+    NamedRoutes,
+    UpgradeStrategy,
+    service_name,
+)
+from node.compose.traffic import read_balancer, read_domains, read_external, refused_at
+from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
 from node.state.rules.clashes import check_start_first, find_shared_port
 from node.state.rules.configs import (
@@ -29,9 +40,11 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
-from node.state.service_kinds import NO_LAUNCH
+from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
+from node.state.traffic.balancers import balancer_launch, check_link_rules, check_listeners
+from node.state.traffic.traefik import is_traefik, read_labels
 from node.state.units import MAX_SIDEKICKS, check_unit, launches_of
 
 CONDITIONS = {"service_started": "started", "service_healthy": "healthy", "service_completed_successfully": "completed"}
@@ -41,6 +54,13 @@ _KEY_OF_FIELD = {
     "log_config": "log_options",
     "interval_millis": "interval_ms",
 }
+_WITHOUT_CONTAINERS = ("image", "labels", "label_file", "metadata", "description", "profiles", "x-corral")
+_KEYS_OF_KIND: Mapping[ServiceKind, tuple[str, ...]] = {
+    "service": (*_WITHOUT_CONTAINERS, "links", "external_links", "deploy"),
+    "dnsService": (*_WITHOUT_CONTAINERS, "links", "external_links"),
+    "externalService": (*_WITHOUT_CONTAINERS, "external_ips", "hostname", "health_check"),
+}
+"""Those that count where a service has no containers."""
 
 
 class Units:
@@ -71,9 +91,48 @@ class Units:
         if cycle := _find_cycle(linked):
             where = cycle[0].said.get("links", cycle[0].value)
             where.warn(f"links form a cycle, so these services start in any order: {_arrows(cycle)}")
-        found = {unit[0]: _service(unit, tuple(links[unit[0]]), needs[unit[0]]) for unit in self._units}
+        found = {unit[0]: self._service(unit, links[unit[0]], needs[unit[0]]) for unit in self._units}
+        _warn_of_traefik({entry: each.config for entry, each in found.items()})
         _check_shared_ports({entry: each.config for entry, each in found.items() if each.config.scale})
         return {entry.name: each for entry, each in found.items()}
+
+    def _service(self, unit: Sequence[ServiceEntry], links: list[NamedLink], needs: dict[str, Any]) -> ComposeService:
+        primary, routes = unit[0], NamedRoutes()
+        for each in unit if len(unit) > 1 else ():
+            if each.kind != "service" or _selects_only(each):
+                raise each.value.key_error(f"{each.said['image'].text()} cannot have a sidekick, or be one")
+        if primary.kind == "loadBalancerService":
+            primary.service["balancer"], routes = read_balancer(primary.said, self._target)
+            links = self._with_rules(primary, links)
+        elif primary.kind == "externalService":
+            primary.service["external"], links = read_external(primary.said, primary.launch), []
+        fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
+        fields.setdefault("has_vip", not primary.value.source.is_legacy)
+        return replace(_service(unit, fields), links=tuple(links), routes=routes)
+
+    def _with_rules(self, entry: ServiceEntry, links: Iterable[NamedLink]) -> list[NamedLink]:
+        """Return the links of a balancer: they have no aliases, but the rules that its labels give them."""
+        where = entry.said.get("labels", entry.value)
+        found = {each.target.lower(): NamedLink(each.target, each.target.rpartition("/")[2]) for each in links}
+        for label in [name for name in entry.labels if name.startswith(TARGET_LABEL)]:
+            rules = tuple(filter(None, map(str.strip, entry.labels.pop(label).split(","))))
+            with refused_at(where):
+                check_link_rules(rules)
+            target = self._target(where.holding(label.removeprefix(TARGET_LABEL))).lower()
+            if target in found:
+                found[target] = found[target]._replace(ports=rules)
+            else:
+                where.warn(f"{label} is ignored: {entry.name} has no link to that service")
+        return list(found.values())
+
+    def _target(self, value: Value) -> str:
+        """Return `SERVICE` or `STACK/SERVICE` as a link has it; the files need not have that service."""
+        stack, _, name = value.text().strip().rpartition("/")
+        if not service_name(name):
+            raise value.expected("SERVICE or STACK/SERVICE")
+        if stack.lower() not in ("", self._stack.lower()):
+            return f"{stack}/{service_name(name)}"
+        return self.primary[self._named[name]].name if name in self._named else service_name(name)
 
     def _find(self, name: str, where: Value) -> ServiceEntry:
         if name in self._off:
@@ -188,23 +247,43 @@ def _arrows(cycle: Sequence[ServiceEntry]) -> str:
     return " → ".join(each.name for each in cycle)
 
 
-def _service(unit: Sequence[ServiceEntry], links: tuple[NamedLink, ...], needs: dict[str, Any]) -> ComposeService:
+def _selects_only(entry: ServiceEntry) -> bool:
+    return has_no_image(LaunchConfig(image_uuid=entry.launch["image_uuid"]))
+
+
+def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeService:
     primary, *others = unit
-    fields: dict[str, Any] = {"name": primary.name, "depends_on": needs, **primary.service}
-    fields.setdefault("has_vip", not primary.value.source.is_legacy)
     strategy = UpgradeStrategy(**primary.strategy)
     with _placed(primary):
         check_name(primary.name, "service")
-        if not others and primary.said["image"].text() == ALIAS_IMAGE:
-            return ComposeService(with_hashes(_alias(primary, fields), {}), links)
+        _check_selectors(primary)
+        if not KINDS[primary.kind].has_containers or _selects_only(primary):
+            return ComposeService(with_hashes(_without_containers(primary, fields), {}))
         sidekicks = tuple(Sidekick(name=each.name, launch=_launch(each)) for each in others)
-        config = ServiceConfig(launch=_launch(primary), sidekicks=sidekicks, **fields)
+        launch = _launch(primary)
+        config = ServiceConfig(launch=launch, sidekicks=sidekicks, domains=read_domains(primary.said, launch), **fields)
         check_scale(config.scale)
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.said}
-    return ComposeService(with_hashes(config, checks), links, strategy, primary.sets_scale, primary.says_restart)
+    return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.says_restart)
+
+
+def _check_selectors(entry: ServiceEntry) -> None:
+    for name, kinds in (("selector_link", KINDS.keys() - {"externalService"}), ("selector_container", {"service"})):
+        if name in entry.service and entry.kind not in kinds:
+            raise entry.places[name].key_error(f"{KINDS[entry.kind].label} {entry.name} cannot have this selector")
+    if _selects_only(entry) and not entry.service.keys() & {"selector_link", "selector_container"}:
+        raise entry.said["image"].error(f"{NO_IMAGE} needs the label io.rancher.service.selector.container")
+
+
+def _warn_of_traefik(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
+    """Where Traefik runs, its labels are its own business."""
+    if not any(is_traefik(each.launch) for each in configs.values()):
+        for entry, config in configs.items():
+            for warning in read_labels(config.launch).warnings:
+                entry.said.get("labels", entry.value).warn(f"{entry.name}: {warning}")
 
 
 def _check_strategy(config: ServiceConfig, strategy: UpgradeStrategy) -> None:
@@ -231,12 +310,16 @@ def _health_keys(entry: ServiceEntry) -> dict[str, Any]:
     }
 
 
-def _alias(entry: ServiceEntry, fields: Mapping[str, Any]) -> ServiceConfig:
+def _without_containers(entry: ServiceEntry, fields: Mapping[str, Any]) -> ServiceConfig:
+    what = NO_IMAGE if entry.kind == "service" else f"an {KINDS[entry.kind].label}"
     for key, each in entry.said.items():
-        if key not in ("image", "links", "external_links", "metadata", "description", "profiles"):
-            each.warn(f"{key} of an alias is ignored: it has no containers")
-    kept = {name: fields[name] for name in ("name", "metadata", "description") if name in fields}
-    return ServiceConfig(kind="dnsService", scale=0, launch=NO_LAUNCH, **kept)
+        if key not in _KEYS_OF_KIND[entry.kind]:
+            each.warn(f"{key} of {what} is ignored: it has no containers")
+    labels = {name: value for name, value in entry.labels.items() if name != HASH}
+    launch = labels_only(entry.kind, LaunchConfig(image_uuid="", labels=labels))
+    dropped = ("scale", "retain_ip", "depends_on", *(() if KINDS[entry.kind].has_containers else ("has_vip",)))
+    kept = {name: value for name, value in fields.items() if name not in dropped}
+    return ServiceConfig(scale=0, launch=launch, domains=read_domains(entry.said, launch), **kept)
 
 
 def _launch(entry: ServiceEntry) -> LaunchConfig:
@@ -244,12 +327,24 @@ def _launch(entry: ServiceEntry) -> LaunchConfig:
     labels = {name: value for name, value in entry.labels.items() if name != HASH}
     launch = LaunchConfig(labels=labels, net_alias=tuple(sorted(entry.aliases)) if has_names else (), **entry.launch)
     with _placed(entry):
+        if entry.kind == "loadBalancerService":
+            launch = _for_balancer(entry, launch)
         check_image_name(launch.image, "imageUuid")
         check_launch(launch)
         check_for_engine(launch)
         check_dns_port(launch)
         check_labels(labels)
         check_mounts(launch)
+    return launch
+
+
+def _for_balancer(entry: ServiceEntry, given: LaunchConfig) -> LaunchConfig:
+    """The cluster puts its own image in the place of the one that the files have."""
+    launch = balancer_launch(given.image, given)
+    for name in ("command", "entry_point", "health_check"):
+        if getattr(given, name) not in (None, getattr(launch, name)):
+            entry.places[name].warn(f"{entry.places[name].key} of a load balancer is ignored: it has its own")
+    check_listeners(launch)
     return launch
 
 

@@ -113,7 +113,7 @@ def one_of(*choices: str) -> Callable[[Value], str]:
     def choose(value: Value) -> str:
         if not isinstance(value.content, str) or value.text() not in choices:
             raise value.expected(" or ".join(choices))
-        return value.text()
+        return choices[choices.index(value.text())]  # msgspec knows a default by its identity.
 
     return choose
 

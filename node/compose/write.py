@@ -13,12 +13,23 @@ import msgspec
 from node.compose.entry import HEALTHCHECK_KEYS, LAUNCH_KEYS, RANCHER_LAUNCH_KEYS, SERVICE_KEYS, Converters
 from node.compose.keys import KEYS
 from node.compose.mounts import full_device
-from node.compose.project import ALIAS_IMAGE, HASH, SIDEKICKS, ComposeFiles, ComposeService
+from node.compose.project import (
+    HASH,
+    IMAGES,
+    SELECTORS,
+    SIDEKICKS,
+    TARGET_LABEL,
+    ComposeFiles,
+    ComposeService,
+    NamedRule,
+    selector_labels,
+)
 from node.compose.syntax import render_yaml
 from node.compose.units import CONDITIONS
 from node.model import LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
 from node.state.jobs import START_ONCE
-from node.state.service_kinds import KINDS, NO_LAUNCH
+from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
+from node.state.traffic.domains import format_domain
 from node.state.units import launches_of, part_named
 
 UNSAID = {
@@ -56,7 +67,7 @@ def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[Comp
     for number, (each, own) in enumerate(zip(services, entries, strict=True)):
         gap, indent = "\n" if number else "", "" if is_legacy else "  "
         docker = _remarks(each.config) + _render(own if is_legacy else _modern_entries(each.config, own))
-        rancher = _render(_rancher_entries(each.config))
+        rancher = _render(_rancher_entries(each))
         yield ComposeFiles(gap + _LINE.sub(indent, docker), gap + _LINE.sub(indent, rancher))
     if declared and not is_legacy:
         yield ComposeFiles("\n" + _render(declared))
@@ -67,7 +78,7 @@ def resolved(stack: str, services: Collection[ComposeService]) -> Keys:
     names = _names(services)
     found: dict[str, Keys] = {"services": {}}
     for each in services:
-        rancher = _rancher_entries(each.config)
+        rancher = _rancher_entries(each)
         if each.config.scale == 1 and not each.sets_scale:
             del rancher[each.config.name]["scale"]
         for name, keys in _modern_entries(each.config, _entries(stack, each, names)).items():
@@ -91,14 +102,20 @@ def _entries(stack: str, service: ComposeService, together: Collection[str]) -> 
     """Return what docker-compose.yml says of a service and its sidekicks; `together` are all services in it."""
     config = service.config
     own = launch_keys(config, config.launch)
-    for target, alias in service.links:
+    labels = selector_labels(config)
+    for target, alias, rules in service.links:
         key, prefix = ("links", "") if target in together else ("external_links", "" if "/" in target else f"{stack}/")
         own.setdefault(key, []).append(f"{prefix}{target}:{alias}")
+        labels |= {f"{TARGET_LABEL}{prefix}{target}": ",".join(rules)} if rules else {}
     for name, condition in sorted(config.depends_on.items()):
         optional = {} if name in together else {"required": False}
         own.setdefault("depends_on", {})[name] = {"condition": _CONDITIONS[condition], **optional}
     if config.sidekicks:
-        own["labels"] = {**own.get("labels", {}), SIDEKICKS: ",".join(each.name for each in config.sidekicks)}
+        labels[SIDEKICKS] = ",".join(each.name for each in config.sidekicks)
+    if labels:
+        own["labels"] = own.get("labels", {}) | labels
+    if config.domains:
+        own["x-corral"] = {"domains": [format_domain(each) for each in config.domains]}
     found = {config.name: own} | {each.name: launch_keys(config, each.launch) for each in config.sidekicks}
     return {name: {key: keys[key] for key in _FIRST if key in keys} | keys for name, keys in found.items()}
 
@@ -125,10 +142,48 @@ def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
         "healthcheck": {key: each if key in ("test", "retries") else _duration(each) for key, each in health.items()},
         "stop_grace_period": None if launch.stop_timeout is None else f"{launch.stop_timeout}s",
         "restart": retries and launch.restart_policy,
-        "labels": {name: value for name, value in sorted(launch.labels.items()) if name not in (HASH, SIDEKICKS)},
+        "labels": {name: value for name, value in sorted(launch.labels.items()) if _is_plain(name, launch)},
     }
-    image = ALIAS_IMAGE if config.kind == "dnsService" else launch.image
-    return {"image": image, **_set_keys(launch, LAUNCH_KEYS), **{key: each for key, each in special.items() if each}}
+    image = IMAGES.get(config.kind, launch.image)
+    return {"image": image, **_set_keys(launch, LAUNCH_KEYS), **_said(special)}
+
+
+def _is_plain(label: str, launch: LaunchConfig) -> bool:
+    """The others stand for something else, and are written from that; rancher-compose leaves them among the labels."""
+    return label not in (HASH, SIDEKICKS, *SELECTORS) and not (launch.is_balancer and label.startswith(TARGET_LABEL))
+
+
+def routing_keys(service: ComposeService) -> Keys:
+    """Return what rancher-compose.yml says of a balancer or an external service."""
+    balancer, external, routes = service.config.balancer, service.config.external, service.routes
+    keys: Keys = {}
+    if external is not None:
+        check = None if external.health_check is None else _sorted(external.health_check)
+        keys = {"external_ips": list(external.addresses), "hostname": external.hostname, "health_check": check}
+    if balancer is not None:
+        config = _said(
+            {"haproxy_config": _said({"global": balancer.custom_global, "defaults": balancer.custom_defaults})}
+        )
+        if balancer.stickiness is not None:
+            config["lb_cookie_stickiness_policy"] = {
+                "mode": balancer.stickiness.mode,
+                **_said(_sorted(balancer.stickiness)),
+            }
+        keys = {
+            "default_cert": routes.default_certificate,
+            "certs": list(routes.certificates),
+            "load_balancer_config": config,
+            "lb_config": _said({"port_rules": [_rule(each) for each in routes.rules]}),
+        }
+    return _said(keys)
+
+
+def _rule(named: NamedRule) -> Keys:
+    return {"protocol": named.rule.protocol, **_sorted(named.rule), **_said({"service": named.target})}
+
+
+def _said(keys: Keys) -> Keys:
+    return {key: each for key, each in keys.items() if each}
 
 
 def rancher_keys(launch: LaunchConfig) -> Keys:
@@ -186,12 +241,13 @@ def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
             sections.setdefault("secrets", {})[each.name] = {"external": True}
 
 
-def _rancher_entries(config: ServiceConfig) -> dict[str, Keys]:
+def _rancher_entries(service: ComposeService) -> dict[str, Keys]:
+    config = service.config
     said = {key: getattr(config, field) for key, (field, _) in SERVICE_KEYS.items()}
     said["metadata"] = _sorted({key: each for key, each in config.metadata.items() if key != HASH})
-    own = {key: each for key, each in said.items() if each or (key, config.kind) == ("scale", "service")}
+    own = {key: each for key, each in said.items() if each or (key == "scale" and runs_containers(config))}
     others = {each.name: keys for each in config.sidekicks if (keys := rancher_keys(each.launch))}
-    return {config.name: own | rancher_keys(config.launch), **others}
+    return {config.name: own | rancher_keys(config.launch) | routing_keys(service), **others}
 
 
 def _remarks(config: ServiceConfig) -> str:

@@ -44,7 +44,9 @@ def _exported(call: Call, row: Stack, chosen: set[int]) -> list[Service]:
     if strange := chosen - services.keys():
         detail = f"stack {row.name} has no service {format_id('service', min(strange))}"
         raise ApiError("InvalidReference", detail, field="serviceIds")
-    return sorted((one for one in services.values() if not chosen or one.id in chosen), key=lambda one: one.name)
+    # The built-in balancer comes by itself wherever the services with domains go.
+    own = (one for one in services.values() if one.balancer is None or not one.balancer.is_built_in)
+    return sorted((one for one in own if not chosen or one.id in chosen), key=lambda one: one.name)
 
 
 async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:

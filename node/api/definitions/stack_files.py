@@ -4,8 +4,8 @@ The files are read before anything is proposed, and one command has all services
 the stack's variables, and neither the files nor the variables of this host.
 """
 
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import asdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Literal
 
 import msgspec
@@ -16,7 +16,15 @@ from node.api.definitions.definition import Input
 from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import off_loop
-from node.commands import CreateStack, StackLinks, StackService, UpdateService, UpgradeService, UpgradeStack
+from node.commands import (
+    CreateStack,
+    StackLinks,
+    StackRoutes,
+    StackService,
+    UpdateService,
+    UpgradeService,
+    UpgradeStack,
+)
 from node.compose.project import (
     DOCKER_FILE,
     RANCHER_FILE,
@@ -31,18 +39,20 @@ from node.model import Container, Service, Stack, StackFiles, State
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.published import wanted_ports
 from node.state.service_states import STAGES, rolls_back_well
+from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.units import launches_of
 
 if TYPE_CHECKING:
-    from node.compose.plan import Planned
+    from node.compose.plan import PlanError, Planned
 
     _Plan = tuple[list[Planned], tuple[str, ...]]
 
 MAX_SERVICES = 200
 MAX_VALUES = 20_000
 MAX_PORT_SEARCHES = 20
+MAX_RULES = 500
 MAX_FOLLOWED = 40_000
-"""These four bound the one step in which each replica applies the command.  All hosts are searched for each service
+"""These five bound the one step in which each replica applies the command.  All hosts are searched for each service
 that leaves a public port open, and for each address that it binds.  Each service may follow all dependencies, to
 find a cycle."""
 
@@ -76,11 +86,11 @@ def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
     return project
 
 
-def _plan(name: str, files: StackFiles, state: State, rows: Sequence[Service], start: bool) -> "_Plan":
+def _plan(stack: Stack | CreateStack, files: StackFiles, state: State, rows: Sequence[Service], start: bool) -> "_Plan":
     """Return the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
-    project, running = _read(name, files, rows), {}
+    project, running = _read(stack.name, files, rows), {}
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():
         if each.anonymous_volumes and each.removed is None:
@@ -91,20 +101,47 @@ def _plan(name: str, files: StackFiles, state: State, rows: Sequence[Service], s
         running[row.name.lower()] = RunningService(described(state, row), row.state, actions, paths)
     command: Literal["up", "create"] = "up" if start else "create"
     options = PlanOptions(command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True)
+    own = (each for each in state.certificates.values() if each.environment_id == stack.environment_id)
+    certificates = {each.name: each.id for each in own if each.removed is None}
     try:
-        plan = plan_project(project, RunningStack(running), options)
+        plan = plan_project(project, RunningStack(running, certificates=certificates), options)
+        for planned in plan:
+            planned.wanted = planned.wanted and _completed(planned.wanted, state, certificates)
         return plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
-        if error.reason == "no service":
-            detail = f"{DOCKER_FILE}: service {error.name[:63]} needs an image"
-            raise ApiError("MissingRequired", detail, field="dockerCompose") from None
-        detail = f"service {error.name}: {error.why}: give it another name in the files, or remove it first"
-        raise ApiError("InvalidOption", detail, field="dockerCompose") from None
+        raise _refusal(error) from None
+
+
+def _refusal(error: "PlanError") -> ApiError:
+    if error.reason == "no service":
+        detail = f"{DOCKER_FILE}: service {error.name[:63]} needs an image"
+        return ApiError("MissingRequired", detail, field="dockerCompose")
+    if error.reason == "no certificate":
+        detail = f"the environment has no certificate {error.name[:80]}: add it first"
+        return ApiError("InvalidReference", detail, field="rancherCompose")
+    detail = f"service {error.name}: {error.why}: give it another name in the files, or remove it first"
+    return ApiError("InvalidOption", detail, field="dockerCompose")
+
+
+def _completed(service: ComposeService, state: State, certificates: Mapping[str, int]) -> ComposeService:
+    """Return a balancer with its image and the ids of its certificates."""
+    config, routes = service.config, service.routes
+    if config.balancer is None:
+        return service
+    balancer = msgspec.structs.replace(
+        config.balancer,
+        certificate_ids=tuple(certificates[name] for name in routes.certificates),
+        default_certificate_id=certificates.get(routes.default_certificate),
+    )
+    launch = balancer_launch(balancer_image(state), config.launch)
+    return replace(service, config=msgspec.structs.replace(config, launch=launch, balancer=balancer))
 
 
 def _find_excess(services: Collection[ComposeService]) -> str | None:
     if sum(map(_port_searches, services)) > MAX_PORT_SEARCHES:
         return f"more than {MAX_PORT_SEARCHES} services have ports with an address or without a public side"
+    if sum(len(each.routes.rules) + sum(len(one.ports) for one in each.links) for each in services) > MAX_RULES:
+        return f"the load balancers have more than {MAX_RULES} rules"
     dependencies = sum(len(each.config.depends_on) for each in services)
     if dependencies * len(services) > MAX_FOLLOWED:
         return f"{len(services)} services with {dependencies} dependencies are too many for one request"
@@ -118,9 +155,10 @@ def _port_searches(service: ComposeService) -> int:
 
 async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
     """Return the command for a new stack with the services of its files."""
-    plan, warnings = await off_loop(lambda: _plan(command.name, command, call.state, (), start))
-    links = {name: own for name, own in _links(plan).items() if own}
-    return msgspec.structs.replace(command, services=tuple(_created(call, plan)), links=links, warnings=warnings)
+    plan, warnings = await off_loop(lambda: _plan(command, command, call.state, (), start))
+    services, routes = tuple(_created(call, plan)), _routes(plan)
+    links = {name: own for name, own in _links(plan).items() if own or name in routes}
+    return msgspec.structs.replace(command, services=services, links=links, routes=routes, warnings=warnings)
 
 
 async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
@@ -135,7 +173,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         external_id=data.get("externalId", row.external_id),
     )
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
-    plan, warnings = await off_loop(lambda: _plan(row.name, files, call.state, rows, start=True))
+    plan, warnings = await off_loop(lambda: _plan(row, files, call.state, rows, start=True))
     await off_loop(lambda: _check_kept(row, data, rows, plan))
     return UpgradeStack(
         id=row.id,
@@ -143,18 +181,25 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         services=tuple(_created(call, plan)),
         changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, abandons_data(call, data))),
         links=_links(plan),
+        routes=_routes(plan),
     )
 
 
 def _check_kept(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["Planned"]) -> None:
-    """Refuse the first files with privileges on hosts if they keep anything: restricted members may have written it."""
+    """Refuse the first files with privileges on hosts if they keep anything: restricted members may have written it.
+
+    The same goes for each change of a load balancer, whose stack such members can write at any time.
+    """
     privileged = privileged_services(each.wanted.config for each in plan if each.wanted)
+    guarded = [f"{name} gets privileges on its host" for name in privileged]
+    changed = (each.wanted.config for each in plan if each.wanted and each.steps)
+    guarded += [f"{each.name} is a load balancer that changes" for each in changed if each.balancer is not None]
     texts = {"dockerCompose": row.docker_compose, "rancherCompose": row.rancher_compose}
     kept = [(field, field) for field, text in texts.items() if text and field not in data]
     kept += [("environment", name) for name in sorted(row.variables.keys() - (data.get("environment") or {}).keys())]
-    if privileged and kept and not _has_privileged_files(row, rows):
+    if guarded and kept and not _has_privileged_files(row, rows):
         names = ", ".join(name for _, name in kept)[:500]
-        detail = f"service {privileged[0]} gets privileges on its host, and other members can have set {names}"
+        detail = f"service {guarded[0]}, and other members can have set {names}"
         raise ApiError("MissingRequired", f"{detail}: send these too, with the values that you want", field=kept[0][0])
 
 
@@ -188,3 +233,15 @@ def _changes(plan: Sequence["Planned"], ids: dict[str, int], abandon: bool) -> I
 def _links(plan: Sequence["Planned"]) -> StackLinks:
     """Also those that stay, which changes nothing: the keys tell a dry run which services the files have."""
     return {each.name: tuple((one.alias, one.target) for one in each.wanted.links) for each in plan if each.wanted}
+
+
+def _routes(plan: Sequence["Planned"]) -> dict[str, StackRoutes]:
+    """The port rules come after the steps that set a balancer's configuration, which has none."""
+    return {
+        each.name: StackRoutes(
+            link_ports={one.target: one.ports for one in each.wanted.links if one.ports},
+            port_rules=each.wanted.routes.rules if each.steps.keys() & {"create", "route"} else None,
+        )
+        for each in plan
+        if each.wanted and each.wanted.config.balancer is not None
+    }

@@ -22,6 +22,7 @@ from node.plan.leader.placement.scheduler import NoPlace, Scheduler
 from node.state.apply import apply
 from node.state.rules.affinity import is_global
 from node.state.service_kinds import runs_containers
+from node.state.traffic.domains import format_domain
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
 
@@ -44,7 +45,7 @@ def _values(call: Call, row: StackPlan) -> Values:
 
 
 _SERVICES = (
-    "each service of the stack with `name`, `scale` (null: one on each host, or an alias), `change` (add, upgrade, "
+    "each service of the stack with `name`, `scale` (null: one on each host, or none), `change` (add, upgrade, "
     "update, none, or unnamed if the files do not have it) and `differences`: `field`, `old`, `new`"
 )
 STACK_PLAN = Definition(
@@ -109,7 +110,7 @@ def _fill(
         scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
         plan.services.append({"name": row.name, "scale": scale, "change": change, "differences": differences})
         yield
-    added = [row for row in rows if row.id not in before.services and runs_containers(row) and row.scale]
+    added = [row for row in rows if row.id not in before.services and row.scale]
     if added:
         scheduler = Scheduler(after, (yield from allocations_of(after, added[0].environment_id)))
         for row in added:
@@ -126,11 +127,13 @@ def _follows_containers(row: Service) -> bool:
 def _change(before: State, after: State, row: Service) -> tuple[str, list[Values]]:
     # Imported late, as the reader is in node.api.definitions.stack_files.
     from node.compose.diff import compare
+    from node.compose.write import routing_keys
 
     new = described(after, row)
     if row.id not in before.services:
         image = row.launch.image if runs_containers(row) else None
         said = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
+        said |= {"domains": [format_domain(each) for each in row.domains], **routing_keys(new)}
         return "add", [_difference(name, None, value) for name, value in said.items() if value]
     found = compare(described(before, before.services[row.id]), replace(new, sets_scale=True))
     change = "upgrade" if any(each.effect == "upgrade" for each in found) else "update" if found else "none"

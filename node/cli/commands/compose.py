@@ -15,7 +15,7 @@ from node.cli.compose.deployment import Deployment, choose_services, interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.jobs import STEADY
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack
+from node.cli.compose.stack import RemoteStack, has_containers
 from node.cli.confirming import abandon_option, name_left_data
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
@@ -162,7 +162,7 @@ def _warn_of_unapplied(work: Deployment, plan: Sequence[Planned], *flags: str) -
 
 
 def _print_logs(work: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False) -> None:
-    services = candidates_of(row for row in work.stack.rows(names) if row["kind"] == "service")
+    services = candidates_of(row for row in work.stack.rows(names) if has_containers(row))
     body = {"follow": follow, "lines": lines}
     print_logs(work.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
 

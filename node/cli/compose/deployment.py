@@ -9,7 +9,7 @@ import msgspec
 from node.cli.commands.pulls import check_pulled, has_other_build, watch
 from node.cli.compose.jobs import Job, about, run_jobs
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack, launch_bodies, service_body, way_out
+from node.cli.compose.stack import RemoteStack, has_containers, launch_bodies, service_body, way_out
 from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, is_sidekick
@@ -20,6 +20,8 @@ from node.compose.plan import STOPPED, PlanError, Planned, PlanOptions, needed_b
 from node.compose.project import ComposeService, Project
 from node.state.jobs import runs_once
 from node.state.rules.affinity import HOST_LABEL
+from node.state.service_kinds import runs_containers
+from node.state.traffic.domains import parse_domain
 from node.state.units import launches_of
 
 Json = dict[str, Any]
@@ -67,6 +69,7 @@ class Deployment:
                 self.report.warn(each.warning)
             if each.note:
                 self.report.warn(clean(f"{each.name}: {each.note}"))
+        self._release_domains(plan)
         self._create(plan, self.report.debug if starts else self.report.info)
         if not starts:
             return
@@ -84,6 +87,17 @@ class Deployment:
         for each in services:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
+
+    def _release_domains(self, plan: Sequence[Planned]) -> None:
+        """Take the domains that move to another service from the one that has them: no two may have the same."""
+        routed = (each.wanted.config for each in plan if each.wanted and each.steps.keys() & {"create", "route"})
+        takers = {(one.name, one.path): config.name for config in routed for one in config.domains}
+        for name in (each.name for each in plan if each.steps.keys() & {"route", "remove"}):
+            held = {text: parse_domain(text) for text in self.stack.require(name).get("domains") or ()}
+            kept = [text for text, one in held.items() if takers.get((one.name, one.path), name) == name]
+            if len(kept) < len(held):
+                with about("service", name):
+                    self.stack.update(name, {"domains": kept})
 
     def _skipped(self, name: str, chosen: Collection[str] | None) -> Json:
         """Return the field that has a service wait for no others than the `chosen` ones, if it needs that."""
@@ -109,7 +123,7 @@ class Deployment:
             )
 
     def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
-        """Make the secrets and services that are missing, and then all links: those may form a cycle."""
+        """Make the secrets and services that are missing, and then all links and rules: those may form a cycle."""
         say(f"Project [{self.stack.name}]: Creating project")
         try:
             for each in plan:
@@ -122,12 +136,18 @@ class Deployment:
                             self.stack.create(each.wanted)
                         say(self._event(each.name, "Created"))
             for each in plan:
-                if each.wanted and "create" in each.steps and each.wanted.links:
-                    with about(each.kind, each.name):
-                        self.stack.set_links(each.name, each.wanted.links)
+                if each.wanted and "create" in each.steps:
+                    self._connect(each.name, each.wanted)
         except KeyboardInterrupt:
             raise Interrupted("some services may be created, and are not started", try_="run this again") from None
         say(f"Project [{self.stack.name}]: Project created")
+
+    def _connect(self, name: str, wanted: ComposeService) -> None:
+        with about("service", name):
+            if wanted.links:
+                self.stack.set_links(name, wanted)
+            if wanted.routes.rules:
+                self.stack.route(name, wanted)
 
     def _starting(self, planned: Planned, chosen: Collection[str] | None) -> Job:
         name, wanted = planned.name, planned.wanted
@@ -140,10 +160,10 @@ class Deployment:
     def _ask_for_changes(self, planned: Planned, chosen: Collection[str] | None) -> None:
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
         if wanted and "link" in steps:
-            stack.set_links(name, wanted.links)
+            stack.set_links(name, wanted)
         if wanted and "route" in steps:
             self.report.info(f"Updating {name}: {steps['route']}")
-            stack.update(name, stack.routing_body(wanted))
+            stack.route(name, wanted)
         if wanted and "update" in steps:
             self.report.info(f"Updating {name}")
             stack.update(name, service_body(wanted.config))
@@ -194,7 +214,7 @@ class Deployment:
         """Restart services in batches, each after those that it needs."""
         body = {"rollingRestartStrategy": {"batchSize": batch_size, "intervalMillis": interval(interval_ms)}}
         jobs = []
-        for name in (name for name in names if self.stack.require(name)["kind"] == "service"):
+        for name in (name for name in names if has_containers(self.stack.require(name))):
             action = "activate" if self._is_stopped(name) else "restart"
             steps = self._acting(self._able(name, action), action, body)
             first = needed_by(self.project, name)
@@ -237,10 +257,9 @@ class Deployment:
 
     def _check_scalable(self, name: str) -> None:
         row = self.stack.require(name)
-        if row["kind"] != "service" or is_global(row):
-            raise CliError(
-                f"service {name} has no scale", "it runs on every host" if is_global(row) else "it is an alias"
-            )
+        if not has_containers(row) or is_global(row):
+            why = "it runs on every host" if is_global(row) else "it has no containers of its own"
+            raise CliError(f"service {name} has no scale", why)
 
     def _set_scale(self, name: str, scale: int) -> None:
         self.report.info(f"Setting scale {name}={scale}...")
@@ -254,7 +273,7 @@ class Deployment:
             (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None
             for config in configs
             for launch in launches_of(config.launch, config.sidekicks)
-            if config.kind == "service"
+            if runs_containers(config) and not launch.is_balancer
         }
         for image, labels in pulls:
             self.report.info(f"Pulling {image}")

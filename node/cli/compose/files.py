@@ -78,14 +78,16 @@ def load_project(
 
 
 def check_stack_variables(options: FileOptions, project: Project) -> None:
-    """Raise CliError if variables from the cluster would shape a stack with privileges on hosts.
+    """Raise CliError if variables from the cluster would shape a stack with privileges on hosts, or a balancer.
 
     A restricted member may have set them while the stack had no privileges.
     """
-    privileged = privileged_services(each.config for each in project.services.values())
-    if project.from_stack and privileged and not options.trust_stack_variables:
+    configs = [each.config for each in project.services.values()]
+    guarded = [f"{name} has privileges on its host" for name in privileged_services(configs)]
+    guarded += [f"{each.name} is a load balancer" for each in configs if each.balancer is not None]
+    if project.from_stack and guarded and not options.trust_stack_variables:
         raise CliError(
-            f"service {privileged[0]} has privileges on its host, and the files take variables from the cluster",
+            f"service {guarded[0]}, and the files take variables from the cluster",
             f"other members can have set {clean(', '.join(project.from_stack))} in stack {project.name}",
             f"set them in the shell or in .env; or check them with `node stack inspect {project.name}`, "
             "and write `node compose --trust-stack-variables`",

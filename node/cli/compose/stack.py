@@ -1,28 +1,33 @@
 """A project's stack in the cluster: its services in the API's format and in that of node.compose, and requests."""
 
 import base64
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
 import msgspec
 
-from node.api.calls.ids import parse_id
+from node.api.calls.ids import format_id, parse_id
 from node.cli.compose.report import Report
+from node.cli.compose.routing import record, routing_body, routing_fields, rules_body
 from node.cli.errors import CliError
 from node.cli.inputs import read_restart
 from node.cli.names import LEAVING
 from node.cli.session import ApiSession
 from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, secrets_of
-from node.compose.project import ComposeService, NamedLink, Project, named_volumes
-from node.model import LaunchConfig, ServiceConfig, Sidekick
-from node.state.service_kinds import NO_LAUNCH
+from node.compose.project import ComposeService, Project, named_volumes, with_names
+from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
+from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 
 Json = dict[str, Any]
 
 _LAUNCH_FIELDS = frozenset(each.encode_name for each in msgspec.structs.fields(LaunchConfig))
 _REFERENCES = {"requestedHostId": "1h", "registryCredentialId": "1c"}
 _ENDINGS = {"finishupgrade": "--confirm-upgrade", "rollback": "--rollback"}
+_MISSING = {
+    "no secret": ("the external secret {} is missing", "`node secret create {} FILE`"),
+    "no certificate": ("Failed to find certificate {}", "`node certificate ls` lists them"),
+}
 
 
 class RemoteStack:
@@ -63,9 +68,10 @@ class RemoteStack:
         }
         found = (name for name in secrets_of(project, options) if name in self.secrets)
         secrets = {name: self._has_value(name, project.secrets[name]) for name in found}
-        leads_out = any("/" in link.target for each in project.services.values() for link in each.links)
+        leads_out = any("/" in target for each in project.services.values() for target in each.targets)
         targets = {name.lower() for name in self._everywhere.values()} if leads_out else ()
-        return RunningStack(services, secrets, targets)
+        has_certificates = any(each.routes.all_certificates for each in project.services.values())
+        return RunningStack(services, secrets, targets, self._certificates if has_certificates else ())
 
     def volumes(self) -> set[str]:
         """Return the named volumes of the services."""
@@ -79,8 +85,9 @@ class RemoteStack:
                 why = f"stack {self.name} has no such service" if self.row else f"there is no stack {self.name}"
                 try_ = "name the stack with -p, or run `up` first"
                 return CliError(f"Failed to find {name}", why + self.session.where, try_)
-            case "no secret":
-                return CliError(f"the external secret {name} is missing", try_=f"`node secret create {name} FILE`")
+            case "no secret" | "no certificate":
+                what, try_ = _MISSING[error.reason]
+                return CliError(what.format(name), try_=try_.format(name))
             case "no link target":
                 try_ = "create it first; a service of another stack is written STACK/SERVICE, as in `node service ls`"
                 return CliError(f"Failed to find service to link to: {name}", try_=try_)
@@ -107,17 +114,33 @@ class RemoteStack:
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)
 
     def _described(self, row: Json) -> ComposeService:
-        return ComposeService(_config(row), tuple(self._links.get(row["id"], ())))
+        return with_names(_config(row), self._links.get(row["id"], ()), self._target_name, self._certificate_name)
+
+    def _target_name(self, number: int) -> str | None:
+        identity = format_id("service", number) or ""
+        return self._names.get(identity) or self._everywhere.get(identity)
+
+    def _certificate_name(self, number: int) -> str | None:
+        return next((name for name, identity in self._certificates.items() if parse_id(identity) == number), None)
 
     @cached_property
-    def _links(self) -> dict[str, list[NamedLink]]:
-        names = {row["id"]: row["name"] for row in self.services.values()}
-        found: dict[str, list[NamedLink]] = {identity: [] for identity in names}
+    def _names(self) -> dict[str, str]:
+        return {row["id"]: row["name"] for row in self.services.values()}
+
+    @cached_property
+    def _certificates(self) -> dict[str, str]:
+        """The ids of those of the environment, by name."""
+        return {row["name"]: row["id"] for row in self.session.list("certificate", removed_null="")}
+
+    @cached_property
+    def _links(self) -> dict[str, list[ServiceLink]]:
+        found: dict[str, list[ServiceLink]] = {identity: [] for identity in self._names}
         for link in self.session.client.list(f"{self.session.scope}/serviceconsumemaps", removed_null=""):
-            if link["serviceId"] in found:
-                target = names.get(link["consumedServiceId"]) or self._everywhere.get(link["consumedServiceId"])
-                if target is not None:
-                    found[link["serviceId"]].append(NamedLink(target, link.get("name") or target.rpartition("/")[2]))
+            if link["serviceId"] in found and not link.get("selected"):
+                target, ports = parse_id(link["consumedServiceId"]) or 0, tuple(link.get("ports") or ())
+                found[link["serviceId"]].append(
+                    ServiceLink(id=0, service_id=target, name=link.get("name") or "", ports=ports)
+                )
         return found
 
     @cached_property
@@ -143,16 +166,19 @@ class RemoteStack:
             self.row = self.session.client.post(self.session.path("stack"), {"name": self.name})
         self._report.info(f"Creating service {config.name}")
         body = {"environmentId": self.row["id"], "name": config.name, **service_body(config)}
-        body |= {name: value for name, value in self.routing_body(service).items() if value}
-        if config.kind == "service":
-            body |= {"scale": config.scale, "retainIp": config.retain_ip, **launch_bodies(config)}
-        self._note(
-            self.session.client.post(self.session.path("service" if config.kind == "service" else "alias"), body)
-        )
+        body |= {name: value for name, value in self._routing(service).items() if value}
+        if KINDS[config.kind].has_containers:
+            body |= {"scale": config.scale, "retainIp": config.retain_ip}
+        if config.launch != NO_LAUNCH:
+            body |= launch_bodies(config)
+        self._note(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body))
 
-    def routing_body(self, service: ComposeService) -> Json:
-        """Return the fields of a service that node.compose.project.ROUTING stands for."""
-        return {"assignServiceIpAddress": service.config.has_vip}
+    def _routing(self, service: ComposeService) -> Json:
+        return routing_body(service, self._certificates if service.routes.all_certificates else {})
+
+    def route(self, name: str, service: ComposeService) -> None:
+        """Set how traffic reaches a service and where it goes on; the targets of its rules must exist."""
+        self.update(name, self._routing(service) | rules_body(service, self.link_target))
 
     def update(self, name: str, body: Json) -> None:
         """Change fields of a service."""
@@ -162,9 +188,13 @@ class RemoteStack:
         """Call an action of a service."""
         self._note(self.session.act("service", self.require(name)["id"], action, body))
 
-    def set_links(self, name: str, links: Iterable[NamedLink]) -> None:
+    def set_links(self, name: str, service: ComposeService) -> None:
         """Replace the links of a service."""
-        wanted = [{"serviceId": self.link_target(each.target), "name": each.alias} for each in links]
+        is_balancer = service.config.balancer is not None
+        wanted = [
+            {"serviceId": self.link_target(target), **({"ports": ports} if is_balancer else {"name": alias})}
+            for target, alias, ports in service.links
+        ]
         self.act(name, "setservicelinks", {"serviceLinks": wanted})
 
     def remove(self, name: str) -> None:
@@ -197,6 +227,11 @@ class RemoteStack:
         return [row for name in names if (row := self.find(name)) is not None]
 
 
+def has_containers(row: Json) -> bool:
+    """Whether a service runs containers of its own."""
+    return runs_containers(_config(row))
+
+
 def way_out(row: Json) -> str:
     """Return what to do about a service whose state allows no change."""
     ways = [f"`up -d {option}`" for action, option in _ENDINGS.items() if action in row["actions"]]
@@ -223,6 +258,7 @@ def launch_bodies(config: ServiceConfig) -> Json:
 
 def _launch_body(launch: LaunchConfig) -> Json:
     body: Json = msgspec.to_builtins(launch)
+    body.pop("isBalancer", None)
     body["logConfig"] = {"driver": body.pop("logDriver", None), "config": body.pop("logOptions", {})}
     body["restartPolicy"] = launch.restart_policy and read_restart(launch.restart_policy)
     return body | {name: f"{prefix}{body[name]}" for name, prefix in _REFERENCES.items() if name in body}
@@ -230,17 +266,18 @@ def _launch_body(launch: LaunchConfig) -> Json:
 
 def _config(row: Json) -> ServiceConfig:
     sidekicks = (Sidekick(name=each["name"], launch=_launch(each)) for each in row.get("secondaryLaunchConfigs") or ())
+    launch = _launch(row["launchConfig"]) if row.get("launchConfig") else NO_LAUNCH
     return ServiceConfig(
         kind=row["kind"],
         name=row["name"],
         description=row.get("description"),
         scale=row.get("scale") or 0,
-        launch=_launch(row["launchConfig"]) if row.get("launchConfig") else NO_LAUNCH,
+        launch=msgspec.structs.replace(launch, is_balancer=row["kind"] == "loadBalancerService"),
         sidekicks=tuple(sidekicks),
         metadata=row.get("metadata") or {},
         retain_ip=bool(row.get("retainIp")),
         depends_on=row.get("dependsOn") or {},
-        has_vip=bool(row.get("assignServiceIpAddress")),
+        **routing_fields(row),
     )
 
 
@@ -252,10 +289,5 @@ def _launch(body: Mapping[str, Any]) -> LaunchConfig:
     said["restartPolicy"] = ":".join(str(each) for each in parts if each is not None) or None
     said |= {name: parse_id(said[name]) for name in _REFERENCES if name in said}
     if "healthCheck" in said:
-        said["healthCheck"] = _record(said["healthCheck"])
-    return msgspec.convert(said, LaunchConfig)
-
-
-def _record(body: Mapping[str, Any]) -> Json:
-    kept = {name: value for name, value in body.items() if name != "type" and value is not None}
-    return {name: _record(value) if isinstance(value, dict) else value for name, value in kept.items()}
+        said["healthCheck"] = record(said["healthCheck"])
+    return msgspec.convert({"imageUuid": "", **said}, LaunchConfig)

@@ -1,7 +1,7 @@
 """What commands mean for stacks: names are unique in an environment without regard to case; services go with their
 stack."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 import msgspec
@@ -13,16 +13,18 @@ from node.commands import (
     RemoveStack,
     SetServiceLinks,
     StackLinks,
+    StackRoutes,
     StackService,
+    UpdateService,
     UpdateStack,
 )
-from node.model import Done, RefusedError, Service, ServiceConfig, Stack, WantedLink
+from node.model import BalancerConfig, Done, PortRule, RefusedError, Service, ServiceConfig, Stack, WantedLink
 from node.state.handlers import handles
 from node.state.rules.configs import MAX_LABEL, check_name
 from node.state.rules.kept_data import ABANDON_SINCE, check_rename
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
-from node.state.tables.services import create_service
+from node.state.tables.services import create_service, update_service
 from node.state.txn import Txn
 
 
@@ -48,12 +50,14 @@ def create_stack(txn: Txn, command: CreateStack) -> Done:
     _check_unique_name(txn, command.environment_id, command.name)
     row = txn.new_row(Stack, command)
     txn.put(row)
-    add_services(txn, row, command.services, command.links)
+    add_services(txn, row, command.services, command.links, command.routes)
     return Done("stack", row.id)
 
 
-def add_services(txn: Txn, stack: Stack, services: Sequence[StackService], links: StackLinks) -> None:
-    """Create services in a stack, then set links; one error refuses the whole command."""
+def add_services(
+    txn: Txn, stack: Stack, services: Sequence[StackService], links: StackLinks, routes: Mapping[str, StackRoutes]
+) -> None:
+    """Create services in a stack, then set links and rules; one error refuses the whole command."""
     for each in services:
         with naming(each.name):
             said = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
@@ -64,8 +68,17 @@ def add_services(txn: Txn, stack: Stack, services: Sequence[StackService], links
             service_id = txn.named.services.get((stack.id, name.lower()))
             if service_id is None:
                 raise RefusedError("InvalidReference", "the stack has no such service", "links")
-            wanted = (_wanted_link(txn, stack, alias, target) for alias, target in pairs)
+            own_routes = routes.get(name, StackRoutes())
+            wanted = (_wanted_link(txn, stack, alias, to, own_routes.link_ports.get(to, ())) for alias, to in pairs)
             set_service_links(txn, SetServiceLinks(id=service_id, links=tuple(wanted)))
+            if own_routes.port_rules is not None:
+                _set_port_rules(txn, stack, txn.table(Service)[service_id], own_routes.port_rules)
+
+
+def _set_port_rules(txn: Txn, stack: Stack, row: Service, named: Sequence[tuple[str, PortRule]]) -> None:
+    rules = (msgspec.structs.replace(rule, service_id=_target_id(txn, stack, to) if to else None) for to, rule in named)
+    balancer = msgspec.structs.replace(row.balancer or BalancerConfig(), port_rules=tuple(rules))
+    update_service(txn, UpdateService(id=row.id, balancer=balancer))
 
 
 @contextmanager
@@ -78,7 +91,12 @@ def naming(service: str) -> Iterator[None]:
         raise RefusedError(refused.code, f"service {service[:MAX_LABEL]}: {refused.message}", refused.field) from None
 
 
-def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str) -> WantedLink:
+def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str, ports: tuple[str, ...]) -> WantedLink:
+    name = "" if alias.lower() == target.rpartition("/")[2].lower() else alias
+    return WantedLink(service_id=_target_id(txn, stack, target), name=name, ports=ports)
+
+
+def _target_id(txn: Txn, stack: Stack, target: str) -> int:
     other, _, name = target.rpartition("/")
     stack_id = txn.named.stacks.get((stack.environment_id, other.lower())) if other else stack.id
     service_id = None if stack_id is None else txn.named.services.get((stack_id, name.lower()))
@@ -87,7 +105,7 @@ def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str) -> WantedLink:
             f"there is no service {target[: 2 * MAX_LABEL + 1]} to link to: expected one of the stack, or STACK/SERVICE"
         )
         raise RefusedError("InvalidReference", message, "links")
-    return WantedLink(service_id=service_id, name="" if alias.lower() == name.lower() else alias)
+    return service_id
 
 
 @handles(UpdateStack)

@@ -417,7 +417,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
                 upgrade_service(txn, change)
             else:
                 update_service(txn, change)
-    add_services(txn, stack, command.services, command.links)
+    add_services(txn, stack, command.services, command.links, command.routes)
     previous = stack.previous or StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
     txn.put(msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files)))
     return Done("stack", stack.id)

@@ -138,7 +138,7 @@ def check_balancer_config(
     """Refuse rules, certificates and texts that a balancer cannot have."""
     if (config := row.balancer) is None:
         return
-    _check_rules(config)
+    check_port_rules(config)
     for rule in own_rules(services, row):
         if rule.service_id is not None and services[rule.service_id].environment_id != row.environment_id:
             raise RefusedError("InvalidReference", f"the environment has no service 1s{rule.service_id}", "serviceId")
@@ -153,7 +153,8 @@ def check_balancer_config(
     check_balancer_texts(config)
 
 
-def _check_rules(config: BalancerConfig) -> None:
+def check_port_rules(config: BalancerConfig) -> None:
+    """Refuse rules that no balancer can have, whatever their services are."""
     rules = config.port_rules
     if rules and config.is_built_in:
         message = "the built-in balancer takes its rules from domains: make another with `node lb create`"

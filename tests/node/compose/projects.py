@@ -62,4 +62,6 @@ def plain(service: ComposeService) -> dict[str, Any]:
         record[key] = {name: value for name, value in record.get(key, {}).items() if name not in (HASH, SIDEKICKS)}
         if not record[key]:
             del record[key]
-    return found | ({"links": [":".join(each) for each in service.links]} if service.links else {})
+    links = [" ".join((f"{target}:{alias}", *ports)) for target, alias, ports in service.links]
+    routes = msgspec.to_builtins(service.routes._asdict())
+    return found | {key: each for key, each in {"links": links, **routes}.items() if each}

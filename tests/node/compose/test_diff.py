@@ -55,6 +55,8 @@ def test_another_way_to_say_the_same_is_no_change(keys: str, stored: dict[str, A
 def test_no_field_of_a_launch_config_changes_unseen() -> None:
     for service in (each for case in ACCEPTED for each in read(case.read_text()).services.values()):
         for name in set(LaunchConfig.__struct_fields__) - {*UNSAID, "labels"}:
+            if service.config.balancer is not None and name in ("image_uuid", "is_balancer"):
+                continue  # The kind stands for them.
             without = launching(service, **{name: getattr(NO_LAUNCH, name)})
             assert without == service or compare(without, service), name
 

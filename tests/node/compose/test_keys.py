@@ -17,8 +17,10 @@ _SECTIONS = {
     **{
         f"{file}.{key}": key
         for file in ("service", "rancher-compose.yml")
-        for key in ("health_check", "upgrade_strategy")
+        for key in ("health_check", "upgrade_strategy", "load_balancer_config", "lb_config")
     },
+    "load_balancer_config.lb_cookie_stickiness_policy": "stickiness_policy",
+    "lb_config.stickiness_policy": "stickiness_policy",
 }
 _BY_NAME = {"service.depends_on", "service.networks", "service.ulimits", "volumes", "networks", "secrets"}
 ONLY_CHECKED = {("file", "version"), ("service", "type"), ("rancher-compose.yml", "type")}

@@ -11,6 +11,8 @@ from node.compose.document import MAX_FILE_BYTES, MAX_WARNINGS, ComposeError
 from node.compose.project import UpgradeStrategy
 from tests.node.compose.projects import CASES, plain, read
 
+BALANCER = "\n  lb: {image: rancher/load-balancer-service, "
+
 
 def outcome(text: str) -> str:
     try:
@@ -74,12 +76,22 @@ def test_files_come_to_what_is_written_beside_them(case: Path) -> None:
         ("depends_on: [db]\n  db: {image: a, depends_on: [web]}", "4:5: services depend on each other in a cycle"),
         ("links: [db]\n  db: {image: a, profiles: [x]}", "4:13: links: service db is in a profile that is not active"),
         ("\n  WEB: {image: a}", "5:3: web and WEB would have the same name"),
-        ("\n  lb: {image: rancher/load-balancer-service}", "5:15: image: there are no load balancers yet"),
+        ("certs: [a]", "4:5: certs is only for a service with the image rancher/load-balancer-service"),
+        ("x-corral: {domains: [a.example.com, 'a b']}", "4:41: domains: "),
+        ("x-corral: {domain: a}", "4:16: unknown key 'domain' in service.x-corral: did you mean domains?"),
+        ("\n  x: {image: rancher/none}", "5:14: image: rancher/none needs the label"),
+        ("\n  x: {image: rancher/external-service, external_ips: [a]}", "5:54: external_ips: expected an IPv4"),
+        (f"{BALANCER}ports: [42]}}", "5:46: ports: port 42 is for the balancer's own health check"),
+        (f"{BALANCER}volumes_from: [web]}}", "5:3: rancher/load-balancer-service cannot have a sidekick"),
+        (f"{BALANCER}labels: {{io.rancher.loadbalancer.target.web: a=1=2}}}}", "5:54: labels: expected [host]"),
+        (f"{BALANCER}labels: {{io.rancher.service.selector.container: a}}}}", "5:46: load balancer lb cannot have"),
+        (f"{BALANCER}lb_config: {{port_rules: [{{source_port: 1}}]}}}}", "5:71: port_rules: expected either the key"),
+        (f"{BALANCER}lb_config: {{port_rules: [{{source_port: 0, service: web}}]}}}}", "5:70: port_rules: expected a"),
         ("\ninclude: [compose.yaml]", "5:11: include: files include each other in a cycle"),
         ("configs: [{source: a, mode: 755}]\nconfigs: {a: {content: b}}", "4:5: configs: expected a mode up to octal"),
         ("secrets: [a]\nsecrets: {a: {name: a b, content: b}}", "4:5: secrets: the name of a secret has"),
         ("secrets: [{source: a, target: /b}]\n    tmpfs: /b\nsecrets: {a: {content: b}}", "4:5: secrets: something"),
-        ("labels: {io.rancher.service.selector.link: a=b}", "4:5: there are no selectors yet"),
+        ("labels: {io.rancher.service.selector.link: a not in b}", "4:13: labels: expected a term"),
         ("\nversion: 4", "5:10: version: expected 2 or 3"),
     ],
 )

@@ -84,6 +84,63 @@ def test_any_accepted_file_comes_back(web: Any, db: Any, bonds: list[tuple[str, 
     assert_comes_back(project)
 
 
+TARGETS = st.sampled_from(["web", "my_db", "other/api", "shop/by-hand"])
+SELECTOR = st.sampled_from(["a", "a=b", "a in (b,c), d != e"])
+SELECTED = {f"io.rancher.service.selector.{name}": SELECTOR for name in ("link", "container")}
+RULES = st.builds(
+    lambda listener, target, more: listener | target | more,
+    st.sampled_from([{"source_port": 80}, {"source_port": 443, "protocol": "https", "hostname": "*.Example.com"}]),
+    st.fixed_dictionaries({"service": TARGETS}) | st.fixed_dictionaries({"selector": SELECTOR}),
+    st.fixed_dictionaries(
+        {},
+        optional={"path": st.just("/a"), "send_proxy": st.booleans()}
+        | dict.fromkeys(("target_port", "priority"), st.integers(1, 9)),
+    ),
+)
+LINES = st.sampled_from(["maxconn 9", "a $$b\n c\n"])
+LISTENERS = st.lists(st.sampled_from(["80", "81:8080", "82:83/tcp"]), unique=True)
+
+
+def some(**optional: Any) -> st.SearchStrategy[Any]:
+    return st.fixed_dictionaries({}, optional=optional)
+
+
+KINDS = {
+    "a": some(labels=some(**SELECTED), **{"x-corral": some(domains=st.just(["A.example.com", "a.example.com:9/b"]))}),
+    "rancher/none": some(labels=some(a=TEXT, **SELECTED), links=st.just(["web:a"])),
+    "rancher/dns-service": some(labels=some(a=TEXT), links=st.just(["web"])),
+    "rancher/external-service": some(hostname=st.just("db.example.com"), labels=some(a=TEXT))
+    | some(external_ips=st.just(["192.0.2.2", "192.0.2.1"]), health_check=st.just({"port": 80, "interval": 500})),
+    "rancher/load-balancer-service": some(
+        ports=LISTENERS,
+        expose=LISTENERS,
+        links=st.just(["my_db:x", "web"]),
+        external_links=st.just(["other/api:a", "by-hand"]),
+        labels=st.dictionaries(TARGETS.map("io.rancher.loadbalancer.target.{}".format), st.just("a.com:80/b=1, 90")),
+        certs=st.lists(TEXT, max_size=2),
+        default_cert=TEXT,
+        lb_config=some(port_rules=st.lists(RULES, max_size=3)),
+        load_balancer_config=some(
+            haproxy_config=some(defaults=LINES, **{"global": LINES}),
+            lb_cookie_stickiness_policy=some(cookie=st.just("a"), mode=st.just("prefix"), nocache=st.booleans()),
+        ),
+    ),
+}
+
+
+@pytest.mark.parametrize("image", KINDS)
+@settings(deadline=None)
+@given(st.data(), st.booleans())
+def test_any_service_of_any_kind_comes_back(image: str, data: st.DataObject, is_legacy: bool) -> None:
+    services = {"it": {"image": image, **data.draw(KINDS[image])}, "web": {"image": "a"}, "my_db": {"image": "a"}}
+    try:
+        project = read_files({"compose.yaml": render_yaml(services if is_legacy else {"services": services})})
+    except ComposeError as error:
+        assert "needs the label" in str(error)  # noqa: PT017
+        reject()
+    assert_comes_back(project)
+
+
 def test_every_field_of_a_launch_config_is_set_by_a_case_or_is_named_as_having_no_key() -> None:
     configs = [each.config for case in ACCEPTED for each in read(case.read_text()).services.values()]
     launches = [launch for each in configs for launch in launches_of(each.launch, each.sidekicks)]

@@ -186,7 +186,13 @@ def _service_of(environment_id: int, service: ServiceConfig) -> Growth:
 def _stack_upgrade(state: State, command: c.UpgradeStack) -> Growth:
     """The old files stay; `growths_of` adds the services."""
     row = state.stacks.get(command.id)
-    stored = size_of(command.files) + size_of(command.links) + _link_bytes(command.links) + REST_BYTES
+    stored = (
+        size_of(command.files)
+        + size_of(command.links)
+        + _link_bytes(command.links)
+        + size_of(command.routes)
+        + REST_BYTES
+    )
     return NOTHING if row is None else Growth(row.environment_id, stored)
 
 

@@ -1,0 +1,95 @@
+"""The fields of a service that node.compose.project.ROUTING stands for, to the API's format and back."""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import msgspec
+
+from node.api.calls.ids import parse_id
+from node.compose.project import ComposeService
+from node.model import BalancerConfig, ExternalTarget, HealthCheck, PortRule, Stickiness
+from node.state.traffic.domains import format_domain, parse_domain
+
+Json = dict[str, Any]
+
+_RULE_FIELDS = {
+    **{name: name for name in ("protocol", "hostname", "path", "selector", "priority")},
+    "sourcePort": "source_port",
+    "targetPort": "target_port",
+    "sendProxy": "send_proxy",
+}
+
+
+def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Json:
+    """Return all but the port rules, whose services may not exist yet; `certificates` has the ids by name."""
+    config, routes = service.config, service.routes
+    body: Json = {
+        "assignServiceIpAddress": config.has_vip,
+        "domains": [format_domain(each) for each in config.domains],
+        "selectorLink": config.selector_link,
+        "selectorContainer": config.selector_container,
+    }
+    if (external := config.external) is not None:
+        body["externalIpAddresses"], body["hostname"] = list(external.addresses), external.hostname
+        body["healthCheck"] = msgspec.to_builtins(external.health_check)
+    if (balancer := config.balancer) is not None:
+        body["certificateIds"] = [certificates[name] for name in routes.certificates]
+        body["defaultCertificateId"] = certificates.get(routes.default_certificate)
+        body["loadBalancerConfig"] = {
+            "haproxyConfig": {"global": balancer.custom_global, "defaults": balancer.custom_defaults},
+            "lbCookieStickinessPolicy": balancer.stickiness and record(msgspec.structs.asdict(balancer.stickiness)),
+        }
+    return body
+
+
+def rules_body(service: ComposeService, id_of: Callable[[str], str]) -> Json:
+    """Return the port rules of a balancer; `id_of` finds the service that a name stands for."""
+    rules = [
+        {name: getattr(rule, field) for name, field in _RULE_FIELDS.items()} | {"serviceId": id_of(to) if to else None}
+        for to, rule in service.routes.rules
+    ]
+    return {} if service.config.balancer is None else {"portRules": rules}
+
+
+def routing_fields(row: Json) -> dict[str, Any]:
+    """Return the fields of ServiceConfig for a service of the API."""
+    return {
+        "has_vip": bool(row.get("assignServiceIpAddress")),
+        "domains": tuple(map(parse_domain, row.get("domains") or ())),
+        "selector_link": row.get("selectorLink") or "",
+        "selector_container": row.get("selectorContainer") or "",
+        "balancer": _balancer(row) if row["kind"] == "loadBalancerService" else None,
+        "external": _external(row) if row["kind"] == "externalService" else None,
+    }
+
+
+def _external(row: Json) -> ExternalTarget:
+    return ExternalTarget(
+        addresses=tuple(row.get("externalIpAddresses") or ()),
+        hostname=row.get("hostname") or "",
+        health_check=msgspec.convert(record(row["healthCheck"]), HealthCheck) if row.get("healthCheck") else None,
+    )
+
+
+def _balancer(row: Json) -> BalancerConfig:
+    config = record(row.get("loadBalancerConfig") or {})
+    custom, policy = config.get("haproxyConfig", {}), config.get("lbCookieStickinessPolicy")
+    return BalancerConfig(
+        port_rules=tuple(_rule(record(each)) for each in row.get("portRules") or ()),
+        certificate_ids=tuple(filter(None, map(parse_id, row.get("certificateIds") or ()))),
+        default_certificate_id=parse_id(row.get("defaultCertificateId") or ""),
+        stickiness=None if policy is None else Stickiness(**policy),
+        custom_global=custom.get("global", ""),
+        custom_defaults=custom.get("defaults", ""),
+    )
+
+
+def _rule(body: Json) -> PortRule:
+    fields = {field: body[name] for name, field in _RULE_FIELDS.items() if name in body}
+    return PortRule(service_id=parse_id(body.get("serviceId", "")), **fields)
+
+
+def record(body: Mapping[str, Any]) -> Json:
+    """Return an object of the API without its `type` and its nulls, at any depth."""
+    kept = {name: value for name, value in body.items() if name != "type" and value is not None}
+    return {name: record(value) if isinstance(value, dict) else value for name, value in kept.items()}

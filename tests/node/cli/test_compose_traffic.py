@@ -1,0 +1,227 @@
+"""Balancers, external services, selectors and domains in compose files, by `node compose` and by the API."""
+
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from node.api.definitions.stack_files import MAX_RULES
+from node.cli.errors import CliError
+from node.cli.session import ApiSession
+from node.cli.settings import Settings
+from node.commands import HealthVerdict, ReportHealth
+from node.model import BalancerConfig, PortRule
+from node.state.traffic.domains import BUILT_IN_STACK
+from tests.clients.rancher_compose import RancherCompose, Wanted
+from tests.clients.wire import Wire
+from tests.fakes.sealed import certificate, give_key
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+from tests.node.cli.test_compose import Compose, compose, lines, running, services, write
+from tests.node.compose.projects import CASES, files_of
+
+__all__ = ["compose"]
+
+SITE = """
+lb:
+  image: rancher/load-balancer-service
+  ports: [8888]
+  links: [web]
+  labels: {io.rancher.loadbalancer.target.web: a.example.com=81}
+  default_cert: shop
+  lb_config: {port_rules: [{source_port: 90, service: web, target_port: 91}]}
+web: {image: a, x-corral: {domains: [shop.example.com]}, labels: {io.rancher.service.selector.link: tier=data}}
+db: {image: rancher/external-service, external_ips: [192.0.2.1], labels: {tier: data}}
+all: {image: rancher/none, labels: {io.rancher.service.selector.container: a=b}}
+"""
+CHANGES = {
+    "=81": "=82",
+    "cert: shop": "cert: blog",
+    "service: web": "service: new",
+    "shop.example": "www.example",
+    "external_ips: [192.0.2.1]": "hostname: db.example.com",
+    "a=b}}": "a=c}}\nnew: {image: rancher/dns-service}",
+}
+Deploy = Callable[[str], None]
+
+
+def post(served: Served, path: str, body: dict[str, Any]) -> Any:
+    with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session:
+        return session.client.post(f"{session.scope}/{path}", body)
+
+
+def by_api(served: Served, text: str, query: str = "") -> Any:
+    """Make the stack shop from files, or upgrade it."""
+    files = files_of(text)
+    body = {"dockerCompose": files["compose.yaml"], "rancherCompose": files.get("rancher-compose.yml", "")}
+    for row in served.replica.state.stacks.values():
+        if row.name == "shop":
+            return post(served, f"environments/1e{row.id}?action=upgrade{query}", body)
+    return post(served, "environments", {"name": "shop", "startOnCreate": True, **body})
+
+
+def refusal(served: Served, text: str) -> str:
+    with pytest.raises(CliError) as caught:
+        by_api(served, text)
+    return str(caught.value.why)
+
+
+@pytest.fixture(autouse=True)
+def _hosts_find_all_healthy(served: Served) -> None:
+    replica, settle = served.replica, served.replica.settle
+
+    def settle_with_checks() -> None:
+        settle()
+        rows = [
+            row for row in replica.state.containers.values() if row.launch.health_check and row.id in running(served)
+        ]
+        verdicts = tuple(HealthVerdict(container_id=row.id, starts=1, is_healthy=True) for row in rows)
+        for host in replica.state.hosts.values() if verdicts else ():
+            replica.apply(ReportHealth(node=host.node, verdicts=verdicts))
+        settle()
+
+    replica.settle = settle_with_checks  # type: ignore[method-assign]
+
+
+@pytest.fixture(params=["command line", "API"])
+def deploy(request: pytest.FixtureRequest, compose: Compose, served: Served) -> Deploy:
+    """Writes files and deploys them as the stack shop; the environment has two certificates."""
+    served.do(give_key, served.replica)
+    for name in ("shop", "blog"):
+        pair = certificate(name)
+        post(served, "certificates", {"name": name, "cert": pair.cert, "key": pair.key})
+
+    def run(text: str) -> None:
+        write(text)
+        if request.param == "API":
+            by_api(served, text)
+        else:
+            lines(compose("up -d"))
+        assert compose("diff --json").json == []
+
+    return run
+
+
+@pytest.mark.parametrize("name", ["v1-balancer", "v2-port-rules", "v1-external", "v1-selectors", "spec-domains"])
+def test_stack_has_and_exports_what_the_files_say(
+    deploy: Deploy, compose: Compose, typed: Typed, served: Served, name: str
+) -> None:
+    post(served, "environments", {"name": "blog", "dockerCompose": "web: {image: a}"})
+    deploy(next(each for each in CASES if each.stem == name).read_text())
+    typed("stack", "export", "shop", "-o", "exported")
+    assert compose("-p shop -f exported/docker-compose.yml diff --json").json == []
+    assert compose("up --upgrade --plan --json").json == []
+
+
+def test_routing_changes_without_an_upgrade_and_shows_in_both_plans(
+    deploy: Deploy, compose: Compose, served: Served
+) -> None:
+    deploy(SITE)
+    before, text = running(served), SITE
+    for old, new in CHANGES.items():
+        text = text.replace(old, new)
+    write(text)
+    for plan in (compose("diff --json").json, by_api(served, text, "&dryRun=true")["services"]):
+        assert {each["name"]: {one["field"] for one in each["differences"]} for each in plan} == {
+            "lb": {"default_cert", "lb_config.port_rules", "targets.web"},
+            "web": {"domains"},
+            "db": {"external_ips", "hostname"},
+            "all": {"selector_container"},
+            "new": set(),
+        }
+    deploy(text)
+    rows = services(served)
+    assert rows["lb"].balancer is not None
+    assert rows["lb"].balancer.port_rules == (PortRule(source_port=90, service_id=rows["new"].id, target_port=91),)
+    assert [each.ports for each in rows["lb"].links] == [("a.example.com=82",)]
+    assert (running(served), {each.launch_number for each in rows.values()}) == (before, {1})
+
+
+def test_what_the_files_no_longer_say_is_removed(deploy: Deploy, served: Served) -> None:
+    deploy(SITE)
+    deploy("lb: {image: rancher/load-balancer-service, ports: [8888]}\nweb: {image: a}" + SITE[SITE.index("\ndb:") :])
+    lb, web = (services(served)[name] for name in ("lb", "web"))
+    assert (lb.balancer, lb.links, web.domains, web.links) == (BalancerConfig(), (), (), ())
+
+
+def test_links_of_a_selector_stay_and_are_not_exported(deploy: Deploy, typed: Typed, served: Served) -> None:
+    deploy(SITE)
+    deploy(SITE.replace("web: {image: a,", "web: {image: a, links: [all],"))
+    rows = services(served)
+    assert {each.service_id for each in rows["web"].links} == {rows["db"].id, rows["all"].id}
+    typed("stack", "export", "shop", "-o", "exported")
+    assert "db:db" not in Path("exported/docker-compose.yml").read_text()
+
+
+def test_listeners_and_labels_change_with_an_upgrade(deploy: Deploy, compose: Compose, served: Served) -> None:
+    deploy(SITE)
+    write(SITE.replace("[8888]", "[8888/tcp]").replace("{tier: data}", "{tier: other}"))
+    assert "WARN Service lb is out of sync with local configuration file" in lines(compose("up -d"))
+    lines(compose("up -d --upgrade --confirm-upgrade"))
+    assert (compose("diff").code, services(served)["lb"].launch.image.partition(":")[0]) == (0, "haproxy")
+    assert lines(compose("restart")).count("INFO [0/4] [db]: Restarting") == 0
+    assert "no containers of its own" in compose("scale all=2").err
+
+
+@pytest.mark.parametrize(
+    ("key", "said"), [("certs: [nope]", "certificate nope"), ("lb_config: {port_rules: [RULE]}", "nope")]
+)
+def test_missing_certificate_or_target_changes_nothing(compose: Compose, served: Served, key: str, said: str) -> None:
+    text = f"lb: {{image: rancher/load-balancer-service, {key}}}".replace("RULE", "{source_port: 80, service: nope}")
+    write(text)
+    assert said in compose("up -d").err
+    assert said in refusal(served, text)
+    assert not services(served)
+
+
+def test_api_takes_a_limited_number_of_rules(served: Served) -> None:
+    rules = ", ".join(f"{{source_port: 80, service: a, path: /{each}}}" for each in range(MAX_RULES + 1))
+    text = f"lb: {{image: rancher/load-balancer-service, lb_config: {{port_rules: [{rules}]}}}}"
+    assert f"more than {MAX_RULES} rules" in refusal(served, text)
+
+
+def test_domain_moves_to_another_service_in_one_step(deploy: Deploy, served: Served) -> None:
+    has = ", x-corral: {domains: [shop.example.com]}"
+    deploy(f"a: {{image: a{has}}}")
+    deploy(f"a: {{image: a}}\nb: {{image: a{has}}}")
+    deploy(f"a: {{image: a{has}}}\nb: {{image: a}}")
+    assert [name for name, row in services(served).items() if row.domains] == ["a"]
+
+
+def test_built_in_balancer_is_listed_and_not_exported(compose: Compose, typed: Typed) -> None:
+    write("web: {image: a, x-corral: {domains: [shop.example.com]}}")
+    lines(compose("up -d"))
+    assert BUILT_IN_STACK in typed("stack", "ls").out
+    assert typed("stack", "export", BUILT_IN_STACK, "-o", "exported").code == 0
+    assert not Path("exported/docker-compose.yml").read_text()
+
+
+def test_variables_that_other_members_can_have_set_do_not_shape_a_balancer(compose: Compose, served: Served) -> None:
+    stack = post(served, "environments", {"name": "shop", "environment": {"LINE": "maxconn 9"}})
+    text = "lb: {image: rancher/load-balancer-service, load_balancer_config: {haproxy_config: {global: $LINE}}}"
+    write(text)
+    assert "is a load balancer" in compose("up -d").err
+    assert "can have set LINE" in refusal(served, text)
+    post(served, f"environments/{stack['id']}?action=upgrade", {"dockerCompose": text, "environment": {"LINE": "a"}})
+    assert services(served)["lb"].balancer == BalancerConfig(custom_global="a")
+
+
+@pytest.mark.parametrize("is_ours_first", [True, False])
+def test_rancher_compose_and_ours_agree_on_a_balancer(compose: Compose, served: Served, is_ours_first: bool) -> None:
+    key = post(served, "apikeys", {"name": "theirs"})
+    write("lb: {image: rancher/load-balancer-service, links: [web]}\nweb: {image: web}")
+    wanted = {"lb": Wanted("rancher/load-balancer-service", links=("web",)), "web": Wanted("web")}
+
+    async def theirs() -> None:
+        login = key["publicValue"], key["secretValue"]
+        program = await RancherCompose.start(Wire(), served.url, login, "shop", wanted)
+        await program.create()
+        assert not await program.is_outdated("lb", await program.found("lb"))
+
+    if is_ours_first:
+        lines(compose("create"))
+    trio.run(theirs)
+    assert [each["steps"] for each in compose("up -u --plan --json").json] == [["start"]] * 2
