@@ -19,12 +19,13 @@ from node.model.images import registry_of, split_image
 from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.traffic.balancers import certificate_ids
 from node.state.traffic.domains import is_built_in
-from node.state.traffic.selectors import label_keys, selector_keys
+from node.state.traffic.selectors import label_keys, matches, selector_keys
 from node.state.units import launches_of
 
 Kind = Literal[
-    "stack", "service", "container", "volume", "secret", "registry", "image", "label", "balancer", "certificate"
-]
+    "stack", "service", "container", "volume", "secret", "registry", "image", "label", "selector", "balancer",
+    "certificate",
+]  # fmt: skip
 Asset = tuple[Kind, int, str]
 """A row by its id and without a name, or a name in the environment with this id."""
 
@@ -148,6 +149,7 @@ def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     used = [each for each in (*_shared(row), *_read(row)) if each[0] in ("volume", "secret", "registry", "image")]
     if isinstance(row, Service):
         used += (("certificate", each, "") for each in certificate_ids(row.balancer))
+        used += (("selector", row.environment_id, each) for each in _selectors(row) if each)
     return {(_HOST, balancer), *((balancer, each) for each in used)}
 
 
@@ -204,6 +206,7 @@ class Protection(msgspec.Struct, frozen=True):
         This is the protection before the command.  The one after it is larger only if a written row has privileges
         itself or touches what was protected, so it need not be computed.
         """
+        written = list(written)
         rows = [row for pair in written if not _is_harmless(*pair) for row in pair if row is not None]
         for row in rows:
             if not isinstance(row, _JUDGED):
@@ -216,6 +219,19 @@ class Protection(msgspec.Struct, frozen=True):
             if isinstance(row, Service | Container) and (found := next(privileges_of(row), None)):
                 detail = f"{found[0]} {found[1][:60]!a} gives privileges on the host that your role restricted lacks"
                 raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
+        self._check_selected(state, written)
+
+    def _check_selected(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
+        """Refuse labels that would make a service one more target of a load balancer."""
+        labelled = [(old.launch.labels if old else {}, new) for old, new in written if isinstance(new, Service)]
+        changed = [(before, row) for before, row in labelled if before != row.launch.labels]
+        for asset in [each for each in self.reasons if each[0] == "selector"] if changed else ():
+            _, environment_id, selector = asset
+            for before, row in changed:
+                is_found = row.environment_id == environment_id and matches(selector, row.launch.labels)
+                if is_found and not matches(selector, before):
+                    detail = f"{_title(state, self.reasons[asset])} sends traffic to services with {selector[:60]}"
+                    raise RefusedError("Forbidden", f"{detail}: use another label, or {ASK}", "labels")
 
 
 def _is_harmless(old: Any, new: Any) -> bool:

@@ -348,3 +348,18 @@ async def test_labels_that_a_protected_service_selects_are_protected(site: Site,
         answer = await site.ask(method, what, body)
         assert (answer.status, "ops/main" in answer.body["detail"]) == (403, True), (what, answer.body)
     assert (await site.ask("POST", "containers", {**PLAIN, "labels": {"tier": "a", "app": "mine"}})).status == 201
+
+
+async def test_restricted_member_changes_the_targets_of_a_balancer_and_adds_none_by_labels(site: Site) -> None:
+    root, free, chosen = site.world.root, site.made["stack free"], {"labels": {"tier": "web", "zone": "b"}}
+    site.made["behind"] = await make_service(root, free, "behind", launchConfig=chosen)
+    site.made["near"] = await make_service(root, free, "near", launchConfig={"labels": {"tier": "web", "zone": "a"}})
+    rules = [{"sourcePort": 80, "targetPort": 80, "selector": "tier=web,zone!=a"}]
+    edge = await root.make(f"{INSIDE}/environments", {"name": "edge"})
+    await root.make(f"{INSIDE}/loadbalancerservices", {"name": "lb", "environmentId": edge["id"], "portRules": rules})
+    service = {"name": "thief", "environmentId": free["id"], "launchConfig": {**PLAIN, **chosen}}
+    for what, body in (("services", service), ("externalservices", service), ("near?upgrade", upgrade(chosen))):
+        answer = await site.ask("POST", what, body)
+        assert (answer.status, "edge/lb" in answer.body["detail"]) == (403, True), (what, answer.body)
+    more = {"labels": {**chosen["labels"], "version": "2"}}
+    assert (await site.ask("POST", "behind?upgrade", upgrade(more))).status == 202

@@ -175,3 +175,11 @@ async def test_service_without_an_image_needs_a_selector_and_cannot_be_upgraded(
     for row, to in ((made, "docker:nginx"), (db, image)):
         upgrade = {"inServiceStrategy": {"launchConfig": {"imageUuid": to}}}
         assert refusal(await shop.act(row, "upgrade", upgrade)) == (422, "InvalidAction")
+
+
+async def test_stable_address_leads_to_adopted_containers(shop: Shop) -> None:
+    await shop.running("db", 1, launchConfig=DB)
+    config = {"imageUuid": "docker:rancher/none"}
+    made = await shop.make("service", "all", launchConfig=config, selectorContainer="tier", assignServiceIpAddress=True)
+    forwards = render_names(shop.replica.state, 5, frozenset(), 1).forwards
+    assert (shop.lookup("all"), forwards["all.shop"]) == ((made["vip"],), (made["vip"], shop.lookup("db")))
