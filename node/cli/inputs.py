@@ -33,6 +33,26 @@ _SECRET_OPTION = click.option(
     metavar="NAME",
     help="A secret as the file /run/secrets/NAME, or as NAME,target=/etc/key,uid=33,gid=33,mode=400.",
 )
+_HEALTH_OPTIONS = (
+    click.option(
+        "--health-port",
+        type=click.IntRange(1, 65535),
+        metavar="PORT",
+        help="Check its health: whether this port accepts connections.",
+    ),
+    click.option("--health-path", metavar="PATH", help="Ask for this path by HTTP; 2xx and 3xx are healthy."),
+    click.option(
+        "--health-interval",
+        type=click.FloatRange(0.5),
+        metavar="SECONDS",
+        help="Time between two checks, 2 unless given.",
+    ),
+)
+
+
+def health_options() -> Callable[[F], F]:
+    """The options that `read_health_check` reads."""
+    return _all_of(_HEALTH_OPTIONS)
 
 
 def launch_options(*, starts: bool = True) -> Callable[[F], F]:
@@ -63,19 +83,7 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
             "--volume", "-v", "volumes", multiple=True, metavar="SOURCE:PATH", help="A volume, as /srv:/srv:ro."
         ),
         _SECRET_OPTION,
-        click.option(
-            "--health-port",
-            type=click.IntRange(1, 65535),
-            metavar="PORT",
-            help="Check its health: whether this port accepts connections.",
-        ),
-        click.option("--health-path", metavar="PATH", help="Ask for this path by HTTP; 2xx and 3xx are healthy."),
-        click.option(
-            "--health-interval",
-            type=click.FloatRange(0.5),
-            metavar="SECONDS",
-            help="Time between two checks, 2 unless given.",
-        ),
+        *_HEALTH_OPTIONS,
         click.option(
             "--reserve-memory",
             metavar="SIZE",
@@ -88,9 +96,12 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
         click.option("--command", help="Command and arguments, quoted as for a shell."),
         click.option("--no-start", is_flag=True, help="Create it, but do not start it."),
     ]
+    return _all_of(options if starts else options[:-1])
 
+
+def _all_of(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
     def decorate(func: F) -> F:
-        for option in reversed(options if starts else options[:-1]):
+        for option in reversed(options):
             func = option(func)
         return func
 

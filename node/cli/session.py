@@ -33,6 +33,7 @@ PLURALS = {
     "stack": "environments",
     "service": "services",
     "alias": "dnsservices",
+    "external": "externalservices",
     "lb": "loadbalancerservices",
     "container": "containers",
     "host": "hosts",

@@ -11,6 +11,7 @@ from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, clean, message_of, render_table
 from node.cli.session import ApiSession, pass_session
+from node.cli.targets import WITHOUT_CONTAINERS
 from node.cli.waiting import is_global
 
 Json = dict[str, Any]
@@ -32,8 +33,8 @@ def explain(session: ApiSession, service: str) -> None:
     column of numbers in which they differ decides, and the smaller number wins.
     """
     found = session.find("service", service)
-    if found.row.get("type") == "dnsService":
-        raise CliError(f"{found.names[0]} has no containers of its own", "it is an alias", "explain its targets")
+    if what := WITHOUT_CONTAINERS.get(found.row.get("type") or ""):
+        raise CliError(f"{found.names[0]} has no containers of its own", f"it is {what}", "explain its targets")
     placement = session.client.get(f"{session.path('service', found.id)}/placement")
     printer = session.printer
     printer.one(placement, _render(found.names[0], found.row, placement, printer.width, colour=printer.colour))

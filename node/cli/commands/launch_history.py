@@ -14,6 +14,7 @@ from node.cli.names import NamedRow
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column, render_age, short_digest
 from node.cli.session import ApiSession, pass_session
+from node.cli.targets import WITHOUT_CONTAINERS
 
 Json = dict[str, Any]
 
@@ -121,8 +122,8 @@ def history(session: ApiSession, service: str, diff: tuple[int, int] | None, val
     CHANGES are the fields in which a version differs from the one above it.
     """
     found = session.find("service", service)
-    if (found.row.get("type") or "service") not in ("service", "loadBalancerService"):
-        raise CliError(f"{found.names[0]} has no containers of its own", "it is an alias", "see the services behind it")
+    if what := WITHOUT_CONTAINERS.get(found.row.get("type") or ""):
+        raise CliError(f"{found.names[0]} has no containers of its own", f"it is {what}", "see what is behind it")
     versions = versions_of(session, found)
     if diff is None:
         now = time.time()

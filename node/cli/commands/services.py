@@ -12,12 +12,20 @@ from node.cli.completing import complete_names, complete_scales, complete_stacks
 from node.cli.confirming import confirm, count, name_left_data, yes_option
 from node.cli.errors import CliError
 from node.cli.finding import check_role
-from node.cli.inputs import check_name, launch_config, launch_options
+from node.cli.inputs import check_name, health_options, launch_config, launch_options, read_health_check, read_pairs
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, NoSuch, candidates_of, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.session import ApiSession, pass_session
+from node.cli.targets import (
+    WITHOUT_CONTAINERS,
+    external_fields,
+    external_targets,
+    selector_column,
+    selector_fields,
+    selector_options,
+)
 from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome, wait_for
 
 Json = dict[str, Any]
@@ -40,9 +48,11 @@ def command() -> None:
 
 
 def image_of(row: Json) -> str:
-    """Return the image as people write it; an alias has none."""
+    """Return the image as people write it, or what a service is that has none."""
     if row.get("type") == "dnsService":
         return "(alias)"
+    if row.get("type") == "externalService":
+        return f"(external) {', '.join(external_targets(row))}".strip()
     config = row.get("launchConfig") or row
     return str(config.get("imageUuid") or "").removeprefix("docker:")
 
@@ -98,6 +108,7 @@ def ls(session: ApiSession, stack: str | None) -> None:
         Column("SCALE", scale_of),
         *health_column(rows),
         Column("IMAGE", image_of),
+        *selector_column(rows),
         Column("ENDPOINTS", endpoints_of),
         Column("MESSAGE", message_of, is_whole=True),
         age_column(),
@@ -133,6 +144,7 @@ def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
         "node service create web/api example/api --scale 3 --health-port 8080 --health-path /ping",
         "node service create shop/web example/shop --domain shop.example.com:8000",
         "node service create ops/agent example/agent --global",
+        "node service create shop/workers rancher/none --selector-container role=worker",
     ),
 )
 @click.argument("name", metavar="STACK/NAME", shell_complete=complete_stacks)
@@ -144,6 +156,7 @@ def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
 @click.option("--vip", is_flag=True, help=VIP_HELP)
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @click.option("--description", help="Description.")
+@selector_options()
 @launch_options()
 @wait_options()
 @reach_options(env=False)
@@ -160,6 +173,8 @@ def create(
     vip: bool,
     create_stack: bool,
     description: str | None,
+    selector_link: str | None,
+    selector_container: str | None,
     no_start: bool,
     **launch: Any,
 ) -> None:
@@ -175,6 +190,7 @@ def create(
     body |= {"retainIp": True} if retain_ip else {}
     body |= {"domains": domains} if domains else {}
     body |= {"assignServiceIpAddress": True} if vip else {}
+    body |= selector_fields(selector_link, selector_container)
     body["environmentId"] = stack_for(session, stack, may_create=create_stack)
     made = session.client.post(session.path("service"), body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
@@ -185,23 +201,72 @@ def create(
     announce_domains(session, made)
 
 
-@command.command("alias", examples=("node service alias web/db shop/mysql", "node service alias web/all web/a web/b"))
+_LABEL_OPTION = click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="A label.")
+
+
+def _create_name(session: ApiSession, noun: str, name: str, labels: Sequence[str], fields: Json) -> Json:
+    """Create and start a service without containers."""
+    stack, service = split_name(name)
+    body = {"name": service, "environmentId": session.find("stack", stack).id, "startOnCreate": True, **fields}
+    body |= {"launchConfig": {"labels": read_pairs(labels, "--label")}} if labels else {}
+    made: Json = session.client.post(session.path(noun), body)
+    return made
+
+
+@command.command(
+    "alias",
+    examples=(
+        "node service alias web/db shop/mysql",
+        "node service alias web/all web/a web/b",
+        "node service alias web/caches --selector-link tier=cache",
+    ),
+)
 @click.argument("name", metavar="STACK/NAME", shell_complete=complete_stacks)
-@click.argument("targets", metavar="SERVICE...", nargs=-1, required=True, shell_complete=complete_names("service"))
+@click.argument("targets", metavar="[SERVICE]...", nargs=-1, shell_complete=complete_names("service"))
+@selector_options(containers=False)
+@_LABEL_OPTION
 @wait_options()
 @reach_options(env=False)
 @pass_session
-def alias(session: ApiSession, name: str, targets: tuple[str, ...]) -> None:
+def alias(
+    session: ApiSession, name: str, targets: tuple[str, ...], selector_link: str | None, labels: tuple[str, ...]
+) -> None:
     """Create a name that stands for other services.
 
     It answers with the addresses of their containers.
     """
-    stack, service = split_name(name)
-    found = [session.find("service", each).id for each in targets]
-    body = {"name": service, "environmentId": session.find("stack", stack).id, "startOnCreate": True}
-    made = session.client.post(session.path("alias"), body)
-    links = [{"serviceId": each} for each in found]
+    if not targets and not selector_link:
+        raise click.UsageError("name the services that it stands for, or give --selector-link")
+    links = [{"serviceId": session.find("service", each).id} for each in targets]
+    made = _create_name(session, "alias", name, labels, selector_fields(selector_link))
     session.client.post(f"{session.path('service', made['id'])}/?action=setservicelinks", {"serviceLinks": links})
+    wait_for(session, [Goal("service", name, made["id"], is_new=True)])
+    session.printer.one(made, f"{made['id']}  {name}")
+
+
+@command.command(
+    "external",
+    examples=(
+        "node service external shop/db db.example.com",
+        "node service external shop/legacy 192.0.2.7 192.0.2.8 --health-port 80 --health-path /ping",
+    ),
+)
+@click.argument("name", metavar="STACK/NAME", shell_complete=complete_stacks)
+@click.argument("targets", metavar="ADDRESS...|HOSTNAME", nargs=-1, required=True)
+@_LABEL_OPTION
+@health_options()
+@wait_options()
+@reach_options(env=False)
+@pass_session
+def external(
+    session: ApiSession, /, name: str, targets: tuple[str, ...], labels: tuple[str, ...], **health: Any
+) -> None:
+    """Create a name for something outside the cluster.
+
+    Its health check counts only for load balancers: the name answers with all addresses.
+    """
+    check = read_health_check(health["health_port"], health["health_path"], health["health_interval"])
+    made = _create_name(session, "external", name, labels, external_fields(targets) | check)
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
 
@@ -218,25 +283,48 @@ def inspect(session: ApiSession, service: str) -> None:
     session.printer.one(session.find("service", service).row)
 
 
-@command.command("update", examples=("node service update shop/api --vip", "node service update shop/api --no-vip"))
+@command.command(
+    "update",
+    examples=(
+        "node service update shop/api --vip",
+        "node service update shop/api --no-vip",
+        "node service update shop/web --selector-link tier=db",
+        "node service update shop/legacy --external 192.0.2.7 --external 192.0.2.8",
+    ),
+)
 @click.argument("service", shell_complete=complete_names("service"))
 @click.option("--vip/--no-vip", default=None, help=VIP_HELP)
+@selector_options()
+@click.option(
+    "--external", "targets", multiple=True, metavar="ADDRESS|HOSTNAME", help="All that an external service stands for."
+)
 @one_options()
 @reach_options()
 @pass_session
-def update(session: ApiSession, service: str, vip: bool | None) -> None:
+def update(
+    session: ApiSession,
+    service: str,
+    vip: bool | None,
+    selector_link: str | None,
+    selector_container: str | None,
+    targets: tuple[str, ...],
+) -> None:
     """Change a service without replacing its containers.
 
-    For another image or other options of the containers, use `node service upgrade`.
+    An empty SELECTOR removes it.  For another image or other options of the containers, use `node service upgrade`.
     """
-    if vip is None:
-        raise click.UsageError("give --vip or --no-vip; `node service upgrade` changes the containers")
+    fields = selector_fields(selector_link, selector_container) | external_fields(targets)
+    if vip is None and not fields:
+        raise click.UsageError("give an option, such as --vip; `node service upgrade` changes the containers")
     found = session.find("service", service)
-    row = session.client.put(session.path("service", found.id), {"assignServiceIpAddress": vip})
+    if missing := [name for name in fields if name not in found.row]:
+        raise CliError(f"{found.names[0]} has no {missing[0]}", f"its type is {found.row.get('type')}")
+    fields |= {} if vip is None else {"assignServiceIpAddress": vip}
+    row = session.client.put(session.path("service", found.id), fields)
     if vip and not row.get("vip"):
         session.note("only a service with containers in the managed network gets a stable address")
     has = f"the stable address {row['vip']}" if row.get("vip") else "no stable address"
-    session.printer.one(row, f"{found.names[0]} has {has}")
+    session.printer.one(row, f"updated {found.names[0]}" if vip is None else f"{found.names[0]} has {has}")
 
 
 def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
@@ -264,8 +352,8 @@ def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
     wanted = _parse_scales(scales)
     found = [(session.find("service", name), number) for name, number in wanted]
     if other := next((each for each, _ in found if each.row.get("scale") is None), None):
-        why = "it is an alias, and answers with the containers of other services"
-        raise CliError(f"{other.names[0]} has no containers of its own", why, "scale those")
+        why = f"it is {_size_of(other)}, a name for something else"
+        raise CliError(f"{other.names[0]} has no containers of its own", why, "scale what it stands for")
     if everywhere := next((each for each, _ in found if is_global(each.row)), None):
         name, why = everywhere.names[0], "it is global: it has one container on each host"
         raise CliError(f"the scale of {name} does not count", why, f"`node service stop {name}` stops all of them")
@@ -286,7 +374,7 @@ def _goal(each: NamedRow, *, is_removal: bool = False, may_end: bool = False) ->
 
 def _size_of(service: NamedRow) -> str:
     """Return how many containers a service has."""
-    return "an alias" if service.row.get("scale") is None else count(service.row["scale"], "container")
+    return WITHOUT_CONTAINERS.get(service.row.get("type") or "") or count(service.row.get("scale") or 0, "container")
 
 
 def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, done: str) -> None:

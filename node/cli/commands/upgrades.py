@@ -150,7 +150,7 @@ def upgrade(
     """
     found = session.find("service", service)
     old = found.row.get("launchConfig") or {}
-    changes = launch_config(image or str(old.get("imageUuid")), **launch)
+    changes = launch_config(image or old.get("imageUuid") or "rancher/none", **launch)
     if changed_launch(old, changes) == old:
         _require_new_build(session, found.row, image and changes["imageUuid"].removeprefix("docker:"))
     strategy = {
