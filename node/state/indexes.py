@@ -155,10 +155,14 @@ class Indexes:
                 self._told += len(new.events if new else ()) - len(old.events if old else ())
             return
         if kind is Service:
-            for index in filter(None, (self._service_ports, self._domain_claims, self._selecting, self._named)):
-                index.replace(old, new)
+            self._note_service(old, new)
         elif kind is Stack and self._named is not None:
             self._named.replace(old, new)
+
+    def _note_service(self, old: Service | None, new: Service | None) -> None:
+        for index in (self._service_ports, self._domain_claims, self._selecting, self._named):
+            if index is not None:
+                index.replace(old, new)
 
     def undo(self, written: Sequence[tuple[AnyRow | None, AnyRow | None]]) -> None:
         """Undo writes, given as (old, new), oldest first."""

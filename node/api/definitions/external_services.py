@@ -39,10 +39,11 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     return command if target == row.external else msgspec.structs.replace(command, external=target)
 
 
-def external_values(row: Service) -> Values:
-    """Return the fields that only an external service has."""
+def _values(call: Call, row: Service) -> Values:
+    assert SERVICE.values is not None
     target = row.external or _NO_TARGET
     return {
+        **SERVICE.values(call, row),
         "externalIpAddresses": list(target.addresses) or None,
         "healthCheck": target.health_check and health_values(target.health_check),
         "hostname": target.hostname or None,
@@ -64,7 +65,7 @@ EXTERNAL_SERVICE = replace(
     ),
     rows=RowsOf("services", lambda row: row.kind == "externalService"),
     find=find_of_kind("externalService"),
-    values=lambda call, row: {**SERVICE.values(call, row), **external_values(row)},
+    values=_values,
     create=_create,
     update=_update,
 )
