@@ -44,6 +44,8 @@ def parse_selector(text: str) -> tuple[SelectorTerm, ...]:
     """Return the terms of a selector, none for an empty one; raises ValueError."""
     if len(text) > MAX_SELECTOR:
         raise ValueError(f"a selector has at most {MAX_SELECTOR} characters")
+    if not text.isascii():  # Releases of Python differ in the case of other letters, and replicas must agree.
+        raise ValueError("a selector has only ASCII characters")
     terms, at, text = [], 0, text.strip()
     while at < len(text):
         found = _TERM.match(text, at)

@@ -45,7 +45,7 @@ def test_selector_does_not_match(selector: str) -> None:
 @pytest.mark.parametrize(
     "selector",
     [
-        *("k not in v", "k in v", "k in (a", "=v", "k==v", "a,,b", "a b", "!k", "k in (a) b"),
+        *("k not in v", "k in v", "k in (a", "=v", "k==v", "a,,b", "a b", "a=\u00fc", "!k", "k in (a) b"),
         *("k" * (MAX_SELECTOR + 1), ",".join("k" * (MAX_TERMS + 1))),
     ],
 )
@@ -54,7 +54,7 @@ def test_text_that_is_no_selector_is_refused(selector: str) -> None:
         parse_selector(selector)
 
 
-WORDS = st.sampled_from(("a", "A", "b", "in", "notin", "x.y/z", "ΑΣ"))
+WORDS = st.sampled_from(("a", "A", "b", "in", "notin", "x.y/z", "1"))
 TERMS = st.tuples(WORDS, st.sampled_from(("", "=", "!=", "in", "notin")), st.lists(WORDS, min_size=1, max_size=3))
 
 
