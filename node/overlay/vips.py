@@ -101,7 +101,7 @@ class VipForwarder:
 def _open_hairpin(route: IPRoute, index: int, bridge: int) -> bool:
     """Return whether the link is done with: a new one is on no bridge yet, and any may vanish."""
     with suppress(NetlinkError):
-        master = route.get_links(index)[0].get_attr("IFLA_MASTER")
+        master = next(iter(route.get_links(index))).get_attr("IFLA_MASTER")
         if master == bridge:
             route.brport("set", index=index, mode=1)
         return master is not None

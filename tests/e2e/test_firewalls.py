@@ -9,7 +9,7 @@ import pytest
 
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import ground
-from tests.e2e.day import NGINX_1, SPARE, Day
+from tests.e2e.day import NGINX_1, NGINX_SERVICE, SPARE, Day
 
 VISITOR = "walled"
 FIREWALLD_NEEDS = ("python3-firewall", "python3-nftables", "gir1.2-nm-1.0", "dbus-daemon")
@@ -77,6 +77,20 @@ def works(day: Day) -> bool:
     return has_names(day.cluster) and fetches(day.cluster, SPARE, VISITOR, NGINX_1) and is_reached(day)
 
 
+def check_stable_address(day: Day) -> None:
+    """It works for the host and its containers, also while the daemon does nothing."""
+    cluster, update = day.cluster, ("service", "update", NGINX_SERVICE)
+    vip = cluster.node("h1", *update, "--vip", "--format", "{{.vip}}").strip()
+    try:
+        eventually(lambda: fetches(cluster, SPARE, VISITOR, vip), "the stable address is forwarded")
+        day.lab.pause(SPARE)
+        assert fetches(cluster, SPARE, VISITOR, vip)
+        assert "Welcome" in sh(cluster, f"curl -sS --max-time 10 --noproxy '*' http://{vip}/")
+    finally:
+        day.lab.resume(SPARE)
+        cluster.node("h1", *update, "--no-vip")
+
+
 def failures(cluster: Cluster, host: str = SPARE) -> list[str]:
     """Return the checks that the doctor of a host finds failing, with what it says."""
     said = cluster.lab.exec(host, ["node", "doctor"], check=False).stdout
@@ -89,6 +103,7 @@ def test_containers_work_behind_ufw_and_the_doctor_sees_what_blocks_them(day: Da
     join_as_told(cluster, "ufw")
     eventually(lambda: works(day), "containers have names and reach each other")
     assert failures(cluster) == []
+    check_stable_address(day)
 
     day.lab.pause(SPARE)
     try:
@@ -126,6 +141,7 @@ def test_containers_work_behind_firewalld(day: Day, cluster: Cluster, tmp_path: 
     join_as_told(cluster, "firewall-cmd")
     eventually(lambda: works(day), "containers have names and reach each other")
     assert failures(cluster) == []
+    check_stable_address(day)
     gateway = sh(cluster, "ip -4 -o addr show corral0").split()[3].partition("/")[0]
     assert not fetches(cluster, day.host_of[NGINX_1], NGINX_1, f"{gateway}:8080/v1/join"), "the host stays closed"
     assert fetches(cluster, SPARE, VISITOR, f"{gateway}:8080/v1/join")

@@ -1,6 +1,6 @@
 """What the DNS server gets: upstream servers from resolv.conf, and a current zone from the state and gossip."""
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,7 +22,7 @@ from node.host.names import (
     Names,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID
-from node.plan.host.names import NameRenderer
+from node.plan.host.names import Forward, NameRenderer
 from node.tasks.supervisor import LAST_WAIT, Supervisor
 from node.tasks.wakeup import Wakeup
 from tests.fakes.consensus import ME, founded_disk, leading_alone, make_consensus, now_ms, running, two_voters
@@ -66,9 +66,26 @@ class FakeServer:
             raise self.failure
 
 
+@dataclass(eq=False)
+class FakeForwarder:
+    """The Forwarder port."""
+
+    server: FakeServer
+    problem: str = ""
+    calls: list[tuple[bool, int]] = field(default_factory=list)
+    """Whether each was current, and how many zones the server had by then."""
+
+    async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None:
+        await trio.lowlevel.checkpoint()
+        self.calls.append((is_current, len(self.server.zones)))
+
+
 @asynccontextmanager
 async def publishing(
-    consensus: Consensus, server: FakeServer, supervisor: Supervisor | None = None
+    consensus: Consensus,
+    server: FakeServer,
+    supervisor: Supervisor | None = None,
+    forwarder: FakeForwarder | None = None,
 ) -> AsyncIterator[Names]:
     names = Names(
         me=ME,
@@ -79,6 +96,7 @@ async def publishing(
         wakeup=Wakeup(),
         also_allow=("127.0.0.0/8",),
         find_server=server.find,
+        forwarder=forwarder,
     )
     async with trio.open_nursery() as nursery:
         await nursery.start((supervisor or Supervisor()).run, "names", names.run)
@@ -122,6 +140,25 @@ async def test_nothing_is_published_while_the_state_may_be_old(autojump_clock: M
         assert consensus.has_state
         assert server.found == 1
         assert not server.zones
+
+
+async def test_host_that_has_not_caught_up_offers_its_forwards_but_no_names(autojump_clock: MockClock) -> None:
+    forwarder = FakeForwarder(server := FakeServer())
+    async with running(make_consensus(two_voters())) as consensus, publishing(consensus, server, None, forwarder):
+        await trio.sleep(60)
+        assert (set(forwarder.calls), server.zones) == ({(False, 0)}, [])
+
+
+async def test_forwarding_comes_before_names_and_its_failure_is_an_alarm(autojump_clock: MockClock) -> None:
+    forwarder = FakeForwarder(server := FakeServer(), "nft has failed")
+    async with leading_alone() as consensus, publishing(consensus, server, None, forwarder) as names:
+        await trio.sleep(1)
+        assert (forwarder.calls[0], len(server.zones), len(names.alarms)) == ((True, 0), 1, 0)
+        await trio.sleep(ALARM_AFTER)
+        assert (names.problem, "nft has failed" in names.alarms[0]) == ("names", True)
+        forwarder.problem = ""
+        await trio.sleep(2 * RETRY_AFTER)
+        assert not names.alarms
 
 
 async def test_server_that_is_lost_is_looked_for_and_told_again(autojump_clock: MockClock) -> None:
