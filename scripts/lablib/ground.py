@@ -38,6 +38,8 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "chromium-headless-shell": "chromium-headless-shell",
     "ufw": "ufw",
     "haproxy": "haproxy",
+    "pebble": "pebble",
+    "openssl": "openssl",
 }
 """What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}

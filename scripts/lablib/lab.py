@@ -180,6 +180,10 @@ class Lab:
             raise LabError(f"{host} has no power: scripts/lab --name {self.layout.name} start {host}")
         return space
 
+    def switch_space(self) -> Space:
+        """Return the namespaces of the switch, which stands for the world outside."""
+        return self._switch()
+
     # Running commands
 
     def enter(

@@ -21,6 +21,8 @@ DOOR = "corral-lab"
 """The machine's end of that cable.  There is one for all labs, since they have the same addresses."""
 MAX_HOSTS = 40
 OUTSIDE_NAMES = ("outside.example", "www.outside.example")
+TEST_ZONE, TEST_DNS_PORT = "example.com", 8053
+"""The switch passes queries for these names on to that port, where pebble.py runs a server."""
 REPO = Path(__file__).resolve().parents[2]
 
 _LAB_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")

@@ -56,6 +56,7 @@ def serve_outside(space: Space) -> None:
     resolver = ["dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--user=root", "--no-hosts"]
     resolver += ["--no-resolv", "--cache-size=0", f"--listen-address={names.SWITCH_ADDRESS}", "--bind-interfaces"]
     resolver += ["--log-facility=-", *records, "--address=/#/"]
+    resolver += [f"--server=/{names.TEST_ZONE}/127.0.0.1#{names.TEST_DNS_PORT}"]
     space.detach(resolver, space.layout.log_path(space.host, "dnsmasq"), env=env)
     page = [sys.executable, "-I", "-S", str(Path(__file__).with_name("outside.py")), names.SWITCH_ADDRESS, "80"]
     space.detach(page, space.layout.log_path(space.host, "page"), env=env)
