@@ -18,6 +18,7 @@ import msgspec
 import trio
 
 from dns.control import LISTEN, ServerOptions, ensure_server
+from node.acme.internet import Internet
 from node.api.http_server.listeners import open_tcp_listeners, open_unix_listener
 from node.config import Folders
 from node.consensus.crash_loop import RECORD_BYTES
@@ -109,6 +110,8 @@ class Adapters:
     """Where load balancers get their files; None if containers run nothing."""
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
+    internet: Internet | None = None
+    """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
     release: Path = field(default_factory=running_release)
     """The environment that this process runs from."""
     machine: Machine = field(default_factory=Machine)
@@ -174,6 +177,7 @@ def _with_overlay(adapters: Adapters) -> Adapters:
         has_lost_rules=has_lost_rules,
         find_firewall=find_firewall,
         stand_in=BridgeProbe(BRIDGE),
+        internet=Internet(),
     )
 
 

@@ -34,6 +34,7 @@ from node.host.claims import Claims
 from node.host.container_path import ContainerPath
 from node.host.disk_watch import DiskWatch
 from node.host.doctor import Doctor
+from node.host.domain_certificates import DomainCertifier
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.host.host_reporter import HostReporter
@@ -127,6 +128,7 @@ class Node:
             Part("known hosts", addresses.track_others),
             Part("audit writer", self.audit_writer.run),
             KeyDistributor(me, identity.seal_private, consensus, rng).part,
+            DomainCertifier(me, identity.seal_private, consensus, adapters.internet, adapters.now_ms, rng).part,
             self.claims.part,
             self._doctor.part,
             self._usages.part,

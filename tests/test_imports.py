@@ -9,6 +9,8 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 IMPURE = {"trio", "socket", "ssl", "threading", "subprocess", "time", "logging", "os", "asyncio", "select", "signal"}
 OUTSIDE = {
+    "acme",
+    "josepy",
     "docker",
     "pyroute2",
     "h11",
@@ -88,7 +90,9 @@ HOMES = {
     "dnslib": ("node/cli/commands/dns.py",),
     "yaml": ("node/compose/syntax.py",),
     "argon2": ("node/auth/passwords.py",),
-    "cryptography": ("protocol/pki.py", "protocol/seal.py", "node/certificates.py"),
+    "cryptography": ("protocol/pki.py", "protocol/seal.py", "node/certificates.py", "node/acme/keys.py"),
+    "acme": ("node/acme/client.py",),
+    "josepy": ("node/acme/client.py",),
 }
 
 

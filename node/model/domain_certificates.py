@@ -48,7 +48,7 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     failed_checks: int = 0
     """In a row."""
     attempts: int = 0
-    """Orders since the last one that succeeded."""
+    """Orders since the last one that succeeded, or since a user's request."""
     orders: tuple[int, ...] = ()
     """When the latest orders began, oldest first."""
     issued: tuple[int, ...] = ()

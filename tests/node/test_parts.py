@@ -66,6 +66,7 @@ from tests.fakes.consensus import (
 )
 from tests.fakes.overlay import OverlayInMemory
 from tests.fakes.replica import FakeReplica
+from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id
 from tests.node.api.client import context_of
 from tests.node.api.http_server.test_server import ask as ask_server
@@ -383,6 +384,15 @@ async def environment_is_given_its_key(folder: Path) -> None:
             await until(lambda: bool(keys_of(consensus.state, DEFAULT_ENVIRONMENT_ID)))
 
 
+async def domain_is_given_a_certificate(folder: Path) -> None:
+    fault, site = Fault(), Site(hosts=1)
+    certifier = site.certifier(1, None, fault.before(site.now_ms))
+    async with supervised("domain certificates", certifier.run):
+        await strike(fault, certifier.wakeup)
+        site.publish("shop.example.com")
+        await until(lambda: bool(site.state.domain_certificates))
+
+
 async def api_certificate_is_shown(folder: Path) -> None:
     fault, leader = Fault(), certificates.Leader()
     signed = certificates.make(folder, leader)
@@ -589,6 +599,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "names": names_are_published,
     "audit writer": audit_log_is_written,
     "secret keys": environment_is_given_its_key,
+    "domain certificates": domain_is_given_a_certificate,
     "volumes": volumes_are_measured,
     "API certificate": api_certificate_is_shown,
     "feed": subscribers_are_told_what_broke_off,

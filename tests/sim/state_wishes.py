@@ -123,7 +123,7 @@ ELSEWHERE = tuple(
     for kind in get_args(SingleCommand)
     if kind.__module__ in ("node.commands.cluster_upgrades", "node.commands.domain_certificates")
 )
-"""Played in the scene `self-upgrade`, and in tests/node/plan/host/test_domain_certificates.py."""
+"""Played in the scene `self-upgrade`, and in tests/node/host/test_domain_certificates.py."""
 
 
 def deep() -> dict[str, Any]:

@@ -5,9 +5,13 @@ from typing import get_args
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import TRANSITION_FIELDS
-from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.definition import Action, Definition, File, Input, Relationship, Values, define
 from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
+from node.api.http_server.errors import ApiError
+from node.commands import RenewDomainCertificate
 from node.model import DomainCertificate
+from node.plan.host.domain_certificates import name_free_at
+from node.state.traffic.certificates import issuer_of
 from node.state.traffic.domains import DomainSource
 
 
@@ -19,7 +23,20 @@ def _certificate_values(row: DomainCertificate | None) -> Values:
         "certificateIssuer": row.directory or None,
         "certificateExpiresAt": row.ends,
         "certificateFailure": row.problem or None,
+        "certificateRetryAt": (max(row.retry_at, name_free_at(row)) or None)
+        if row.problem or row.is_requested
+        else None,
     }
+
+
+def _renew(call: Call, row: DomainRow, data: Input) -> RenewDomainCertificate:
+    return RenewDomainCertificate(environment_id=row.service.environment_id, name=row.domain.name)
+
+
+async def _authority(call: Call, row: DomainRow) -> bytes:
+    if (issuer := issuer_of(call.state, row.service.environment_id)) is None:
+        raise ApiError("Conflict", "this environment has no authority yet: one of its hosts makes it when it is up")
+    return issuer.cert.encode()
 
 
 def _values(call: Call, row: DomainRow) -> Values:
@@ -49,6 +66,7 @@ DOMAIN = Definition(
         "certificateExpiresAt": define("date", "N"),
         "certificateFailure": define("string", "N", description="why the last check or order of one failed"),
         "certificateIssuer": define("string", "N", description="the URL of the ACME server that issued it"),
+        "certificateRetryAt": define("date", "N", description="no further check or order before this time"),
         "certificateState": define(
             "enum",
             options=("pending", "private", "issued"),
@@ -70,6 +88,8 @@ DOMAIN = Definition(
         Relationship("environment", "environment", lambda call, row: call.state.stacks.get(row.service.stack_id)),
         Relationship("service", "service", lambda call, row: row.service),
     ),
+    files=(File("authority", "application/x-pem-file", "authority.pem", _authority),),
+    actions=(Action("renew", frozenset(get_args(DomainState)), output="domain", command=_renew, status=200),),
     acl={"admin": "r", "project": "r"},
     rows=lambda call: call.index.found(domain_rows).rows.values(),
     find=lambda call, text: call.index.found(domain_rows).rows.get(text),

@@ -9,6 +9,7 @@ from node.api.calls.call import Call
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.auth import password_rule
+from node.certificates import BadCertificate, describe
 from node.commands import SetSetting
 from node.installation.container import IMAGE
 from node.model.images import find_fault
@@ -18,6 +19,7 @@ from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder
 from node.state.tables.accounts import ACCESS_MODE, PROVIDER, SECURITY
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
+from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL_SETTING, LETS_ENCRYPT, OFF
 
 PLATFORMS = ("linux", "darwin", "windows")
 """Of rancher-compose, in the names of settings and in the paths of downloads."""
@@ -29,6 +31,9 @@ DEFAULTS = {
     ACCESS_MODE: "unrestricted",
     PROVIDER: "",
     SECURITY: "",
+    CA_SETTING: "",
+    DIRECTORY_SETTING: LETS_ENCRYPT,
+    EMAIL_SETTING: "",
     "api.host": "",
     "api.ui.index": "",
     "catalog.url": "",
@@ -57,6 +62,10 @@ PUBLIC = frozenset({
 _URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
 """The line that new hosts run has the URL, so that it must not have anything that a shell understands."""
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:/@-]*\Z")
+_DIRECTORY = re.compile(r"https://[!-~]{1,400}\Z")
+_EMAIL = re.compile(r"[^\s@,]{1,64}@[^\s@,]{1,255}\Z")
+MAX_VALUE = 16 * 1024
+"""Room for a few certificates in `acme.ca`."""
 
 
 class Setting(msgspec.Struct, frozen=True):
@@ -115,7 +124,21 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is an image, such as {DEFAULT_BALANCER_IMAGE}", field="value")
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
+    if value:
+        _check_acme(name, value)
     return SetSetting(name=name, value=value)
+
+
+def _check_acme(name: str, value: str) -> None:
+    if name == DIRECTORY_SETTING and value != OFF and not _DIRECTORY.match(value):
+        raise ApiError("InvalidFormat", f"{name} is `{OFF}` or a URL, such as {LETS_ENCRYPT}", field="value")
+    if name == EMAIL_SETTING and not _EMAIL.match(value):
+        raise ApiError("InvalidFormat", f"{name} is one address, such as ops@example.org", field="value")
+    if name == CA_SETTING:
+        try:
+            describe(value)
+        except BadCertificate:
+            raise ApiError("InvalidFormat", f"{name} has certificates in PEM, and no key", field="value") from None
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -133,7 +156,7 @@ SETTING = Definition(
         "inDb": define("boolean", is_filter=False, admin_only=True),
         "name": define("string", "cN", max_length=255, admin_create=True),
         "source": define("string", is_filter=False, admin_only=True),
-        "value": define("string", "cuN", max_length=1024, admin_create=True),
+        "value": define("string", "cuN", max_length=MAX_VALUE, admin_create=True),
     },
     acl={"admin": "crud", "project": "r"},
     rows=_rows,

@@ -114,3 +114,41 @@ def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
             path, {"domains": [each for each in session.client.get(path)["domains"] if _place_of(each) != place]}
         )
         session.printer.one(rows[place], f"removed {place}")
+
+
+@command.command("renew", examples=("node domain renew shop.example.com", "node domain renew wiki.internal --json"))
+@click.argument("name")
+@wait_options()
+@reach_options()
+@pass_session
+def renew(session: ApiSession, name: str) -> None:
+    """Get a new certificate now, for instance after DNS was corrected.
+
+    Hosts retry and renew by themselves. This skips their wait, but not the limits of 4 orders an hour and
+    4 certificates a week for a name.
+    """
+    wanted = _place_of(name).partition("/")[0]
+    row = next((row for row in session.list("domain") if row["name"] == wanted), None)
+    if row is None:
+        raise CliError(f"no domain {clean(wanted[:100])!r}{session.where}", None, "see `node domain ls`")
+    asked = session.act("domain", row["id"], "renew")
+    when = f", not before {asked['certificateRetryAt']}" if asked["certificateRetryAt"] else ""
+    session.printer.one(asked, f"a host will get a new certificate for {wanted}{when}")
+    session.note("`node domain ls` shows how it went")
+
+
+@command.command("authority", examples=("node domain authority > authority.pem", "node domain authority --env test"))
+@reach_options()
+@pass_session
+def authority(session: ApiSession) -> None:
+    """Print the certificate of the environment's own authority, in PEM.
+
+    Clients that trust it accept the private certificates of domains, and any other that hosts of the environment sign.
+    """
+    if not (rows := session.list("domain")):
+        raise CliError(f"there is no domain{session.where}", "the first one brings the authority", "`node domain add`")
+    path = f"{session.path('domain', rows[0]['id'])}/authority"
+    answer = session.client.send("GET", path)
+    if answer.status_code >= 400:
+        session.client.get(path)  # Raises the error with its advice.
+    click.echo("\n".join(map(clean, answer.text.splitlines())))

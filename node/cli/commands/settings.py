@@ -1,6 +1,6 @@
 """`setting`: settings of the cluster, those set and the defaults."""
 
-from typing import Any
+from typing import IO, Any
 
 import click
 
@@ -54,17 +54,27 @@ def get(session: ApiSession, name: str) -> None:
     session.printer.one(row, clean(str(row.get("activeValue") or "")))
 
 
-@command.command("set", examples=("node setting set api.host http://h1:8080", "node setting set api.host --default"))
+@command.command(
+    "set",
+    examples=(
+        "node setting set api.host http://h1:8080",
+        "node setting set acme.ca --file root.pem",
+        "node setting set api.host --default",
+    ),
+)
 @click.argument("name", shell_complete=complete_names("setting"))
 @click.argument("value", required=False)
+@click.option("--file", type=click.File(errors="replace"), help="Read the value from a file; - is standard input.")
 @click.option("--default", "is_default", is_flag=True, help="Use the default again.")
 @wait_options()
 @reach_options()
 @pass_session
-def set_(session: ApiSession, name: str, value: str | None, is_default: bool) -> None:
+def set_(session: ApiSession, name: str, value: str | None, file: IO[str] | None, is_default: bool) -> None:
     """Set NAME to VALUE, on every host of the cluster."""
-    if (value is None) != is_default:
-        raise click.UsageError("give a value, or say --default")
+    if (value is not None) + (file is not None) + is_default != 1:
+        raise click.UsageError("give a value or --file, or say --default")
+    if file is not None:
+        value = file.read().strip()
     if is_default:
         row = _find(session, name).row
         session.client.delete(f"{SETTINGS}/{row['name']}")

@@ -100,7 +100,7 @@ def renew_domain_certificate(txn: Txn, command: c.RenewDomainCertificate) -> Don
         raise RefusedError("Conflict", f"{command.name} has no certificate yet: it gets one when a host is up")
     if row.is_being_ordered(txn.at):
         return Done("domain_certificate", row.id)
-    return _step(txn, replace(row, is_requested=True, is_ordering=False, retry_at=0))
+    return _step(txn, replace(row, is_requested=True, is_ordering=False, retry_at=0, attempts=0))
 
 
 def _check_pair(txn: Txn, command: c.AddDomainIssuer | c.StoreDomainCertificate, chain: str) -> None:

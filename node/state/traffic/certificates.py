@@ -6,6 +6,15 @@ from node.model import DomainCertificate, DomainIssuer, SealedSecret, Service, S
 from node.sealing import certificate_purpose, domain_purpose
 from node.state.traffic.domains import domains_of
 
+DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
+LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+OFF = "off"
+_PRIVATE_ENDINGS = frozenset({
+    "alt", "arpa", "corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localdomain",
+    "localhost", "onion", "private", "test",
+})  # fmt: skip
+"""Top-level domains that are reserved, or in common private use."""
+
 
 class ServedCertificate(msgspec.Struct, frozen=True):
     """A certificate as a balancer needs it; HAProxy chooses by the names in it."""
@@ -67,3 +76,15 @@ def certificate_of(state: State, environment_id: int, name: str) -> DomainCertif
     """Return the certificate of one name; for many names `certificates_of` is cheaper."""
     rows = state.domain_certificates.values()
     return next((row for row in rows if row.name == name and row.environment_id == environment_id), None)
+
+
+def acme_directory(state: State) -> str:
+    """Return the URL of the ACME server; empty if hosts order nothing."""
+    directory = state.settings.get(DIRECTORY_SETTING) or LETS_ENCRYPT
+    return "" if directory == OFF else directory
+
+
+def is_public(name: str) -> bool:
+    """Return whether a public authority may issue a certificate for a name."""
+    _, dot, ending = name.rpartition(".")
+    return bool(dot) and ending not in _PRIVATE_ENDINGS

@@ -123,6 +123,7 @@ DIFFERENCES = (
     (r"containerLogs field lines\.max", "a bound to what one question costs"),
     (r"containerLogs field lines\.description", "what happens without it"),
     (r"identity field extra user", "clients read it: every identity here is a person"),
+    (r"setting field value\.maxLength", "acme.ca holds certificates"),
     (r"setting field value\.update", "the methods say that only administrators set it"),
     (r"account field kind\.(create|update)", "only administrators make and change accounts, as the methods say"),
     (r"account field (externalId|externalIdType)\.update", "whom an account stands for is said when it is made"),

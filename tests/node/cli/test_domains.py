@@ -1,11 +1,16 @@
 """`node domain` and `--domain`: what they print, and what a domain says when requests do not get through."""
 
+from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from node.commands import Observation, ReportContainers
-from node.model import ContainerStatus
+from node.model import ContainerStatus, SealedSecret
+from tests.fakes.sealed import certificate, give_key
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
+from tests.node.state.tables.test_domain_certificates import ISSUER, PEM, REPORT, STORE
 
 CREATE = ("service", "create", "--create-stack")
 ROUTER = "traefik.http.routers.web"
@@ -87,3 +92,28 @@ def test_built_in_balancer_is_upgraded_or_made_afresh_with_the_setting(typed: Ty
     assert typed("setting", "set", "lb.image", "mirror.example/haproxy:3").code == 0
     assert typed("stack", "rm", "corral-domains", "--yes").code == 0
     assert typed(*image).out == "docker:mirror.example/haproxy:3 true\n"
+
+
+def test_authority_is_printed_and_a_certificate_is_renewed_on_request(typed: Typed, served: Served) -> None:
+    assert "there is no domain" in typed("domain", "authority").err
+    typed(*CREATE, "shop/web", "nginx", "--domain", "a.org/x")
+    assert "no authority yet" in typed("domain", "authority").err
+    assert "no certificate yet" in typed("domain", "renew", "a.org").err
+    give_key(served.replica)
+    secret = SealedSecret(max(served.replica.state.environment_keys), b"box")
+    for command in (replace(ISSUER, secret=secret), replace(STORE, secret=secret), REPORT):
+        served.replica.apply(command)
+    assert typed("domain", "authority").out == PEM
+    assert only_domain(typed)["certificateRetryAt"] is not None
+    assert typed("domain", "renew", "A.org").code == 0
+    assert only_domain(typed)["certificateRetryAt"] is None
+    assert typed("domain", "renew", "b.org").code == 1
+
+
+def test_settings_for_acme_are_checked_and_can_come_from_a_file(typed: Typed, tmp_path: Path) -> None:
+    pair, path = certificate("root"), tmp_path / "root.pem"
+    for text, code in ((pair.cert + pair.key, 1), (pair.cert * 4, 0)):
+        path.write_text(text)
+        assert typed("setting", "set", "acme.ca", "--file", str(path)).code == code
+    for name, wrong, right in (("acme.directory", "http://ca/dir", "off"), ("acme.email", "ops", "ops@example.org")):
+        assert [typed("setting", "set", name, value).code for value in (wrong, right)] == [1, 0]

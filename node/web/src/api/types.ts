@@ -489,6 +489,8 @@ export interface Domain extends Resource {
   readonly certificateExpiresAtTS: number | null;
   readonly certificateFailure: string | null;
   readonly certificateIssuer: string | null;
+  readonly certificateRetryAt: string | null;
+  readonly certificateRetryAtTS: number | null;
   readonly certificateState: "pending" | "private" | "issued";
   readonly environmentId: string;
   readonly name: string;

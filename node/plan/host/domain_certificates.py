@@ -1,0 +1,174 @@
+"""What a host does next for the certificates of its environment's domains.
+
+Pure and level-triggered; times are milliseconds.  A name first gets a certificate from the environment's own authority.
+A public name is then checked and ordered by ACME.  The hosts take turns, and the log lets only one claim an order.
+The limits are those of Let's Encrypt, less a margin.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from math import inf
+from typing import Literal
+
+import msgspec
+
+from node.commands import ClaimDomainOrder, ReportDomainProblem
+from node.model import DomainCertificate, Host, State, host_of_node
+from node.state.secrets import keys_of
+from node.state.tables.domain_certificates import MAX_TEXT
+from node.state.traffic.certificates import acme_directory, certificates_of, domain_names, is_public, issuer_of
+from protocol.ids import NodeId
+
+MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
+TURN_MS = 30_000
+"""How long a duty waits for each host whose turn comes earlier."""
+ORDERS_PER_HOUR = 4
+"""For one name; Let's Encrypt allows 5 failed validations."""
+CERTIFICATES_PER_WEEK = 4
+"""For one name; it allows 5."""
+ORDERS_PER_ACCOUNT = 250
+"""In three hours; it allows 300."""
+PATIENT_CHECKS = 8
+"""After so many failed checks, about 9 minutes, a name that resolves is ordered all the same: behind NAT, hosts often
+cannot reach their own public address."""
+
+
+class CertificateDuty(msgspec.Struct, frozen=True):
+    """One step for the environment's issuer or for one name."""
+
+    step: Literal["issuer", "sign", "order", "drop"]
+    name: str = ""
+    revision: int = 0
+    turn: int = 0
+    """How many hosts may try first."""
+
+
+class CertificatePlan(msgspec.Struct, frozen=True):
+    """What is due now, and when more is."""
+
+    duties: tuple[CertificateDuty, ...] = ()
+    wake_at: float = inf
+
+
+def plan_certificates(state: State, me: NodeId, now: int) -> CertificatePlan:
+    """Return what `me` may do, if it can read the secrets of its environment."""
+    host = host_of_node(state, me)
+    if host is None:
+        return CertificatePlan()
+    names, rows = domain_names(state, host.environment_id), certificates_of(state, host.environment_id)
+    hosts = _key_holders(state, host.environment_id) if names or rows else []
+    if host not in hosts:
+        return CertificatePlan()
+    place, count = hosts.index(host), sum(each.up for each in hosts)
+    issuer = issuer_of(state, host.environment_id)
+    if names and (issuer is None or issuer.secret is None):
+        return CertificatePlan((CertificateDuty("issuer", turn=place),))
+    duties = [CertificateDuty("sign", name, turn=place) for name in sorted(names - rows.keys())]
+    wake_at, directory, account_at = inf, acme_directory(state), account_free_at(rows.values())
+    for name, row in rows.items():
+        # An unused certificate waits for its name to come back, until it would have to be renewed.
+        steps = _steps(row, directory, account_at) if name in names else [(row.renew_at, "drop")]
+        if step := next((step for at, step in steps if at <= now), None):
+            # After a failure the next host tries: this one may be the only one without a way out.
+            turn = (place - row.failed_checks - row.attempts) % count if step == "order" and host.up else place
+            duties.append(CertificateDuty(step, name, row.revision, turn))
+        wake_at = min((wake_at, *(at for at, _ in steps if at > now)))
+    return CertificatePlan(tuple(duties), wake_at)
+
+
+def _key_holders(state: State, environment_id: int) -> list[Host]:
+    """Return the environment's own hosts that have its newest key, those that are up first."""
+    keys = keys_of(state, environment_id)
+    own = (row for row in state.hosts.values() if row.environment_id == environment_id and row.removed is None)
+    return sorted((row for row in own if keys and row.seal_name in keys[-1].copies), key=lambda h: (not h.up, h.id))
+
+
+def _steps(
+    row: DomainCertificate, directory: str, account_at: int
+) -> Sequence[tuple[int, Literal["sign", "order", "drop"]]]:
+    """Return from when on each step is due; of two that are due, the first is taken."""
+    if row.secret is None:
+        return [(0, "sign")]
+    due_at = 0 if row.is_requested else row.renew_at
+    if not directory or not is_public(row.name):
+        return [(due_at, "sign")]
+    order_at = max(due_at if row.directory == directory else 0, row.retry_at, name_free_at(row), account_at)
+    # A certificate that browsers accept is kept to its last moment.
+    return [(row.ends if row.directory else row.renew_at, "sign"), (order_at, "order")]
+
+
+def name_free_at(row: DomainCertificate) -> int:
+    """Return when the limits for one name allow the next order."""
+    week = min(7 * DAY, row.ends - row.begins)  # Private servers issue certificates that last a day.
+    return max(_free_at(row.orders, ORDERS_PER_HOUR, HOUR), _free_at(row.issued, CERTIFICATES_PER_WEEK, week))
+
+
+def account_free_at(rows: Iterable[DomainCertificate]) -> int:
+    """Return when the limit for an environment's account allows the next order."""
+    return _free_at(sorted(at for row in rows for at in row.orders), ORDERS_PER_ACCOUNT, 3 * HOUR)
+
+
+def _free_at(times: Sequence[int], most: int, span: int) -> int:
+    return times[-most] + span if len(times) >= most else 0
+
+
+def check_backoff(failures: int) -> int:
+    """Return the wait after so many failed checks: 2 s, then twice as long each time, up to 5 minutes."""
+    return min(1000 << min(failures, 10), 5 * MINUTE)
+
+
+def order_backoff(attempts: int) -> int:
+    """Return the wait after so many orders without success: 15 minutes, then twice as long each time, up to a day."""
+    return min(15 * MINUTE << min(attempts - 1, 10), DAY) if attempts else 0
+
+
+def check_problem(state: State, row: DomainCertificate, answers: Mapping[str, bool]) -> str:
+    """Return why an order would fail, or nothing; `answers` says for each address whether it answered a challenge."""
+    if not answers:
+        return f"{row.name} has no address in DNS: add an A record that points to hosts of this environment"
+    wrong = min((address for address, is_right in answers.items() if not is_right), default=None)
+    if wrong is None:
+        return ""
+    for host in state.hosts.values():
+        is_own = host.environment_id == row.environment_id and host.removed is None
+        if is_own and wrong in (host.address, *host.facts.addresses):
+            return (
+                f"{row.name} points to {wrong}, host {host.name}, where the built-in balancer does not answer on "
+                "port 80: see `node lb ls`, and the host's firewall"
+            )
+    return (
+        f"{row.name} points to {wrong}, which is no host of this environment: change its DNS record, or forward the "
+        "ports 80 and 443 from there"
+    )
+
+
+def after_check(
+    row: DomainCertificate, problem: str, *, resolves: bool, now: int
+) -> ClaimDomainOrder | ReportDomainProblem:
+    """Return the command that follows on a check: the claim of an order, or the reason to wait."""
+    is_rested = now >= max(row.orders, default=0) + order_backoff(row.attempts)
+    if problem and not (resolves and row.failed_checks >= PATIENT_CHECKS and is_rested):
+        return _report(row, row.revision, "check", problem, check_backoff(row.failed_checks + 1))
+    return ClaimDomainOrder(
+        environment_id=row.environment_id,
+        name=row.name,
+        revision=row.revision,
+        wait_ms=order_backoff(row.attempts + 1),
+        is_checked=not problem,
+    )
+
+
+def after_failure(
+    row: DomainCertificate, claim: ClaimDomainOrder, problem: str, *, retry_after_ms: int = 0, may_be_issued: bool
+) -> ReportDomainProblem:
+    """Return the report on a failed order.  A name that had failed its check is soon checked again: DNS may change."""
+    wait_ms = max(retry_after_ms, claim.wait_ms if claim.is_checked else check_backoff(row.failed_checks))
+    return _report(row, claim.revision + 1, "unknown" if may_be_issued else "order", problem, wait_ms)
+
+
+def _report(
+    row: DomainCertificate, revision: int, step: Literal["check", "order", "unknown"], problem: str, wait_ms: int
+) -> ReportDomainProblem:
+    line = "".join(each if each.isprintable() else " " for each in problem[:MAX_TEXT])
+    return ReportDomainProblem(
+        environment_id=row.environment_id, name=row.name, revision=revision, step=step, problem=line, wait_ms=wait_ms
+    )
