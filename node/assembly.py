@@ -28,6 +28,7 @@ from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
+from node.host.balancers.counters import BalancerCounters
 from node.host.balancers.part import Balancers
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
@@ -132,6 +133,7 @@ class Node:
             self.claims.part,
             self._doctor.part,
             self._usages.part,
+            self._counters.part,
             self._volumes.part,
             self._lookups.part,
             self._join_secrets.part,
@@ -344,6 +346,7 @@ class Node:
         self._feed = Feed(adapters.now_ms, lambda: consensus.applied_index)
         self._streams = Streams(me, consensus, adapters.engine, link)
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
+        self._counters = BalancerCounters(me, self._balancers.status_of, link, adapters.offload)
         self._volumes = Volumes(me, consensus, adapters.engine, link)
         stand_in = None if adapters.overlay else self._options.dns_listen[0]
         self._lookups = Lookups(
@@ -436,6 +439,7 @@ class Node:
             lost=lambda: self._names.lost,
             usages=self._usages,
             volumes=self._volumes,
+            balancers=self._counters,
             wheels=self._wheels,
             lookups=self._lookups,
             join_secrets=self._join_secrets,

@@ -62,9 +62,17 @@ class Kind(IntEnum):
     """Ask a host for a part of the wheel of an upgrade: node.host.wheel_store."""
     PROBE_BRIDGE = 23
     """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply: node.host.doctor."""
+    BALANCER_STATUS = 24
+    """Ask a host for the counters of a load balancer, by the id of its service: node.host.balancers.counters."""
 
 
-SINCE: Mapping[Kind, int] = {Kind.VOLUMES: 4, Kind.REMOVE_VOLUME: 4, Kind.WHEEL: 4, Kind.PROBE_BRIDGE: 4}
+SINCE: Mapping[Kind, int] = {
+    Kind.VOLUMES: 4,
+    Kind.REMOVE_VOLUME: 4,
+    Kind.WHEEL: 4,
+    Kind.PROBE_BRIDGE: 4,
+    Kind.BALANCER_STATUS: 4,
+}
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
 

@@ -16,6 +16,7 @@ from node.auth.access import Caller
 from node.auth.ring import ClusterKeys
 from node.config import PlainHttp
 from node.model import AuditEntry, Container, Host, JoinToken, Secret, State, Wheel
+from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.leader.quotas.limits import QuotaAlarm
@@ -46,6 +47,13 @@ class HostUsages(Protocol):
 
     async def refresh(self, hosts: Collection[Host]) -> None:
         """Ask hosts whose load is not known or too old; return soon, even if some do not answer."""
+
+
+class CountsTraffic(Protocol):
+    """The counters of load balancers, which their hosts report on request."""
+
+    async def status_of(self, service_id: int, hosts: Collection[Host]) -> BalancerStatus:
+        """Return soon, even if some hosts do not answer."""
 
 
 class HostVolumes(Protocol):
@@ -149,6 +157,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     comparer: ComparesSecrets | None = None
     volumes: HostVolumes | None = None
     wheels: KeepsWheels | None = None
+    balancers: CountsTraffic | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.definitions.balancer_status import BALANCER_STATUS
 from node.api.definitions.common import RowsOf, api_name
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
 from node.api.definitions.services import SERVICE, find_of_kind
@@ -148,6 +149,7 @@ LOAD_BALANCER_SERVICE = replace(
         "loadBalancerConfig": define("loadBalancerConfig", "cuN"),
         "portRules": define("array[portRule]", "cuN", max_items=MAX_PORT_RULES, description="beside those of links"),
     },
+    files=(*SERVICE.files, BALANCER_STATUS),
     actions=tuple(map(_own, SERVICE.actions)),
     rows=RowsOf("services", lambda row: row.kind == "loadBalancerService"),
     find=find_of_kind("loadBalancerService"),

@@ -250,25 +250,46 @@ def _rules_of(row: Json, names: Mapping[str, str]) -> str:
     return " ".join((*(rule_text(each, names) for each in row["portRules"]), *linked))
 
 
+def _with_status(session: ApiSession, row: Json) -> Json:
+    return {**row, "status": session.client.get(f"{session.path('lb', row['id'])}/status")}
+
+
+def _count(row: Json, name: str) -> object:
+    return row["status"][name] if row["status"]["answered"] else None
+
+
+def _targets_up(row: Json) -> str | None:
+    states = [each["state"] for each in row["status"]["targets"] if each["state"] != "draining"]
+    return f"{states.count('up')}/{len(states)}" if row["status"]["answered"] else None
+
+
 @command.command("ls", examples=("node lb ls", "node lb ls --format '{{.name}} {{.scale}}'"))
 @list_options()
 @reach_options()
 @pass_session
 def ls(session: ApiSession) -> None:
-    """List the load balancers of the environment with their rules; SCALE is running of wanted."""
+    """List the load balancers of the environment with their rules.
+
+    SCALE is running of wanted, TARGETS is up of all.  REQUESTS and ERRORS (5xx) count since the last change of rules
+    or certificates.
+    """
     names = {each.id: each.names[0] for each in session.candidates("service")}
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: names.get(row["id"], row["name"])),
         Column("STATE", state_of, is_state=True),
         Column("SCALE", services.scale_of),
+        Column("TARGETS", _targets_up),
+        Column("REQUESTS", lambda row: _count(row, "requests"), is_wide=True),
+        Column("ERRORS", lambda row: _count(row, "errors"), is_wide=True),
         Column("RULES", lambda row: _rules_of(row, names), is_whole=True),
         Column("ENDPOINTS", services.endpoints_of),
         Column("IMAGE", services.image_of, is_extra=True),
         Column("MESSAGE", message_of, is_whole=True),
         age_column(),
     ]
-    session.printer.rows(columns, session.list("lb", include="consumedservices"))
+    rows = session.list("lb", include="consumedservices")
+    session.printer.rows(columns, [_with_status(session, row) for row in rows])
 
 
 @command.command("inspect", examples=("node lb inspect shop/lb", "node lb inspect shop/lb --format '{{.portRules}}'"))
@@ -277,8 +298,8 @@ def ls(session: ApiSession) -> None:
 @reach_options()
 @pass_session
 def inspect(session: ApiSession, balancer: str) -> None:
-    """Print all fields of a load balancer, as JSON."""
-    session.printer.one(session.find("lb", balancer).row)
+    """Print all fields of a load balancer, as JSON; `status` has its counters and the state of each target."""
+    session.printer.one(_with_status(session, session.find("lb", balancer).row))
 
 
 @command.command("rm", examples=("node lb rm shop/lb", "node lb rm shop/lb --yes --no-wait"))

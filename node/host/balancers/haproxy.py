@@ -14,6 +14,7 @@ from math import inf
 import trio
 
 from node.host.balancers.files import CANDIDATE, HaproxyFiles
+from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.balancers.layout import BalancerLayout
 from node.plan.host.balancers.runtime import (
     ShownStats,
@@ -22,6 +23,7 @@ from node.plan.host.balancers.runtime import (
     parse_description,
     parse_stats,
     plan_commands,
+    read_status,
 )
 from node.plan.host.balancers.targets import TargetFinder
 from node.plan.host.spec import BALANCER_CONFIG
@@ -100,6 +102,11 @@ class Haproxy:
         """Return the counters of the present worker; none if it does not answer."""
         shown: ShownStats = await self.offload(parse_stats, await self._ask("@1 show stat"))
         return shown
+
+    async def status(self) -> BalancerStatus:
+        files = self.files
+        status: BalancerStatus = await self.offload(read_status, await self.stats(), files.layout, files.targets)
+        return status
 
     async def _follow(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
         files = self.files

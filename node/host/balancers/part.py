@@ -13,6 +13,7 @@ import trio
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
+from node.plan.host.balancer_status import BalancerStatus, combined
 from node.plan.host.spec import runs_haproxy
 from node.ports import EngineError, HasState, Offload, StreamingEngine
 from node.tasks.wakeup import Wakeup
@@ -80,6 +81,12 @@ class Balancers:
             await own.haproxy.prepare(*await self._plan(row))
             own.wakeup.set()
             self.wakeup.set()
+
+    async def status_of(self, service_id: int) -> BalancerStatus:
+        """Return the counters of a balancer's containers on this host."""
+        found = [await own.haproxy.status() for own in list(self._own.values()) if own.row.service_id == service_id]
+        status: BalancerStatus = await self.offload(combined, found)
+        return status
 
     async def remove_all(self) -> None:
         """Delete all files, since this host leaves the cluster."""

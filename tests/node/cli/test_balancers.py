@@ -39,6 +39,8 @@ def test_balancer_is_created_listed_and_removed(lb: Typed, typed: Typed) -> None
     listed = lb("ls").out
     assert "http://shop.example.com:80/api=shop/api:8000 http://:80=shop/web:80 tcp://:5432=@tier=db:5432" in listed
     assert "3/hosts" in listed
+    assert "TARGETS" in listed
+    assert (row["status"]["containers"], row["status"]["answered"]) == (3, 0)
     assert typed("service", "history", "shop/lb").code == 0
     assert "shop/web is a service" in lb("rm", "shop/web", "--yes").err
     assert lb("rm", "shop/lb", "--yes").code == 0

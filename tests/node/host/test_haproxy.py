@@ -103,6 +103,7 @@ class Rig:
                 if b"upgrade: websocket" in head:
                     await stream.send_all(b"HTTP/1.1 101 Yes\r\n%bsec-websocket-accept: %b\r\n\r\n" % (UPGRADE, ACCEPT))
                     await stream.send_all(await stream.receive_some())
+                    return
                 if b" /slow" in head and address == A:
                     self.waiting.append(address)
                     await self.release.wait()
@@ -260,6 +261,12 @@ async def test_targets_change_without_a_reload_and_a_leaving_one_ends_its_reques
             await trio.sleep(0.01)
         await rig.follow(state := changed(serving(state, 1, A, B, C), 101, desired="stopped"))
         assert await rig.all_who() == {B, C}
+        status = await rig.haproxy.status()
+        assert [(each.state, each.container_id, each.requests) for each in status.targets] == [
+            ("draining", None, 0),
+            ("up", 102, 3),
+            ("up", 103, 3),
+        ]
         rig.release.set()
         assert await receive.receive() == A
 
@@ -269,7 +276,8 @@ async def test_targets_change_without_a_reload_and_a_leaving_one_ends_its_reques
 
         await until(is_deleted)
         assert (await rig.worker(), rig.checks) == (worker, 0)
-        assert (await rig.haproxy.stats())[f"port_{rig.ports[80]}"]["FRONTEND"].requests == 7
+        assert await rig.who(f"/sick/{B}") == "500" or await rig.who(f"/sick/{B}") == "500"
+        assert (await rig.haproxy.status()).errors == 1
 
 
 async def test_request_that_waits_for_a_lost_host_is_not_left_hanging() -> None:
@@ -365,6 +373,8 @@ async def test_external_address_that_fails_its_check_gets_no_requests() -> None:
             return await rig.all_who() == {B}
 
         await until(only_b)
+        states = {each.target.split(":")[0]: each.state for each in (await rig.haproxy.status()).targets}
+        assert (states[A], states[B]) == ("down", "up")
 
 
 async def test_haproxy_takes_what_is_made_of_hostile_texts() -> None:

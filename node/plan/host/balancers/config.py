@@ -215,7 +215,8 @@ def _is_reachable(server: ExternalServer) -> bool:
 def _external(server: ExternalServer) -> str:
     words = [f"    server {server.name} {server.address}:{server.port}"]
     if not is_address(server.address):
-        words.append("resolvers names resolve-prefer ipv4 init-addr libc,none")
+        # Not by libc at the start: a name server that is slow would hold up each check and reload.
+        words.append("resolvers names resolve-prefer ipv4 init-addr none")
     if server.send_proxy:
         words.append("send-proxy")
     if (check := server.health_check) is not None:

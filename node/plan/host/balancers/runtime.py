@@ -8,7 +8,9 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from node.plan.host.balancer_status import BalancerStatus, TargetState, TargetStatus, sums_of
 from node.plan.host.balancers.config import CONNECT_TIMEOUT, server_arguments
+from node.plan.host.balancers.layout import BalancerLayout
 from node.plan.host.balancers.targets import BalancerTargets
 
 MAX_COMPLAINT = 300
@@ -94,6 +96,29 @@ def lacks_servers(wanted: BalancerTargets, shown: ShownStats) -> bool:
     return any(
         each.name not in shown.get(backend, {}) for backend, servers in wanted.servers.items() for each in servers
     )
+
+
+def read_status(shown: ShownStats, layout: BalancerLayout | None, targets: BalancerTargets) -> BalancerStatus:
+    """Return the status of one container; a target of several backends is there several times."""
+    if not shown or layout is None:
+        return BalancerStatus()
+    rows = []
+    for backend in layout.backends:
+        known = {
+            each.name: (each.name, each.service_id, each.container_id) for each in targets.servers.get(backend.name, ())
+        }
+        known |= {each.name: (f"{each.address}:{each.port}", each.service_id, 0) for each in backend.external}
+        for name, stats in shown.get(backend.name, {}).items():
+            if name != "BACKEND":
+                rows.append(_target_status(stats, *known.get(name, (name, 0, 0))))
+    ports = [shown.get(f"port_{each.port}", {}).get("FRONTEND", ProxyStats("")) for each in layout.listeners]
+    return BalancerStatus(containers=1, targets=tuple(rows), **sums_of(ports))
+
+
+def _target_status(stats: ProxyStats, target: str, service_id: int, container_id: int) -> TargetStatus:
+    state: TargetState = "down" if stats.status.startswith(("DOWN", "MAINT")) else "up"
+    ids = {"service_id": service_id or None, "container_id": container_id or None}
+    return TargetStatus(target=target, state=state if service_id else "draining", **ids, **sums_of([stats]))
 
 
 def complaint_in(output: str) -> str:

@@ -125,7 +125,7 @@ def test_no_text_of_a_user_is_more_than_a_word(text: str) -> None:
         rf"use_backend \w+ if( \{{ ({host}|{path}) -m (str|beg|end) -- {word} \}})+",
         rf"http-request set-var\(txn\.backend\d\) {lookup}",
         r"use_backend %\[var\(txn\.backend\d\)\] if \{ var\(txn\.backend\d\) -m found \}",
-        rf"server {word} {word}( resolvers names resolve-prefer ipv4 init-addr libc,none)?( check[a-z0-9 ]+)?",
+        rf"server {word} {word}( resolvers names resolve-prefer ipv4 init-addr none)?( check[a-z0-9 ]+)?",
         rf"http-check send meth GET uri {word} ver HTTP/1\.[01]( hdr {word} {word})*",
     )
     for line in set(config.text.split("\n")) - set(harmless.text.split("\n")):

@@ -1,0 +1,58 @@
+"""The counters of a load balancer and the states of its targets, as its hosts tell them.  Pure."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Literal
+
+import msgspec
+
+MAX_TARGETS = 1000
+"""That a status lists."""
+TargetState = Literal["down", "draining", "up"]
+"""`down` fails its health check; `draining` gets no new requests."""
+
+
+class Counts(msgspec.Struct, frozen=True, kw_only=True):
+    """Since the last reload."""
+
+    requests: int = 0
+    errors: int = 0
+    connections: int = 0
+    """Those that are open."""
+
+
+class TargetStatus(Counts, frozen=True, kw_only=True):
+    """An address and a port to which a balancer sends."""
+
+    target: str
+    state: TargetState
+    service_id: int | None = None
+    container_id: int | None = None
+    """Both are None while it is draining."""
+
+
+class BalancerStatus(Counts, frozen=True, kw_only=True):
+    """What some containers of a balancer say together."""
+
+    containers: int = 0
+    targets: tuple[TargetStatus, ...] = ()
+
+
+def combined(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
+    """Return the sums; a target has the worst state that any container sees, and the worst ones come first."""
+    found = list(statuses)
+    same: dict[str, list[TargetStatus]] = {}
+    for status in found:
+        for each in status.targets:
+            same.setdefault(each.target, []).append(each)
+    targets = [msgspec.structs.replace(min(rows, key=_rank), **sums_of(rows)) for rows in same.values()]
+    listed = tuple(sorted(targets, key=_rank)[:MAX_TARGETS])
+    return BalancerStatus(containers=sum(each.containers for each in found), targets=listed, **sums_of(found))
+
+
+def _rank(row: TargetStatus) -> tuple[str, str]:
+    return row.state, row.target
+
+
+def sums_of(rows: Sequence[object]) -> dict[str, Any]:
+    """Return the fields of Counts, added up."""
+    return {name: sum(getattr(row, name) for row in rows) for name in Counts.__struct_fields__}

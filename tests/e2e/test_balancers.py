@@ -1,0 +1,116 @@
+"""A load balancer in real containers: it follows an upgrade, refuses a bad configuration, and outlasts its daemon."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from scripts.demolib.cluster import Cluster, Json, eventually
+from tests.e2e.day import SPARE, Day, deploy
+
+API = "/v1/projects/1a5"
+PORT = 8099
+LOAD = f"""
+import os, sys, time, urllib.request
+while not os.path.exists("/run/enough"):
+    time.sleep(0.01)
+    try:
+        print(urllib.request.urlopen("http://%s:{PORT}/" % sys.argv[1], b"", 10).headers["X-Stand-In"], flush=True)
+    except OSError as error:
+        print(error, flush=True)
+"""
+"""POST, which HAProxy does not send twice."""
+
+
+@pytest.fixture
+def cluster(day: Day) -> Iterator[Cluster]:
+    yield day.cluster
+    day.lab.exec("h1", ["touch", "/run/enough"])
+    day.cluster.node("h1", "stack", "rm", "front", "-q", check=False)
+
+
+def put_in_front(cluster: Cluster, host: str) -> str:
+    """Put a balancer on a host, in front of three web servers; return its path in the API."""
+    deploy(cluster, "front/web", "nginx:1.8-alpine", "--scale", "3", "--health-port", "80")
+    web = next(row for row in cluster.rows("h1", "services") if row["name"] == "web" and row["state"] == "active")
+    host_id = next(row["id"] for row in cluster.rows("h1", "hosts") if row["name"] == host and not row["removed"])
+    body = {
+        "name": "lb",
+        "environmentId": web["environmentId"],
+        "startOnCreate": True,
+        "launchConfig": {"ports": [str(PORT)], "requestedHostId": host_id},
+        "portRules": [{"sourcePort": PORT, "serviceId": web["id"], "targetPort": 80}],
+    }
+    path = f"{API}/loadbalancerservices/{cluster.api('h1', 'POST', f'{API}/loadbalancerservices', body).body['id']}"
+    eventually(lambda: read(cluster, path)["healthState"] == "healthy", "the balancer is healthy")
+    return path
+
+
+def read(cluster: Cluster, path: str) -> Json:
+    row: Json = cluster.api("h1", "GET", path).body
+    return row
+
+
+def configure(cluster: Cluster, path: str, defaults: str) -> None:
+    config = {"loadBalancerConfig": {"haproxyConfig": {"defaults": defaults}}}
+    assert cluster.api("h1", "PUT", path, config).status == 200
+
+
+def test_balancer_loses_no_request_in_an_upgrade_a_bad_configuration_and_a_reload(cluster: Cluster) -> None:
+    path = put_in_front(cluster, "h2")
+    cluster.lab.exec("h1", ["rm", "-f", "/run/enough"])
+    load = cluster.lab.spawn("h1", ["python3", "-c", LOAD, cluster.lab.address("h2")])
+    configure(cluster, path, "nonsense")
+    eventually(lambda: "'nonsense'" in (read(cluster, path)["transitioningMessage"] or ""), "the service says why")
+    cluster.node("h1", "service", "upgrade", "front/web", "nginx:1.9-alpine", "--start-first", "--batch-size", "3")
+    configure(cluster, path, "timeout server 9s")
+    eventually(lambda: not read(cluster, path)["transitioningMessage"], "the new configuration is loaded")
+    cluster.lab.exec("h1", ["touch", "/run/enough"])
+    load.wait(30)
+    assert set(load.output().splitlines()) == {"nginx:1.8-alpine", "nginx:1.9-alpine"}
+    status = read(cluster, f"{path}/status")
+    assert (status["answered"], status["errors"], [each["state"] for each in status["targets"]]) == (1, 0, ["up"] * 3)
+
+
+def serves(cluster: Cluster, host: str) -> bool:
+    ask = f"import urllib.request; urllib.request.urlopen('http://{cluster.lab.address(host)}:{PORT}/', None, 1.5)"
+    return cluster.lab.exec("h1", ["python3", "-c", ask], check=False).returncode == 0
+
+
+@pytest.fixture
+def joined(cluster: Cluster) -> Iterator[Cluster]:
+    """The cluster with the spare host in dev."""
+    cluster.join(SPARE, "h1", cluster.node("h1", "token", "create", "--env", "dev", "-q").strip())
+    yield cluster
+    if cluster.lab.daemons(SPARE):
+        cluster.node(SPARE, "leave", "--force", "--yes", check=False)
+
+
+@pytest.mark.tier(4)
+def test_balancer_outlasts_its_daemon_a_lost_host_and_a_reboot(joined: Cluster) -> None:
+    lab, path = joined.lab, put_in_front(joined, SPARE)
+    joined.kill(SPARE)
+    assert serves(joined, SPARE)
+    joined.start(SPARE)
+    (lost,) = [row for row in joined.rows("h1", "containers") if is_web(row) and joined.host_of(row) == "h2"]
+
+    def targets() -> set[str]:
+        return {each["instanceId"] for each in read(joined, f"{path}/status")["targets"]}
+
+    eventually(lambda: lost["id"] in targets(), "the new daemon knows the balancer")
+    lab.cut("h2")
+    try:
+        eventually(lambda: (now := targets()) and lost["id"] not in now, "the lost host's container is no target")
+        assert all(serves(joined, SPARE) for _ in range(4))
+    finally:
+        lab.heal()
+    lab.kill(SPARE)
+    lab.start(SPARE)
+    joined.start(SPARE)
+    eventually(lambda: serves(joined, SPARE), "it serves after the reboot")
+    joined.node(SPARE, "leave", "--force", "--yes")
+    eventually(lambda: not lab.daemons(SPARE), "its daemon has ended")
+    assert not lab.space(SPARE).path("/run/corral/balancers").exists()
+
+
+def is_web(row: Json) -> bool:
+    return str(row["name"]).startswith("front_web_") and row["state"] == "running"
