@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from node.plan.host.names import DOMAIN
 from scripts.demolib.cluster import Cluster, Json, eventually
 from tests.e2e.day import SPARE, Day, deploy
 
@@ -14,11 +15,10 @@ import os, sys, time, urllib.request
 while not os.path.exists("/run/enough"):
     time.sleep(0.01)
     try:
-        print(urllib.request.urlopen("http://%s:{PORT}/" % sys.argv[1], b"", 10).headers["X-Stand-In"], flush=True)
+        print(urllib.request.urlopen("http://%s:{PORT}/" % sys.argv[1], None, 10).headers["X-Stand-In"], flush=True)
     except OSError as error:
         print(error, flush=True)
 """
-"""POST, which HAProxy does not send twice."""
 
 
 @pytest.fixture
@@ -107,9 +107,21 @@ def test_balancer_outlasts_its_daemon_a_lost_host_and_a_reboot(joined: Cluster) 
     lab.start(SPARE)
     joined.start(SPARE)
     eventually(lambda: serves(joined, SPARE), "it serves after the reboot")
+    check_host_name(joined, path)
     joined.node(SPARE, "leave", "--force", "--yes")
     eventually(lambda: not lab.daemons(SPARE), "its daemon has ended")
     assert not lab.space(SPARE).path("/run/corral/balancers").exists()
+
+
+def check_host_name(cluster: Cluster, path: str) -> None:
+    body = {"name": "far", "hostname": f"web.front.{DOMAIN}", "environmentId": read(cluster, path)["environmentId"]}
+    far = cluster.api("h1", "POST", f"{API}/externalservices", {**body, "startOnCreate": True}).body["id"]
+    cluster.api("h1", "PUT", path, {"portRules": [{"sourcePort": PORT, "serviceId": far, "targetPort": 80}]})
+
+    def states() -> list[tuple[str, str]]:
+        return [(each["serviceId"], each["state"]) for each in read(cluster, f"{path}/status")["targets"]]
+
+    eventually(lambda: states() == [(far, "up")] and serves(cluster, SPARE), "it resolves an external service's name")
 
 
 def is_web(row: Json) -> bool:

@@ -117,7 +117,7 @@ class Haproxy:
         if has_changed or trio.current_time() >= self._look_at:
             await self._look()
         if self._silent_rounds:
-            self.problem = SILENT if self._silent_rounds > MAX_SILENT_ROUNDS else None
+            self.problem, self._refused = SILENT if self._silent_rounds > MAX_SILENT_ROUNDS else None, None
         elif wanted == files.accepted:
             self.problem = self._refused = None
         elif wanted != self._refused or trio.current_time() >= self._check_at:

@@ -293,7 +293,7 @@ async def test_request_that_waits_for_a_lost_host_is_not_left_hanging() -> None:
                 await trio.sleep(0.1)
 
         rig.nursery.start_soon(lose)
-        assert await rig.who("/slow") in (B, "502", "503", "")
+        assert await rig.who("/slow") in ("502", "503", "")
         assert await rig.all_who() == {B}
 
 
@@ -333,7 +333,7 @@ async def test_bad_configuration_leaves_the_old_one_with_new_targets_also_after_
         assert (await rig.all_who(), rig.checks) == ({A, B}, 1)
         rig.haproxy = rig.new_daemon()
         await rig.start(bad)
-        assert rig.haproxy.problem
+        assert "nonsense" in str(rig.haproxy.problem)
         assert await rig.all_who() == {A, B}
         await rig.follow(good := balancing(THREE, rig.rule(3), custom_defaults="timeout server 9s"))
         assert (rig.haproxy.problem, await rig.who()) == (None, C)

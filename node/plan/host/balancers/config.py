@@ -48,6 +48,7 @@ defaults
     timeout tunnel 1h
     timeout http-request 30s
     timeout http-keep-alive 10s"""
+"""Only connections are tried again.  To repeat requests, HAProxy would copy each one, which costs a sixth more."""
 _BUILT_IN = f"""\
 backend {TO_HTTPS}
     mode http
@@ -186,9 +187,6 @@ def _condition(route: HostRoute) -> str:
 def _backend(backend: Backend, layout: BalancerLayout) -> Iterator[str]:
     yield f"backend {backend.name}"
     yield f"    mode {'http' if backend.is_http else 'tcp'}"
-    if backend.is_http:
-        yield "    retry-on conn-failure empty-response"
-        yield "    http-request disable-l7-retry unless { method GET HEAD OPTIONS }"
     if backend.is_http and layout.stickiness is not None:
         yield f"    cookie {_cookie(layout.stickiness)} dynamic"
         yield f"    dynamic-cookie-key {layout.cookie_key}"

@@ -68,7 +68,7 @@ def plan_commands(wanted: BalancerTargets, shown: ShownStats) -> list[str]:
 
     HAProxy deletes a server only when its connections have ended, so there are commands until then.
     """
-    adding, removing = [], []
+    adding, removing = list[str](), list[str]()
     for backend, servers in wanted.servers.items():
         have = shown.get(backend, {})
         for server in servers:
@@ -117,8 +117,13 @@ def read_status(shown: ShownStats, layout: BalancerLayout | None, targets: Balan
 
 def _target_status(stats: ProxyStats, target: str, service_id: int, container_id: int) -> TargetStatus:
     state: TargetState = "down" if stats.status.startswith(("DOWN", "MAINT")) else "up"
-    ids = {"service_id": service_id or None, "container_id": container_id or None}
-    return TargetStatus(target=target, state=state if service_id else "draining", **ids, **sums_of([stats]))
+    return TargetStatus(
+        target=target,
+        state=state if service_id else "draining",
+        service_id=service_id or None,
+        container_id=container_id or None,
+        **sums_of([stats]),
+    )
 
 
 def complaint_in(output: str) -> str:
