@@ -25,6 +25,7 @@ from node.consensus.crash_loop import RECORD_BYTES
 from node.consensus.driver import SNAPSHOT_EVERY, Consensus
 from node.consensus.ports import Storage
 from node.failpoints import entries_per_snapshot
+from node.host.address_guard import MetadataNetwork
 from node.host.claims import Place, find_place
 from node.host.container_path import StandIn
 from node.host.health_checks import check_health
@@ -108,6 +109,7 @@ class Adapters:
     """Acts as a container on the overlay's bridge."""
     balancers: Path | None = None
     """Where load balancers get their files; None if containers run nothing."""
+    metadata_network: MetadataNetwork | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
     internet: Internet | None = None
@@ -165,13 +167,16 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
 
 def _with_overlay(adapters: Adapters) -> Adapters:
     from node.overlay.bridge_probe import BridgeProbe
+    from node.overlay.metadata_network import KernelMetadataNetwork
     from node.overlay.overlay import Overlay
     from node.overlay.vips import VipForwarder
 
+    overlay = Overlay()
     return replace(
         adapters,
-        overlay=Overlay(),
         forwarder=VipForwarder(BRIDGE),
+        overlay=overlay,
+        metadata_network=KernelMetadataNetwork(overlay, BRIDGE),
         find_address=_find_address,
         host_answers=answers,
         has_lost_rules=has_lost_rules,

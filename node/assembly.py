@@ -16,7 +16,8 @@ from dns.messages import VERSION as DNS_PROTOCOL
 from node.adapters import Adapters, Options
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
-from node.api.serving import api_part
+from node.api.metadata import MetadataServer
+from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
 from node.auth.ring import derive_keys
@@ -24,6 +25,7 @@ from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
+from node.host.address_guard import AddressGuard
 from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
@@ -91,6 +93,7 @@ class Node:
         self.api_stop = trio.Event()
         """Set when the API has to finish its requests and take no more."""
         self._woken_for: State | None = None
+        self._keys = derive_keys(Keyring(identity.gossip_key))
         self._make_base(identity, folder)
         self._make_host(identity, folder)
         self._make_for_api(identity, folder)
@@ -106,6 +109,7 @@ class Node:
         addresses = AddressTracker(
             self.identity, consensus, adapters.find_address, lambda: self.parts.wake("own address")
         )
+        context = self._make_context(identity)
         return [
             *self._list_connections(),
             consensus.part,
@@ -141,9 +145,10 @@ class Node:
             self._api_certificate.part,
             self._feed.part,
             self.upgrader.part,
+            *self._list_metadata(context),
             # Last, so that a node whose API answers is usable.
             api_part(
-                self._make_context(identity),
+                context,
                 self._feed,
                 self._streams,
                 listen=adapters.open_api_listeners,
@@ -151,6 +156,12 @@ class Node:
                 stop=self.api_stop,
             ),
         ]
+
+    def _list_metadata(self, context: NodeContext) -> list[Part]:
+        if self._guard is None:
+            return []
+        api = partial(container_route, context, self._feed, self._streams)
+        return [self._guard.part, MetadataServer(self.me, self.consensus, self._guard, self._keys.signing[0], api).part]
 
     def _list_connections(self) -> list[Part]:
         link, adapters = self.link, self._adapters
@@ -254,6 +265,8 @@ class Node:
         )
         overlay_loop = self._overlay_loop = self._make_overlay_loop(identity)
         self._balancers = self._make_balancers(identity)
+        network = adapters.metadata_network
+        self._guard = None if network is None else AddressGuard(me, consensus, adapters.engine, network)
         self._agent: Agent = Agent(
             me,
             consensus,
@@ -264,6 +277,8 @@ class Node:
             host_search=lambda: adapters.resolvers.current().search,
             is_refused=lambda: bool(link.refused_by),
             balancers=self._balancers,
+            signing_key=self._keys.signing[0],
+            on_list=self._guard.note if self._guard else lambda containers: None,
         )
         self._names = self._make_names(folder)
         self._leader_loop = LeaderLoop(
@@ -420,7 +435,7 @@ class Node:
 
     def _make_context(self, identity: Identity) -> NodeContext:
         consensus, now_ms, rng = self.consensus, self._adapters.now_ms, self._adapters.rng
-        keys = derive_keys(Keyring(identity.gossip_key))
+        keys = self._keys
         return NodeContext(
             replica=consensus,
             now_ms=now_ms,

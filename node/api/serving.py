@@ -1,23 +1,31 @@
 """The API as a part of the daemon: puts the v1 API, its websockets and the other paths on the node's listeners."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 import trio
 
 from node.api.calls.call import NodeContext
+from node.api.calls.context import CHALLENGE
 from node.api.calls.plain_http import refuse_plain_http
+from node.api.http_server.errors import ApiError
+from node.api.http_server.messages import Request, Response
 from node.api.http_server.server import serve
 from node.api.http_server.tls import Contexts
-from node.api.routes import make_routes
+from node.api.http_server.websocket import SocketServer
+from node.api.routes import PathRoute, make_routes
 from node.api.sockets.feed import Feed
 from node.api.sockets.proxying import Proxying
-from node.api.sockets.socket_routes import SocketRoute
+from node.api.sockets.socket_routes import SocketRoute, SocketRoutes, find_socket
 from node.api.sockets.streaming import stream_routes
 from node.api.sockets.subscribe import subscribing
 from node.api.v1 import Api
+from node.auth.access import Credentials, decide
 from node.parts import Part
 from node.peers.streams import Streams
+
+_KEYS_ONLY = "this address takes only the CATTLE_ACCESS_KEY and CATTLE_SECRET_KEY of a container that is to run"
 
 
 def api_part(
@@ -32,7 +40,7 @@ def api_part(
     """Return the part that serves until `stop`; each start opens new listeners."""
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
-        sockets = {"subscribe": SocketRoute(subscribing(feed)), **stream_routes(streams, context.replica)}
+        sockets = _sockets(context, feed, streams)
         routes = make_routes(Api(context, sockets), Proxying(streams, context.replica, context.keys, context.now_ms))
         await serve(
             routes.handle,
@@ -46,3 +54,35 @@ def api_part(
         )
 
     return Part("API", run)
+
+
+def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathRoute:
+    """Return `/v1` for the metadata server, which takes the keys of containers only.
+
+    That server is open to containers whatever the firewall and `plain_http` say, so it lets no one else log in.
+    """
+    sockets = _sockets(context, feed, streams)
+    api = Api(context, sockets)
+
+    def is_container(request: Request) -> bool:
+        given = Credentials(request.header("authorization"), enforce=True)
+        return decide(given, context.replica.state, context.access.keys).container_id is not None
+
+    async def handle(request: Request) -> Response:
+        return await api.handle(request) if is_container(request) else _refuse()
+
+    async def upgrade(request: Request) -> Response | SocketServer:
+        with suppress(ApiError):
+            if is_container(request) or find_socket(sockets, request.path).route.claim is not None:
+                return await api.upgrade(request)
+        return _refuse()
+
+    return PathRoute("/v1", handle, upgrade)
+
+
+def _sockets(context: NodeContext, feed: Feed, streams: Streams) -> SocketRoutes:
+    return {"subscribe": SocketRoute(subscribing(feed)), **stream_routes(streams, context.replica)}
+
+
+def _refuse() -> Response:
+    return ApiError("Unauthorized", _KEYS_ONLY, headers=(CHALLENGE,)).response()

@@ -10,9 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from node.auth.container_keys import key_holder, proven_container
 from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
-from node.model import Account, ApiKey, AuthType, MemberRole, State
+from node.model import Account, ApiKey, AuthType, Container, MemberRole, State
 from node.state.tables.members import find_account
 
 MAX_AUTHORIZATION_CHARS = 4096
@@ -50,6 +51,8 @@ class Caller:
     """The project in Basic `X-API-BEARER=PROJECTID`, as written."""
     role: MemberRole | None = None
     """The member role of a restricted environment key; None if the key may do everything."""
+    container_id: int | None = None
+    """The container whose key it has."""
 
     @property
     def is_unproven(self) -> bool:
@@ -61,7 +64,7 @@ class Caller:
         """How it has authenticated, as written in audit logs."""
         if self.session is not None:
             return "TokenAuth"
-        return "AdminAuth" if self.key_id is None else "BasicAuth"
+        return "AdminAuth" if self.key_id is None and self.container_id is None else "BasicAuth"
 
 
 ANONYMOUS = Caller("anonymous")
@@ -86,6 +89,8 @@ def still(caller: Caller, state: State, now_ms: int) -> Caller:
     if caller.session is not None:
         account = account_of(caller.session, state) if now_ms < caller.session.ends else None
         return ANONYMOUS if account is None else _person(account, session=caller.session) or ANONYMOUS
+    if caller.container_id is not None:
+        return _container(key_holder(state, caller.container_id), state) or ANONYMOUS
     if caller.key_id is not None:
         key = state.api_keys.get(caller.key_id)
         return (_holder(key, state) if key is not None and key.state == "active" else None) or ANONYMOUS
@@ -104,7 +109,8 @@ def _proven(credentials: Credentials, state: State, keys: Sequence[bytes], now_m
         if pair is None:
             return None
         if not pair[0].startswith(BEARER_USER):
-            return _holder(_proven_key(pair, state), state)
+            holder = _holder(_proven_key(pair, state), state)
+            return holder or _container(proven_container(*pair, state, keys), state)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
     if not token or len(token) > MAX_TOKEN_CHARS:
         return None
@@ -132,6 +138,12 @@ def _holder(key: ApiKey | None, state: State) -> Caller | None:
     if environment is None or environment.state != "active":
         return None
     return Caller("environment", key.environment_id, key_id=key.id, role=key.role)
+
+
+def _container(row: Container | None, state: State) -> Caller | None:
+    if row is None or state.environments[row.environment_id].state != "active":
+        return None
+    return Caller("environment", row.environment_id, role="member", container_id=row.id)
 
 
 def _proven_key(pair: tuple[str, str], state: State) -> ApiKey | None:

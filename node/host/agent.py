@@ -4,6 +4,7 @@ Level-triggered: a new state, an engine event or a finished step wakes it; then 
 different containers run in parallel; node.plan.host.agent decides which and in which order.
 """
 
+import dataclasses
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
@@ -12,6 +13,7 @@ from math import inf
 import trio
 from msgspec.structs import replace
 
+from node.auth.container_keys import container_secret
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
@@ -51,6 +53,7 @@ from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to
 from node.plan.host.secret_files import SealedFile, SealedFiles
 from node.ports import Engine, EngineContainer, EngineError, Login, SecretFiles, Unavailable
 from node.sealing import file_purpose, open_bytes, open_copy, open_secret, password_purpose
+from node.state.rules.privileges import asks_for_key
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
@@ -93,9 +96,12 @@ class Agent:
         host_search: Callable[[], tuple[str, ...]] = tuple,
         is_refused: Callable[[], bool] = lambda: False,
         balancers: Balancers | None = None,
+        signing_key: bytes = b"",
+        on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
-        domains; `is_refused` tells whether another host says that this one is no member."""
+        domains; `is_refused` tells whether another host says that this one is no member; `signing_key` makes
+        the API keys of containers; `on_list` gets each list of the engine's containers."""
         self._me = me
         self._consensus = consensus
         self._engine = engine
@@ -105,6 +111,8 @@ class Agent:
         self._host_search = host_search
         self._is_refused = is_refused
         self._balancers = balancers
+        self._signing_key = signing_key
+        self._on_list = on_list
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
         self._reporting = trio.Lock()
@@ -235,6 +243,7 @@ class Agent:
         # Taken before the listing: a step that ends meanwhile may not show in the list, and must still count as busy.
         memory = self._memory
         have = await self._list()
+        self._on_list(have)
         busy = {key for key, attempt in memory.attempts.items() if attempt.busy is not None}
         await self._engine.drop_secrets(besides=busy | {one.uuid for one in have})
         # Read after the listing: otherwise a container whose row is new would look like a stray.
@@ -320,7 +329,7 @@ class Agent:
                         self._pulls[action.key] = scope
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
                         await self._balancers.prepare(action.key)
-                    result = await carry_out(self._engine, action, self._seal_private)
+                    result = await carry_out(self._engine, self._with_key(action), self._seal_private)
             except EngineError as error:
                 level = logging.DEBUG if has_other_way(self._memory, action, error.code) else logging.WARNING
                 log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
@@ -334,6 +343,13 @@ class Agent:
             finally:
                 self._pulls.pop(action.key, None)
         self.wakeup.set()
+
+    def _with_key(self, action: AnyAction) -> AnyAction:
+        """Return a step with the secret key of its new container, if that asks for one."""
+        if not isinstance(action, Create) or not asks_for_key((launch := action.spec.launch).labels):
+            return action
+        variables = launch.environment | {"CATTLE_SECRET_KEY": container_secret(self._signing_key, action.key)}
+        return dataclasses.replace(action, spec=replace(action.spec, launch=replace(launch, environment=variables)))
 
     async def _report(self, observations: tuple[Observation, ...]) -> None:
         """Send a report.  Only one is sent at a time, so that reports stay in order."""

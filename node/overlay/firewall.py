@@ -6,9 +6,11 @@ finds out, without any saved state, whether it is the wanted table and whether a
 
 import re
 import subprocess
+from contextlib import suppress
 
 import trio
 
+from node.plan.host.bridge_rules import BRIDGE_TABLE
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import TRUSTED_ZONE, TUNNELS
 from node.plan.host.overlay_rules import CHAINS, COMMENT, TABLE, VIP_TABLE, digest
@@ -46,6 +48,8 @@ def load_rules(script: str) -> None:
 
 def drop_rules() -> None:
     """Remove our tables."""
+    with suppress(FirewallError):  # A kernel may lack tables for bridges.
+        drop_table(BRIDGE_TABLE)
     drop_table(VIP_TABLE)
     drop_table(TABLE)
 
@@ -58,6 +62,11 @@ def drop_table(table: str) -> None:
 def run_script(script: str) -> None:
     """Carry out a script of nft as one transaction."""
     _run(["nft", "-f", "-"], script)
+
+
+def list_table(table: str) -> str | None:
+    """Return the listing of a table, or None if there is none."""
+    return _listing(f"table {table}")
 
 
 def read_comment(table: str, chain: str) -> str | None:

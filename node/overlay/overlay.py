@@ -103,6 +103,13 @@ class Overlay:
         async with self._turn:
             return await trio.to_thread.run_sync(self._apply, config)
 
+    async def while_applied(self, work: Callable[[], None]) -> None:
+        """Do blocking work that must not outlast the overlay; OSError if there is none."""
+        async with self._turn:
+            if self._config is None:
+                raise OSError("the overlay is not complete")
+            await trio.to_thread.run_sync(work)
+
     async def inspect(self) -> OverlayReport:
         """Report the state of the overlay, and change nothing."""
         async with self._turn:

@@ -74,7 +74,8 @@ def is_reached(day: Day) -> bool:
 
 
 def works(day: Day) -> bool:
-    return has_names(day.cluster) and fetches(day.cluster, SPARE, VISITOR, NGINX_1) and is_reached(day)
+    places = (NGINX_1, "rancher-metadata/latest/self/container/name")
+    return has_names(day.cluster) and all(fetches(day.cluster, SPARE, VISITOR, at) for at in places) and is_reached(day)
 
 
 def check_stable_address(day: Day) -> None:
@@ -127,7 +128,7 @@ def test_containers_work_behind_ufw_and_the_doctor_sees_what_blocks_them(day: Da
 
     cluster.node(SPARE, "leave", "--force", "--yes")
     eventually(lambda: not day.lab.daemons(SPARE), "its daemon has ended")
-    assert "corral" not in sh(cluster, "iptables-save; ip link")
+    assert "corral" not in sh(cluster, "iptables-save; ip link; nft list tables")
 
 
 @pytest.mark.tier(4)

@@ -21,7 +21,7 @@ from dns.control import ServerOptions
 from node import daemon
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
-from node.commands import CreateEnvironment, CreateService, CreateStack
+from node.commands import CreateEnvironment, CreateService, CreateStack, UpdateService
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
@@ -64,10 +64,12 @@ from tests.fakes.consensus import (
     running,
     two_voters,
 )
+from tests.fakes.metadata import MetadataHost
 from tests.fakes.overlay import OverlayInMemory
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id
+from tests.node.api import test_metadata
 from tests.node.api.client import context_of
 from tests.node.api.http_server.test_server import ask as ask_server
 from tests.node.api.sockets.test_streaming import NoLink
@@ -466,6 +468,25 @@ async def api_answers_on_new_listeners(folder: Path) -> None:
         assert "200 OK" in await ask_server(ours, "GET /v1/join HTTP/1.1\r\nHost: h\r\n\r\n")
 
 
+async def addresses_are_guarded(folder: Path) -> None:
+    fault, host = Fault(), MetadataHost(FakeReplica(test_metadata.shop()))
+    host.guard.network = fault.within(host.bridge, "guard")
+    fault.is_armed = True
+    async with supervised("address guard", host.guard.run):
+        assert await host.guard.cover("10.42.1.2")
+
+
+async def metadata_is_served(folder: Path) -> None:
+    fault, host = Fault(), MetadataHost(FakeReplica(test_metadata.shop()))
+    host.guard.network = fault.within(host.bridge, "listen")
+    fault.is_armed = True
+    async with supervised("metadata", host.server.run), trio.open_nursery() as nursery:
+        await nursery.start(host.guard.run)
+        nursery.start_soon(host.replica.submit, UpdateService(id=1, scale=3))
+        assert await host.text(test_metadata.WEB, "/latest/self/service/scale?wait=true&value=2") == "3"
+        nursery.cancel_scope.cancel()
+
+
 async def states_are_compared(folder: Path) -> None:
     fault = Fault()
     async with leading_alone() as consensus:
@@ -604,6 +625,8 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "API certificate": api_certificate_is_shown,
     "feed": subscribers_are_told_what_broke_off,
     "API": api_answers_on_new_listeners,
+    "address guard": addresses_are_guarded,
+    "metadata": metadata_is_served,
     "state check": states_are_compared,
     "quotas": usage_is_counted,
     "snapshots": snapshot_is_made,

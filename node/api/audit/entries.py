@@ -159,6 +159,8 @@ def name_caller(caller: Caller, state: State, host: Host | None) -> str:
         return f"root on {host.name}" if host else "root"
     if caller.kind == "anonymous":
         return "unknown"
+    if (container := state.containers.get(caller.container_id or 0)) is not None:
+        return f"container {container.title}"
     key = state.api_keys.get(caller.key_id or 0)
     shown = None if key is None else f"key {key.name or key.public}"
     if caller.account_id is None:

@@ -54,6 +54,8 @@ def _create_key(call: Call, data: Input) -> Creation:
     An environment's key has all rights there, regardless of its creator; but keys of restricted members have only their
     rights.
     """
+    if call.caller.container_id is not None:
+        raise ApiError("Forbidden", "the key of a container makes no keys, which would outlive it: ask a member")
     key = new_api_key(call.rng)
     environment_id, account_id = call.scope, None
     if call.scope is None:
@@ -230,6 +232,7 @@ API_KEY = Definition(
     rows=rows_of("api_keys"),
     find=find_in("api_keys"),
     may_see=_may_see_key,
+    may_change=lambda call, row: call.caller.container_id is None,
     values=_key_values,
     create=_create_key,
     update=_update_key,

@@ -282,6 +282,8 @@ def _name_of(caller: Caller) -> str:
     """Return the caller's name for the log."""
     if caller.account_id is not None:
         return f"account {format_id('account', caller.account_id)}"
+    if caller.container_id is not None:
+        return f"container {format_id('container', caller.container_id)}"
     if caller.key_id is not None:
         return f"key {format_id('apiKey', caller.key_id)}"
     return "root on this host" if caller.is_local else "an anonymous caller (access control is off)"

@@ -8,10 +8,12 @@ from typing import Any
 
 import msgspec
 
+from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, LaunchConfig, State
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
 from node.state.rules.engine import MAX_HOSTNAME, uses_names
+from node.state.rules.privileges import asks_for_key
 from node.state.rules.published import bound_on
 from node.state.traffic.listeners import listeners_of
 from node.state.units import PRIMARY_LAUNCH_CONFIG
@@ -70,6 +72,10 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
         changed |= {"dns": (), "dns_search": (), "dns_opt": ()}
     if launch.is_balancer:
         changed["expose"] = tuple(str(each.port) for each in listeners_of(launch))
+    if asks_for_key(launch.labels):
+        # The agent adds the secret key when it creates the container.
+        key = {"CATTLE_URL": f"http://{NAMESERVER_ADDRESS}/v1", "CATTLE_ACCESS_KEY": f"container-1i{container.id}"}
+        changed["environment"] = launch.environment | key
     if container.service_id is not None:
         # The agent restarts containers of services itself, with a back-off that users can see.
         changed["restart_policy"] = None

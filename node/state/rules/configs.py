@@ -15,6 +15,7 @@ from node.model.images import find_fault
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.health_checks import check_health_check
 from node.state.rules.options import RANGES
+from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, asks_for_key
 from node.state.rules.published import find_twice, parse_port
 
 MAX_SCALE = 1000
@@ -29,7 +30,6 @@ HOST_GATEWAY = "host-gateway"
 RESERVED_CONTAINER_NAMES = frozenset({"rancher-metadata"})
 LABELS_LATER = {
     "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
-    "io.rancher.container.create_agent": "containers get no keys of the API yet; make an apiKey and pass it on",
 }
 """Labels that request something unsupported, by their beginning."""
 
@@ -162,6 +162,9 @@ def check_launch(launch: LaunchConfig) -> None:
 
 def check_labels(labels: Mapping[str, str]) -> None:
     """Refuse labels that request something unsupported: it would be missed later."""
+    if labels.get(AGENT_LABEL, "false").lower() != "false" and not asks_for_key(labels):
+        advice = f"for an API key set it to true, and {AGENT_ROLE_LABEL} to environment; there are no other roles"
+        raise RefusedError("InvalidOption", f"label {AGENT_LABEL}: {advice}", "labels")
     for label, value in labels.items():
         reason = next((why for start, why in LABELS_LATER.items() if label.startswith(start)), None)
         if reason is not None and value.lower() != "false":

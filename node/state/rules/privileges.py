@@ -5,7 +5,7 @@ mount that.  Pure.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from node.model import LaunchConfig
 
@@ -32,12 +32,21 @@ _PLAIN_TMPFS = re.compile(
 )
 """Options of `mount` that concern only the new tmpfs.  `remount`, for one, makes the host's /sys writable."""
 PULL_LABEL = "io.rancher.container.pull_image"
+AGENT_LABEL = "io.rancher.container.create_agent"
+AGENT_ROLE_LABEL = "io.rancher.container.agent.role"
+
+
+def asks_for_key(labels: Mapping[str, str]) -> bool:
+    """Whether a container is to get an API key of its environment, with which it can start privileged ones."""
+    return labels.get(AGENT_LABEL, "").lower() == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
 
 
 def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
     """Yield the fields that give privileges on the host, with their values."""
     if launch.privileged:
         yield "privileged", "true"
+    if asks_for_key(launch.labels):
+        yield "labels", AGENT_LABEL
     if launch.network_mode == "host":
         yield "networkMode", "host"
     if launch.pid_mode == "host":

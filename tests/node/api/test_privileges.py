@@ -9,10 +9,12 @@ from node.commands import PlaceContainer, Placement
 from node.model import LaunchConfig, Ulimit, VolumeOptions
 from node.state.rules.privileges import host_privileges
 from tests.node.api.resources.test_methods import report
+from tests.node.api.test_metadata import KEY_LABELS
 from tests.node.api.world import Caller, World
 
 PRIVILEGED: tuple[dict[str, Any], ...] = (
     {"privileged": True},
+    {"labels": KEY_LABELS},
     {"networkMode": "host"},
     {"pidMode": "host"},
     {"capAdd": ["SYS_ADMIN"]},
@@ -41,6 +43,7 @@ HARMLESS = {
 }
 JUDGED: dict[str, Any] = {
     "privileged": True,
+    "labels": KEY_LABELS,
     "network_mode": "host",
     "pid_mode": "host",
     "cap_add": ("SYS_ADMIN",),
@@ -75,7 +78,6 @@ UNPRIVILEGED = {
         ("memory", "memory_reservation", "milli_cpu_reservation", "memory_swap", "cpu_shares", "cpu_set"),
         "shares of a host that is there to be used",
     ),
-    "labels": "those that Corral goes by are written over, or place the container only",
     "health_check": "hosts only connect to the container, and tell only whether it answers",
     "start_on_create": "about this container",
     **dict.fromkeys(

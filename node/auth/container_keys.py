@@ -1,0 +1,42 @@
+"""API keys of containers that ask for one.  They are derived from the cluster's signing key, and stored nowhere.
+
+A key names its container, and works as long as that is to run.  Pure.
+"""
+
+import hmac
+import re
+from collections.abc import Sequence
+
+from node.auth.keys import SECRET_CHARS
+from node.model import Container, State
+from node.state.rules.privileges import asks_for_key
+
+_ACCESS = re.compile(r"container-1i([0-9]{1,18})")
+"""As node.plan.host.spec writes it."""
+
+
+def derive_secret(key: bytes, purpose: str, uuid: str) -> str:
+    """Return the secret of a row.  No token is signed with the same text: those have no spaces."""
+    return hmac.new(key, f"{purpose} of {uuid}".encode(), "sha256").hexdigest()[:SECRET_CHARS]
+
+
+def container_secret(key: bytes, uuid: str) -> str:
+    """Return the secret key of a container."""
+    return derive_secret(key, "API key", uuid)
+
+
+def key_holder(state: State, container_id: int) -> Container | None:
+    """Return a container if its key works now.  Hosts of release 0.3 would let restricted members into it."""
+    row = state.containers.get(container_id)
+    if row is None or row.removed is not None or row.desired != "running" or state.feature_level < 4:
+        return None
+    return row if asks_for_key(row.launch.labels) else None
+
+
+def proven_container(access: str, secret: str, state: State, keys: Sequence[bytes]) -> Container | None:
+    """Return the container whose key this is, or None."""
+    named = _ACCESS.fullmatch(access)
+    row = None if named is None else key_holder(state, int(named[1]))
+    given = secret.encode(errors="replace")
+    is_right = row is not None and any(hmac.compare_digest(container_secret(k, row.uuid).encode(), given) for k in keys)
+    return row if is_right else None

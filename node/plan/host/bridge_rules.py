@@ -1,0 +1,41 @@
+"""The bridge's nft table, which makes the address of a container a proof towards the metadata server.
+
+A container can send any packet, and attract those of its neighbours by false ARP answers.  But TCP needs both ways: the
+server's packets leave only by the bridge port of the container that has their address, and packets for the server go to
+no other port.  So no one else opens, reads or answers a connection.  Other traffic is not touched.  Pure.
+"""
+
+from collections.abc import Collection, Mapping
+
+from dns.zone import NAMESERVER_ADDRESS
+from node.plan.host.overlay_rules import METADATA_PORT
+
+BRIDGE_TABLE = "bridge corral"
+
+
+def render_bridge_rules(addresses: Collection[str], ports: Mapping[str, str]) -> str:
+    """Return the script that guards `addresses`; `ports` has the address behind each port of the bridge.
+
+    Other addresses are of no container, and get the server's refusal.
+    """
+    pairs = [f'"{port}" . {address}' for port, address in ports.items()]
+    answers = f"ip saddr {NAMESERVER_ADDRESS} tcp sport {{ 80, {METADATA_PORT} }}"
+    return f"""table {BRIDGE_TABLE}
+delete table {BRIDGE_TABLE}
+table {BRIDGE_TABLE} {{
+set addresses {{ type ipv4_addr; {_elements(addresses)} }}
+set ports {{ type ifname . ipv4_addr; {_elements(pairs)} }}
+chain answers {{
+type filter hook output priority 0; policy accept;
+{answers} ip daddr @addresses oifname . ip daddr != @ports counter drop
+}}
+chain questions {{
+type filter hook forward priority -200; policy accept;
+ip daddr {NAMESERVER_ADDRESS} counter drop
+}}
+}}
+"""
+
+
+def _elements(elements: Collection[str]) -> str:
+    return f"elements = {{ {', '.join(sorted(elements))} }}" if elements else ""
