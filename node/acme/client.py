@@ -10,9 +10,10 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any
 
-import josepy
 import msgspec
 from acme import challenges, client, errors, messages
+from josepy.jwa import ES256
+from josepy.jwk import JWKEC
 
 from node.acme.internet import ORDER_TIMEOUT, AcmeOrder, AcmeOutcome
 from node.acme.keys import load_key
@@ -26,10 +27,10 @@ class OrderRun:
 
     def __init__(self, order: AcmeOrder, ca_file: str | None) -> None:
         self._order = order
-        self._key = josepy.JWKEC(key=load_key(order.account_key))
+        self._key = JWKEC(key=load_key(order.account_key))
         trust: Any = ca_file or True  # The library hands it on to `requests`, which also takes a file.
         self._net = client.ClientNetwork(
-            self._key, alg=josepy.ES256, verify_ssl=trust, user_agent=f"corral/{VERSION}", timeout=REQUEST_TIMEOUT
+            self._key, alg=ES256, verify_ssl=trust, user_agent=f"corral/{VERSION}", timeout=REQUEST_TIMEOUT
         )
         self._net.session.hooks["response"].append(self._note_retry_after)
         self._retry_after_ms = 0

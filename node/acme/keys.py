@@ -105,7 +105,8 @@ def _builder(
 def _sign(builder: x509.CertificateBuilder, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, rng: Random) -> str:
     builder = builder.issuer_name(issuer).serial_number(rng.randrange(1, 2**127))
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), False)
-    return builder.sign(key, hashes.SHA256()).public_bytes(_PEM).decode()
+    # RFC 6979: the simulator can repeat its runs.
+    return builder.sign(key, hashes.SHA256(), ecdsa_deterministic=True).public_bytes(_PEM).decode()
 
 
 def _name(common: str) -> x509.Name:

@@ -61,8 +61,12 @@ class DomainCertifier:
 
     @property
     def part(self) -> Part:
-        topics = ("services", "hosts", "environment_keys", "domain_issuers", "domain_certificates")
-        return Part("domain certificates", self.run, wakes_on=topics, wake=self.wakeup.set)
+        return Part(
+            "domain certificates",
+            self.run,
+            wakes_on=("services", "hosts", "environment_keys", "domain_issuers", "domain_certificates"),
+            wake=self.wakeup.set,
+        )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look after the certificates until cancelled."""

@@ -30,12 +30,13 @@ ORDERS_PER_ACCOUNT = 250
 PATIENT_CHECKS = 8
 """After so many failed checks, about 9 minutes, a name that resolves is ordered all the same: behind NAT, hosts often
 cannot reach their own public address."""
+CertificateStep = Literal["issuer", "sign", "order", "drop"]
 
 
 class CertificateDuty(msgspec.Struct, frozen=True):
     """One step for the environment's issuer or for one name."""
 
-    step: Literal["issuer", "sign", "order", "drop"]
+    step: CertificateStep
     name: str = ""
     revision: int = 0
     turn: int = 0
@@ -66,7 +67,8 @@ def plan_certificates(state: State, me: NodeId, now: int) -> CertificatePlan:
     wake_at, directory, account_at = inf, acme_directory(state), account_free_at(rows.values())
     for name, row in rows.items():
         # An unused certificate waits for its name to come back, until it would have to be renewed.
-        steps = _steps(row, directory, account_at) if name in names else [(row.renew_at, "drop")]
+        unused: Sequence[tuple[int, CertificateStep]] = [(row.renew_at, "drop")]
+        steps = _steps(row, directory, account_at) if name in names else unused
         if step := next((step for at, step in steps if at <= now), None):
             # After a failure the next host tries: this one may be the only one without a way out.
             turn = (place - row.failed_checks - row.attempts) % count if step == "order" and host.up else place
@@ -82,9 +84,7 @@ def _key_holders(state: State, environment_id: int) -> list[Host]:
     return sorted((row for row in own if keys and row.seal_name in keys[-1].copies), key=lambda h: (not h.up, h.id))
 
 
-def _steps(
-    row: DomainCertificate, directory: str, account_at: int
-) -> Sequence[tuple[int, Literal["sign", "order", "drop"]]]:
+def _steps(row: DomainCertificate, directory: str, account_at: int) -> Sequence[tuple[int, CertificateStep]]:
     """Return from when on each step is due; of two that are due, the first is taken."""
     if row.secret is None:
         return [(0, "sign")]
@@ -168,7 +168,7 @@ def after_failure(
 def _report(
     row: DomainCertificate, revision: int, step: Literal["check", "order", "unknown"], problem: str, wait_ms: int
 ) -> ReportDomainProblem:
-    line = "".join(each if each.isprintable() else " " for each in problem[:MAX_TEXT])
+    line = "".join(each if " " <= each <= "~" else " " for each in problem[:MAX_TEXT])
     return ReportDomainProblem(
         environment_id=row.environment_id, name=row.name, revision=revision, step=step, problem=line, wait_ms=wait_ms
     )

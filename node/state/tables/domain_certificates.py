@@ -26,6 +26,7 @@ MAX_TIME_MS = 10**13
 KEPT_ORDERS = 12
 
 _CHAIN = re.compile(r"(?:-----BEGIN CERTIFICATE-----\n(?:[A-Za-z0-9+/=]{1,76}\n)++-----END CERTIFICATE-----\n)++")
+_PROBLEM = re.compile(rf"[ -~]{{0,{MAX_TEXT}}}")
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{43}")
 
 
@@ -74,8 +75,8 @@ def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
 @handles(c.ReportDomainProblem)
 def report_domain_problem(txn: Txn, command: c.ReportDomainProblem) -> Done:
     row = _row_at_revision(txn, command)
-    if len(command.problem) > MAX_TEXT or not command.problem.isprintable():
-        raise RefusedError("InvalidFormat", f"a problem is one line of at most {MAX_TEXT} characters", "problem")
+    if not _PROBLEM.fullmatch(command.problem):
+        raise RefusedError("InvalidFormat", f"a problem is ASCII text of at most {MAX_TEXT} characters", "problem")
     if command.step == "check":
         row = replace(row, failed_checks=row.failed_checks + 1)
     elif command.step == "order" and row.is_ordering:
