@@ -9,9 +9,13 @@ from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Literal, NamedTuple
 
+import msgspec
+
 from node.compose.diff import Difference, compare, upgraded
 from node.compose.project import HASH, ComposeService, Project
+from node.model import ServiceConfig
 from node.state.resources.volumes import why_old_stops_first
+from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data
 from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
@@ -178,7 +182,9 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     elif running.state == "removing" and options.command in ("up", "create"):
         raise PlanError("removing", name)
     elif planned.wanted is not None:
-        _plan_changes(planned, running, planned.wanted, options)
+        said = planned.wanted
+        _plan_changes(planned, running, _with_unsaid(said, running.service.config, project), options)
+        planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(said, planned.wanted))))
     state = "new" if running is None else running.state
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
     if options.confirm_upgrade and is_upgraded:
@@ -186,6 +192,21 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     if options.command in ("up", "start") and (running is None or (options.start_stopped and state in STOPPED)):
         planned.steps["start"] = f"it is {state}"
     return planned
+
+
+def _with_unsaid(wanted: ComposeService, old: ServiceConfig, project: Project) -> ComposeService:
+    """Silence in the files takes no site away: only a domain goes that they give to another service."""
+    config = wanted.config
+    if wanted.keeps_domains and old.domains:
+        given = {route_of(domain) for each in project.services.values() for domain in each.config.domains}
+        kept = tuple(domain for domain in old.domains if route_of(domain) not in given)
+        config = msgspec.structs.replace(config, domains=kept)
+    return replace(wanted, config=msgspec.structs.replace(config, has_vip=old.has_vip) if wanted.keeps_vip else config)
+
+
+def _note_on_domains(said: ComposeService, planned: ComposeService) -> str:
+    names = ", ".join(each.name + each.path for each in planned.config.domains if said.keeps_domains)
+    return names and f"it keeps {names}, which the files do not name: `x-corral: {{domains: []}}` removes its domains"
 
 
 def _plan_changes(planned: Planned, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:

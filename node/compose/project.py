@@ -94,6 +94,10 @@ class ComposeService:
     """Whether the files say what happens when its container ends."""
     routes: NamedRoutes = field(default_factory=NamedRoutes)
     """They stand for the rules and certificates in `config.balancer`."""
+    keeps_domains: bool = field(default=False, compare=False)
+    """Whether the files say nothing of its domains, so that those stay which it has."""
+    keeps_vip: bool = field(default=False, compare=False)
+    """The same for its stable address."""
 
     @property
     def targets(self) -> set[str]:

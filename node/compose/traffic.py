@@ -76,6 +76,11 @@ def read_selector(where: Value, text: str) -> str:
     return text
 
 
+def says_domains(said: Said) -> bool:
+    """Whether an entry has the key for domains, also with an empty list."""
+    return "domains" in known(said.get("x-corral"), "service.x-corral")
+
+
 def read_domains(said: Said, launch: LaunchConfig) -> tuple[Domain, ...]:
     """Return the domains of a service; its launch config may have the port that they leave out."""
     own, found = known(said.get("x-corral"), "service.x-corral"), dict[Domain, None]()

@@ -26,7 +26,7 @@ from node.compose.project import (
     UpgradeStrategy,
     service_name,
 )
-from node.compose.traffic import read_balancer, read_domains, read_external, refused_at
+from node.compose.traffic import read_balancer, read_domains, read_external, refused_at, says_domains
 from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
 from node.state.rules.clashes import check_start_first, find_shared_port
@@ -107,8 +107,10 @@ class Units:
         elif primary.kind == "externalService":
             primary.service["external"], links = read_external(primary.said, primary.launch), []
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
-        fields.setdefault("has_vip", not primary.value.source.is_legacy)
-        return replace(_service(unit, fields), links=tuple(links), routes=routes)
+        is_legacy = primary.value.source.is_legacy
+        service = _service(unit, {"has_vip": not is_legacy, **fields})
+        service = replace(service, keeps_domains=not says_domains(primary.said), links=tuple(links), routes=routes)
+        return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
 
     def _with_rules(self, entry: ServiceEntry, links: Iterable[NamedLink]) -> list[NamedLink]:
         """Return the links of a balancer: they have no aliases, but the rules that its labels give them."""

@@ -13,6 +13,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
+from node.api.definitions.services import has_vips
 from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import off_loop
@@ -91,6 +92,7 @@ def _plan(stack: Stack | CreateStack, files: StackFiles, state: State, rows: Seq
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
     project, running = _read(stack.name, files, rows), {}
+    project = project if has_vips(state) else _without_vips(project)
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():
         if each.anonymous_volumes and each.removed is None:
@@ -110,6 +112,14 @@ def _plan(stack: Stack | CreateStack, files: StackFiles, state: State, rows: Seq
         return plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None
+
+
+def _without_vips(project: Project) -> Project:
+    services = {
+        name: replace(each, config=msgspec.structs.replace(each.config, has_vip=False))
+        for name, each in project.services.items()
+    }
+    return replace(project, services=services)
 
 
 def _refusal(error: "PlanError") -> ApiError:

@@ -5,6 +5,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 
@@ -142,9 +143,36 @@ def test_routing_changes_without_an_upgrade_and_shows_in_both_plans(
 
 def test_what_the_files_no_longer_say_is_removed(deploy: Deploy, served: Served) -> None:
     deploy(SITE)
-    deploy("lb: {image: rancher/load-balancer-service, ports: [8888]}\nweb: {image: a}" + SITE[SITE.index("\ndb:") :])
+    bare = "lb: {image: rancher/load-balancer-service, ports: [8888]}\nweb: {image: a, x-corral: {domains: []}}"
+    deploy(bare + SITE[SITE.index("\ndb:") :])
     lb, web = (services(served)[name] for name in ("lb", "web"))
     assert (lb.balancer, lb.links, web.domains, web.links) == (BalancerConfig(), (), (), ())
+
+
+def test_files_that_are_silent_take_no_domain_and_no_stable_address_away(
+    deploy: Deploy, compose: Compose, typed: Typed, served: Served
+) -> None:
+    deploy("web: {image: a}")
+    lines(typed("domain", "add", "shop/web", "shop.example.com"))
+    lines(typed("service", "update", "shop/web", "--vip"))
+    deploy("web: {image: a, x-corral: {}}")
+    assert "it keeps shop.example.com, which the files do not name" in compose("up -d --upgrade").err
+    web = services(served)["web"]
+    assert ([each.name for each in web.domains], web.has_vip) == (["shop.example.com"], True)
+
+
+@pytest.mark.parametrize("sender", ["command line", "API"])
+def test_files_of_version_2_work_while_hosts_have_the_earlier_release(
+    compose: Compose, served: Served, sender: str
+) -> None:
+    for level, image in ((3, "a"), (3, "b"), (4, "b")):
+        served.do(served.replica.restore, msgspec.structs.replace(served.replica.state, feature_level=level))
+        write(text := f"services: {{web: {{image: {image}}}}}")
+        if sender == "API":
+            by_api(served, text)
+        else:
+            lines(compose("up -d --upgrade --confirm-upgrade"))
+        assert services(served)["web"].has_vip == (level == 4)
 
 
 def test_links_of_a_selector_stay_and_are_not_exported(deploy: Deploy, typed: Typed, served: Served) -> None:

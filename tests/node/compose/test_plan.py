@@ -239,4 +239,5 @@ def test_files_that_take_data_away_from_a_service_are_refused_unless_a_person_ag
 
 def test_every_up_changes_how_traffic_is_routed_and_needs_no_upgrade_for_it() -> None:
     stack = RunningStack({"db": in_state(changed(read(SHOP).services["db"], has_vip=True), "active")})
-    assert [summary(plan("db: {image: a}", stack, options)) for options in (UP, UPGRADE)] == ["db: route"] * 2
+    text = "db: {image: a, deploy: {endpoint_mode: dnsrr}}"
+    assert [summary(plan(text, stack, options)) for options in (UP, UPGRADE)] == ["db: route"] * 2
