@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from node.api.calls.ids import format_id, parse_id
+from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
 from node.cli.compose.routing import record, routing_body, routing_fields, rules_body
 from node.cli.errors import CliError
@@ -117,7 +117,7 @@ class RemoteStack:
         return with_names(_config(row), self._links.get(row["id"], ()), self._target_name, self._certificate_name)
 
     def _target_name(self, number: int) -> str | None:
-        identity = format_id("service", number) or ""
+        identity = f"1s{number}"
         return self._names.get(identity) or self._everywhere.get(identity)
 
     def _certificate_name(self, number: int) -> str | None:

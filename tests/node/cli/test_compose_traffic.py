@@ -1,5 +1,7 @@
 """Balancers, external services, selectors and domains in compose files, by `node compose` and by the API."""
 
+import subprocess
+import sys
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -115,6 +117,14 @@ def test_stack_has_and_exports_what_the_files_say(
     typed("stack", "export", "shop", "-o", "exported")
     assert compose("-p shop -f exported/docker-compose.yml diff --json").json == []
     assert compose("up --upgrade --plan --json").json == []
+
+
+def test_links_and_rules_are_read_by_a_process_that_has_not_loaded_the_api(compose: Compose, served: Served) -> None:
+    write(SITE.replace("  default_cert: shop\n", ""))
+    lines(compose("up -d"))
+    argv = [sys.executable, "-m", "node", "--socket", str(served.socket), "compose", "diff", "--json"]
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout.strip()) == (0, "[]"), done.stderr
 
 
 def test_routing_changes_without_an_upgrade_and_shows_in_both_plans(
