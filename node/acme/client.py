@@ -40,7 +40,7 @@ class OrderRun:
         try:
             return AcmeOutcome(chain=self._fetch_chain())
         except Exception as error:  # The library lets errors of several others through.
-            problem = f"{self._order.directory}: {_reason(error)}"
+            problem = ": ".join((self._order.directory, _reason(error)))
             return AcmeOutcome(problem=problem, retry_after_ms=self._retry_after_ms, may_be_issued=self._may_be_issued)
 
     def _fetch_chain(self) -> str:
@@ -76,7 +76,8 @@ class OrderRun:
 
 
 def _reason(error: BaseException) -> str:
-    """Return the server's own words if there are any, else those of the first cause."""
+    """Return the server's own words if there are any, else those of the first cause.  Errors other than those of
+    the network and of ACME may quote a key, so they are only named."""
     if isinstance(error, errors.ValidationError):
         error = next(each.error for failed in error.failed_authzrs for each in failed.body.challenges if each.error)
     if isinstance(error, errors.IssuanceError):
@@ -85,7 +86,7 @@ def _reason(error: BaseException) -> str:
         return str(error.detail or error)
     while (cause := error.__cause__ or error.__context__) is not None:
         error = cause
-    return str(error) or type(error).__name__
+    return (str(error) if isinstance(error, OSError | errors.Error) else "") or type(error).__name__
 
 
 def main() -> None:
