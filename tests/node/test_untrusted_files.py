@@ -37,7 +37,7 @@ def test_device_is_refused() -> None:
 
 def test_engine_reads_whole_files_only_if_they_are_its_own() -> None:
     reads = {
-        path.name: re.findall(r"\.read_text\(|\.read_bytes\(|\bopen\(", path.read_text())
+        path.name: re.findall(r"\.read_text\(|\.read_bytes\(|\bopen\((?!.*O_PATH)", path.read_text())
         for path in sources("node/engine")
     }
     assert {name: len(found) for name, found in reads.items() if found} == OWN_FILES

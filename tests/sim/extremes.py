@@ -29,7 +29,7 @@ SIMPLE: Mapping[Any, Sequence[Any]] = {
 def has_extremes(hint: Any) -> bool:
     """Whether `draw_extreme` knows something for a type."""
     args = get_args(hint)
-    if get_origin(hint) is dict:
+    if get_origin(hint) is dict or (get_origin(hint) is tuple and args[-1] is not ...):
         return all(map(has_extremes, args))
     return _plain(hint) in SIMPLE or any(has_extremes(each) for each in args if each is not ...)
 

@@ -58,7 +58,9 @@ async def test_change_to_a_bad_value_of_any_field_is_refused_by_its_name(definit
 @pytest.mark.parametrize("definition", CHANGED, ids=lambda one: one.id)
 async def test_change_to_a_good_value_of_any_field_is_made_and_shows_it(definition: Definition, world: World) -> None:
     tried = trial(world, definition)
-    await tried.take("PUT", (await rows_of(world, definition))[0]["links"]["self"], definition.id, "update", {})
+    # These settings take no plain word.
+    row = next(each for each in await rows_of(world, definition) if not each["id"].startswith("1s!acme."))
+    await tried.take("PUT", row["links"]["self"], definition.id, "update", {})
     tried.check()
 
 
