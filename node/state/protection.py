@@ -17,6 +17,7 @@ from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
 from node.state.rules.privileges import PULL_LABEL, host_privileges
+from node.state.rules.published import wanted_ports
 from node.state.traffic.balancers import certificate_ids
 from node.state.traffic.domains import is_built_in
 from node.state.traffic.selectors import label_keys, matches, selector_keys
@@ -24,7 +25,7 @@ from node.state.units import launches_of
 
 Kind = Literal[
     "stack", "service", "container", "volume", "secret", "registry", "image", "label", "selector", "balancer",
-    "certificate",
+    "certificate", "port",
 ]  # fmt: skip
 Asset = tuple[Kind, int, str]
 """A row by its id and without a name, or a name in the environment with this id."""
@@ -112,6 +113,11 @@ def _labels(row: Service | Container) -> Iterator[Asset]:
         yield from (("label", row.environment_id, key) for key in sorted(label_keys(launch.labels)))
 
 
+def _ports(row: Service | Container) -> set[Asset]:
+    specs = (each for launch in launches_in(row) for each in wanted_ports(launch))
+    return {("port", row.environment_id, str(each.public)) for each in specs if each.protocol == "tcp"}
+
+
 def _selectors(row: Service) -> list[str]:
     rules = row.balancer.port_rules if row.balancer else ()
     return [row.selector_link, row.selector_container, *(rule.selector for rule in rules)]
@@ -150,6 +156,7 @@ def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     if isinstance(row, Service):
         used += (("certificate", each, "") for each in certificate_ids(row.balancer))
         used += (("selector", row.environment_id, each) for each in _selectors(row) if each)
+        used += _ports(row) if is_built_in(row) else ()
     return {(_HOST, balancer), *((balancer, each) for each in used)}
 
 
@@ -220,6 +227,15 @@ class Protection(msgspec.Struct, frozen=True):
                 detail = f"{found[0]} {found[1][:60]!a} gives privileges on the host that your role restricted lacks"
                 raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
         self._check_selected(state, written)
+        self._check_ports(written)
+
+    def _check_ports(self, written: Iterable[tuple[Any, Any]]) -> None:
+        """Refuse to wait for a port of the built-in balancer; who has one already may give it up."""
+        for old, new in written:
+            if isinstance(new, Service) or (isinstance(new, Container) and new.service_id is None):
+                for _, _, port in sorted(self.reasons.keys() & (_ports(new) - _ports(old) if old else _ports(new))):
+                    detail = f"port {port} gets the requests for all domains, so your role restricted cannot publish it"
+                    raise RefusedError("Forbidden", f"{detail}: use a domain, or {ASK}", "ports")
 
     def _check_selected(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
         """Refuse labels that would make a service one more target of a load balancer."""

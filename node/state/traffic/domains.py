@@ -51,10 +51,14 @@ def is_built_in(row: Service) -> bool:
 
 
 def environments_with_traefik(state: State) -> set[int]:
-    """Return where Traefik itself reads its labels; one that is stopped counts too, since it may be back soon."""
+    """Return where Traefik itself reads its labels; one that is stopped counts too, since it may be back soon.
+
+    That of a restricted member does not: it would turn off the domains of protected stacks.
+    """
     alone = (row for row in state.containers.values() if row.service_id is None and row.desired != "removed")
     services = (row for row in state.services.values() if not is_leaving(row))
-    return {row.environment_id for rows in (alone, services) for row in rows if is_traefik(row.launch)}
+    found = (row for rows in (alone, services) for row in rows if is_traefik(row.launch))
+    return {row.environment_id for row in found if not row.is_confined}
 
 
 def published_domains(state: State) -> list[tuple[Domain, Service, DomainSource]]:

@@ -179,3 +179,23 @@ def test_restricted_members_publish_their_services_and_leave_the_rest_alone() ->
         c.RemoveStack(id=3, is_restricted=True),
     ):
         assert "role restricted" in refusal(state, command)
+
+
+def test_restricted_members_turn_no_labels_off_with_an_image_named_traefik() -> None:
+    state, image = site(launch=routed(SHOP.name)), launch(image_uuid="docker:mine/traefik")
+    alone = c.CreateContainer(uuid="u", name="mine", environment_id=5, launch=image, is_restricted=True)
+    for command in (create(2, launch=image, is_restricted=True), alone):
+        assert targets(done(state, command)) == [("shop.example", 1)]
+
+
+def test_restricted_members_do_not_wait_for_the_ports_of_the_built_in_balancer() -> None:
+    """They would get them on a new host, or during an upgrade; and with them the requests for all names."""
+    state = play(Planner(), done(site(), create(2, launch=launch(ports=("80:80",)), is_restricted=True)), Random(0))
+    secure = launch(ports=("443:8443",))
+    for command in (
+        c.UpgradeService(id=2, launch=secure, is_restricted=True),
+        c.CreateContainer(uuid="u", name="mine", environment_id=5, launch=secure, is_restricted=True),
+    ):
+        assert "port 443" in refusal(state, command)
+    done(state, c.UpgradeService(id=2, launch=launch(ports=("443:443/udp", "8080:80")), is_restricted=True))
+    done(state, c.RemoveService(id=2, is_restricted=True))
