@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from node.auth.keys import SECRET_CHARS
 from node.model import Container, State
+from node.state.jobs import is_over
 from node.state.rules.privileges import asks_for_key
 
 _ACCESS = re.compile(r"container-1i([0-9]{1,18})")
@@ -30,7 +31,7 @@ def key_holder(state: State, container_id: int) -> Container | None:
     row = state.containers.get(container_id)
     if row is None or row.removed is not None or row.desired != "running" or state.feature_level < 4:
         return None
-    return row if asks_for_key(row.launch.labels) else None
+    return row if asks_for_key(row.launch.labels) and not is_over(row) else None
 
 
 def proven_container(access: str, secret: str, state: State, keys: Sequence[bytes]) -> Container | None:

@@ -64,7 +64,7 @@ class Inventory:
     of_stack: dict[int, list[ServicePart]] = field(default_factory=lambda: defaultdict(list))
     of_service: dict[tuple[int | None, str], list[Container]] = field(default_factory=lambda: defaultdict(list))
     askers: dict[str, Container] = field(default_factory=dict)
-    """The containers of this host, by address."""
+    """The containers of this host, by address; without load balancers, which ask for strangers."""
 
 
 def take_inventory(state: State, host: Host) -> Generator[None, None, Inventory]:
@@ -95,7 +95,7 @@ def _add(found: Inventory, row: object, host: Host) -> None:
         case Container() if row.host_id is not None:
             found.containers.append(row)
             found.of_service[row.service_id, row.sidekick].append(row)
-            if row.host_id == host.id and row.address is not None:
+            if row.host_id == host.id and row.address is not None and not row.launch.is_balancer:
                 # An upgrade may leave two with one address.
                 found.askers[row.address] = max(row, found.askers.get(row.address, row), key=_liveliness)
 

@@ -16,9 +16,10 @@ from node.api.metadata import MAX_WAITING
 from node.auth.access import Credentials, decide, still
 from node.auth.container_keys import container_secret
 from node.commands import CreateEnvironment, CreateStack, UpdateService, UpdateStack
-from node.model import ServiceLink, Sidekick, State
+from node.model import ContainerStatus, ServiceLink, Sidekick, State
 from node.plan.host.spec import render_spec
 from node.ports import ContainerSpec
+from node.state.jobs import START_ONCE
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL
 from tests.fakes.crowds import crowd, make_host, make_service, make_slot
 from tests.fakes.metadata import SIGNING_KEY, BridgeInMemory, MetadataHost, serving
@@ -107,6 +108,15 @@ async def test_stranger_is_refused_with_the_reason(autojump_clock: MockClock, ho
     for target in ("/latest/version?wait=true&value=1", "/v1/hosts"):
         answer = await host.ask(address, target, authorization=key_of(host))
         assert (answer.status, b"network mode managed" in answer.body) == (403, True)
+
+
+async def test_balancer_passes_no_request_on_to_it(autojump_clock: MockClock) -> None:
+    """The host name of an external service may resolve to the server's address."""
+    state = shop()
+    balancer = replace(state.containers[2], launch=launch(is_balancer=True))
+    async with serving(replace(state, containers={**state.containers, 2: balancer})) as host:
+        for target in ("/latest/services", "/v1/hosts"):
+            assert (await host.ask(host.address(DB), target, authorization=key_of(host))).status == 403
 
 
 async def test_nothing_is_told_while_addresses_can_be_forged(autojump_clock: MockClock) -> None:
@@ -278,7 +288,15 @@ async def test_only_keys_of_containers_count_here_even_without_access_control(
     assert not isinstance(await host.server.upgrade(handshake), Response)
 
 
-@pytest.mark.parametrize("end", [{"desired": "stopped"}, {"desired": "removed"}, {"removed": 5}, {"launch": launch()}])
+EXITED = {
+    "launch": launch(labels=KEY_LABELS | {START_ONCE: "true"}),
+    "seen": ContainerStatus(status="exited", starts=1),
+}
+
+
+@pytest.mark.parametrize(
+    "end", [{"desired": "stopped"}, {"desired": "removed"}, {"removed": 5}, {"launch": launch()}, EXITED]
+)
 async def test_key_ends_with_its_container_also_in_open_websockets(
     autojump_clock: MockClock, host: MetadataHost, end: dict[str, Any]
 ) -> None:
