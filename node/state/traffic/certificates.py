@@ -17,7 +17,7 @@ _PRIVATE_ENDINGS = frozenset({
 
 
 class ServedCertificate(msgspec.Struct, frozen=True):
-    """A certificate as a balancer needs it; HAProxy chooses by the names in it."""
+    """A certificate as a balancer needs it."""
 
     uuid: str
     chain: str
@@ -27,6 +27,8 @@ class ServedCertificate(msgspec.Struct, frozen=True):
     """For which the key was sealed."""
     is_default: bool = False
     """Whether clients get it whose name no certificate has; without such a one they are refused."""
+    name: str = ""
+    """The only name for which it is served; empty: all that are in it."""
 
 
 def served_certificates(state: State, service: Service) -> tuple[ServedCertificate, ...]:
@@ -36,7 +38,7 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
     if service.balancer.is_built_in:
         names = domain_names(state, service.environment_id)
         return tuple(
-            ServedCertificate(row.uuid, row.chain, row.secret, domain_purpose(name))
+            ServedCertificate(row.uuid, row.chain, row.secret, domain_purpose(name), name=name)
             for name, row in certificates_of(state, service.environment_id).items()
             if name in names and row.secret is not None
         )

@@ -6,25 +6,29 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
 import trio
 from msgspec.structs import replace
 
+from node.acme import keys
 from node.engine.balancer_folder import BalancerFolder
 from node.host.balancers.files import CANDIDATE, HaproxyFiles
 from node.host.balancers.haproxy import Haproxy
-from node.model import Domain, DomainIssuer, ExternalTarget, HealthCheck, PortRule, State, Stickiness
+from node.model import Domain, DomainCertificate, DomainIssuer, ExternalTarget, HealthCheck, PortRule, State, Stickiness
 from node.plan.host.balancers.layout import BalancerLayout
 from node.plan.host.balancers.targets import TargetFinder
 from node.ports import EngineError
+from node.sealing import domain_purpose, seal_secret
 from protocol.ids import NodeId
-from tests.fakes.balancers import EMPTY, SEAL_PRIVATE, balancing, certified, changed, planned, serving
+from tests.fakes.balancers import EMPTY, KEY as KEY_ROW, SEAL_PRIVATE, balancing, certified, changed, planned, serving
 from tests.fakes.states import node_id
 from tests.node.plan.host.test_balancers import HOSTILE, hostile_state
 
@@ -245,6 +249,39 @@ async def test_built_in_balancer_redirects_and_answers_challenges_before_it_has_
         assert answer.endswith("\r\n\r\nTo-ken_1.thumb-print_")
         assert "content-type: text/plain" in answer
         assert await rig.who("/.well-known/acme-challenge/<b>") == "308"
+
+
+def with_domains(rig: Rig, *names: str) -> State:
+    """Each name has a certificate of one authority, which `Rig.secure` trusts."""
+    rng, now = Random(0), int(time.time() * 1000)
+    key = keys.new_key(rng)
+    authority, rows = keys.make_authority(key, "uuid", now, rng), {}
+    for number, name in enumerate(names, 1):
+        chain, secret = keys.sign_domain(name, key, (authority, key), now, rng), domain_purpose(name)
+        common: dict[str, Any] = {"id": number, "uuid": name, "created": 0, "environment_id": 5, "begins": 0, "ends": 1}
+        rows[number] = DomainCertificate(
+            **common, name=name, chain=chain, secret=seal_secret(KEY_ROW, key, secret, rng)
+        )
+    state = certified(serving(EMPTY, 1, A, domains=tuple(Domain(name=n, port=rig.target_port) for n in names)), 1, "ca")
+    trusted = {1: replace(state.certificates[1], cert=authority)}
+    return balancing(replace(state, domain_certificates=rows, certificates=trusted), is_built_in=True)
+
+
+async def test_certificate_of_a_domain_is_served_for_no_other_name_in_it() -> None:
+    """A common name has the last 64 characters of a longer name."""
+    name = f"{'a' * 59}.test"
+    async with rigged() as rig:
+        await rig.start(state := with_domains(rig, f"x.{name}", name, f"y.{name}"))
+        assert A in await rig.get(host=name, stream=await rig.secure(state, name))
+
+
+async def test_client_of_a_domain_forges_no_header_of_a_proxy() -> None:
+    forged = ("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Prefix", "X_Forwarded_For", "X-Real-IP", "Forwarded")
+    async with rigged() as rig:
+        await rig.start(state := with_domains(rig, "a.test"))
+        more = "".join(f"{each}: forged\r\n" for each in forged)
+        got = await rig.get(more=f"{more}x-own: kept\r\n", stream=await rig.secure(state, "a.test"))
+        assert ["forged" in got, "x-own: kept" in got, "x-forwarded-for: 127.0.0.1" in got] == [False, True, True]
 
 
 async def test_targets_change_without_a_reload_and_a_leaving_one_ends_its_requests() -> None:

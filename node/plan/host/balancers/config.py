@@ -65,6 +65,10 @@ _PATH = """\
     acl is_trick path -m sub %00
     http-request deny deny_status 400 if !is_path || is_trick"""
 """Targets read paths in many ways.  So rules see a path as `comparable_path` has it, and dot segments are refused."""
+_EDGE = """\
+    http-request del-header '^(x.forwarded.|x.real.ip$|forwarded$)' -m reg
+    http-request set-header X-Forwarded-For %[src]"""
+"""Applications believe these headers, and some read `_` as `-`."""
 _CHALLENGE = (
     '    http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{}"'
     " if METH_GET {{ path_reg '^/\\.well-known/acme-challenge/[A-Za-z0-9_-]+$' }}"
@@ -87,6 +91,7 @@ class HaproxyConfig(msgspec.Struct, frozen=True):
 def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyConfig:
     maps: dict[str, str] = {}
     certificates = {f"{digest_of(each)}.pem": each for each in layout.certificates}
+    served = [f"{file} {each.name}".strip() for file, each in certificates.items()]
     head = [_GLOBAL, *_custom(layout.custom_global), _DEFAULTS, *_custom(layout.custom_defaults)]
     head += [
         "frontend health",
@@ -95,7 +100,7 @@ def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyCo
         "    http-request return status 200",
     ]
     for listener in layout.listeners:
-        head += _frontend(listener, layout, list(certificates), maps)
+        head += _frontend(listener, layout, served, maps)
     if layout.is_built_in:
         head.append(_BUILT_IN)
     if any(not is_address(server.address) for backend in layout.backends for server in backend.external):
@@ -133,7 +138,7 @@ def _frontend(
         yield "    option idle-close-on-response"
         if layout.is_built_in and not listener.ends_tls and _TOKEN.fullmatch(layout.thumbprint):
             yield _CHALLENGE.format(layout.thumbprint)
-        yield "    http-request set-header X-Forwarded-For %[src]" if layout.is_built_in else "    option forwardfor"
+        yield _EDGE if layout.is_built_in else "    option forwardfor"
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
         yield f"    http-request set-header X-Forwarded-Port {listener.port}"
     yield from _routing(listener.routes, maps)
