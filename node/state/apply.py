@@ -147,9 +147,9 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     try:
         protection = txn.influences.protection if command.is_restricted else None
         done = HANDLERS[type(command)](txn, command)
-        follow_selectors(txn, txn.changed_since(before))
         if txn.feature_level >= BOUNDS_SINCE:
             check_bounds(command, txn.changed_since(before))
+        follow_selectors(txn, txn.changed_since(before))
         if protection is not None:
             protection.check(txn.view(), txn.changed_since(before))
             for row in newly_confined(txn.changed_since(before)):

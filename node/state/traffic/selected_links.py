@@ -1,42 +1,50 @@
 """Keeps the links that `selector_link` stands for in the rows of services, after every command that may change them.
 
-They are stored like other links, so names, balancers and clients need not know about selectors.  A command pays for the
-services that it has written, times the selectors of their environment; and for one pass over all services if it has
-changed a selector, or the links beside one.
+They are stored like other links, so names, balancers and clients need not know about selectors.  A command pays for one
+pass over the services that it has written; over all, if it has changed a selector or the links beside one.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import islice
 from typing import Any
 
 import msgspec
 
 from node.model import RefusedError, Service, ServiceLink
 from node.state.tables.service_links import MAX_LINKS
-from node.state.traffic.selectors import MAX_SELECTING, has_selector, label_keys, matches, selector_keys
+from node.state.traffic.selectors import MAX_SELECTING, has_selector, select
 from node.state.txn import Txn
 
 
 def follow_selectors(txn: Txn, changed: Iterable[tuple[Any, Any]]) -> None:
     """Add and drop selected links; `changed` are the rows of a command, before and after."""
-    relabelled: dict[int, list[Service]] = {}
-    reselecting: dict[int, Service | None] = {}
+    relabelled: dict[int, dict[int, Service]] = {}
+    reselecting: dict[int, dict[int, Sequence[ServiceLink]]] = {}
     for old, new in changed:
         if not isinstance(new, Service):
             continue
         if has_selector(new) and not (old and has_selector(old)):
             _check_room(txn, new)
         if old is None or _labels(old) != _labels(new):
-            relabelled.setdefault(new.environment_id, []).append(new)
+            relabelled.setdefault(new.environment_id, {})[new.id] = new
         if new.removed is None and _selection(old) != _selection(new):
-            reselecting[new.id] = old
-    if reselecting:
-        _select_again(txn, reselecting)
-    for environment_id, rows in relabelled.items():
-        for each in sorted(txn.selecting.of(environment_id) - reselecting.keys()):
-            row = txn.table(Service)[each]
-            if row.selector_link:
-                _link(txn, row, row.links, [*_linked(txn, row.links), *rows])
+            reselecting.setdefault(new.environment_id, {})[new.id] = old.links if old else ()
+    for environment_id in sorted({*relabelled, *reselecting}):
+        _follow(txn, environment_id, relabelled.get(environment_id, {}), reselecting.get(environment_id, {}))
+
+
+def _follow(
+    txn: Txn, environment_id: int, relabelled: Mapping[int, Service], before: Mapping[int, Sequence[ServiceLink]]
+) -> None:
+    """`before` has the earlier links of those whose selector is matched against all services."""
+    services = txn.table(Service)
+    rows = [services[each] for each in sorted({*before, *(txn.selecting.of(environment_id) if relabelled else ())})]
+    asked = services if before else relabelled
+    labelled = ((row.id, _labels(row)) for row in asked.values() if row.environment_id == environment_id)
+    found = select([row.selector_link for row in rows], labelled)
+    for row in rows:
+        if row.selector_link or row.id in before:
+            kept = {link.service_id for link in row.links if link.is_selected and link.service_id not in asked}
+            _link(txn, row, before.get(row.id, row.links), found[row.selector_link] | (kept & services.keys()))
 
 
 def _labels(row: Service) -> Mapping[str, str]:
@@ -53,39 +61,16 @@ def _check_room(txn: Txn, row: Service) -> None:
         raise RefusedError("MaxLimitExceeded", message, "selectorLink" if row.selector_link else "selectorContainer")
 
 
-def _select_again(txn: Txn, before: Mapping[int, Service | None]) -> None:
-    """Match the selectors of these services against all others."""
-    rows = [txn.table(Service)[each] for each in before]
-    found: dict[str, list[Service]] = {key: [] for row in rows for key in selector_keys(row.selector_link)}
-    for other in txn.table(Service).values():
-        for key in found.keys() & label_keys(other.launch.labels) if other.launch.labels else ():
-            found[key].append(other)
-    for row, old in zip(rows, before.values(), strict=True):
-        candidates = [each for key in selector_keys(row.selector_link) for each in found[key]]
-        _link(txn, row, old.links if old else (), candidates)
-
-
-def _linked(txn: Txn, links: Iterable[ServiceLink]) -> list[Service]:
-    rows = (txn.table(Service).get(link.service_id) for link in links if link.is_selected)
-    return [row for row in rows if row is not None]
-
-
-def _link(txn: Txn, row: Service, before: Sequence[ServiceLink], candidates: Iterable[Service]) -> None:
-    """Make a service's selected links those to the matching candidates, the oldest first while there is room.
+def _link(txn: Txn, row: Service, before: Sequence[ServiceLink], matching: set[int]) -> None:
+    """Make a service's selected links those to the matching services, the oldest first while there is room.
 
     Links that were there `before` keep their ids.  One that a client has given rules is the client's from then on.
     """
     own = [msgspec.structs.replace(link, is_selected=False) for link in row.links if link.ports or not link.is_selected]
     taken = {row.id, *(link.service_id for link in own if not link.name)}
-    wanted = (
-        each
-        for each, other in sorted({other.id: other for other in candidates}.items())
-        if other.environment_id == row.environment_id and each not in taken
-        if matches(row.selector_link, _labels(other))
-    )
     known = {link.service_id: link for link in before if link.is_selected}
     selected = [
         known.get(each) or ServiceLink(id=txn.next_id(ServiceLink), service_id=each, created=txn.at, is_selected=True)
-        for each in islice(wanted, max(0, MAX_LINKS - len(own)))
+        for each in sorted(matching - taken)[: max(0, MAX_LINKS - len(own))]
     ]
     txn.put(msgspec.structs.replace(row, links=(*own, *selected)))

@@ -1,15 +1,16 @@
 """Label selectors, as in Rancher 1.0: `k`, `k=v`, `k!=v`, `k in (a,b)` and `k notin (a,b)`, joined by commas.
 
-All terms must hold, and each needs its key to be there.  Case is ignored, except in a key that stands alone.
+All terms must hold, and each needs its key to be there.  Case is ignored.
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 import msgspec
 
-from node.model import Container, RefusedError, Service, State
+from node.model import Container, RefusedError, Service
 
 MAX_SELECTOR = 1024
 MAX_TERMS = 16
@@ -23,20 +24,11 @@ _TERM = re.compile(
 
 
 class SelectorTerm(msgspec.Struct, frozen=True):
-    """One requirement of a selector."""
+    """One requirement of a selector, in lower case.  A key alone is negated, and has no values."""
 
     key: str
-    values: frozenset[str] | None = None
-    """Lower-case; None: any."""
-    is_negated: bool = False
-
-    def holds(self, labels: Mapping[str, str]) -> bool:
-        if self.values is None:
-            return self.key in labels
-        for key, value in labels.items():
-            if key.lower() == self.key and (value.lower() in self.values) != self.is_negated:
-                return True
-        return False
+    values: frozenset[str] = frozenset()
+    is_negated: bool = True
 
 
 @lru_cache(maxsize=4096)
@@ -61,7 +53,7 @@ def parse_selector(text: str) -> tuple[SelectorTerm, ...]:
 def _term_of(found: re.Match[str]) -> SelectorTerm:
     operator = (found["sign"] or found["word"] or "").lower()
     if not operator:
-        return SelectorTerm(found["key"])
+        return SelectorTerm(found["key"].lower())
     values = (found["value"] if found["sign"] else found["values"]).lower().split(",")
     return SelectorTerm(found["key"].lower(), frozenset(map(str.strip, values)), operator in ("!=", "notin"))
 
@@ -74,20 +66,26 @@ def check_selector(text: str, field: str) -> None:
         raise RefusedError("InvalidFormat", str(error), field) from error
 
 
+def select(selectors: Iterable[str], labelled: Iterable[tuple[int, Mapping[str, str]]]) -> dict[str, set[int]]:
+    """Return for checked selectors the ids whose labels satisfy them, in one pass; an empty one selects nothing."""
+    parsed = {each: parse_selector(each) for each in selectors}
+    having = {term.key: defaultdict[str | None, set[int]](set) for terms in parsed.values() for term in terms}
+    for row_id, labels in labelled if having else ():
+        for key, value in labels.items():
+            if (by_value := having.get(key.lower())) is not None:
+                by_value[None].add(row_id)
+                by_value[value.lower()].add(row_id)
+
+    def holders(term: SelectorTerm) -> set[int]:
+        named = set[int]().union(*(having[term.key].get(each, ()) for each in term.values))
+        return having[term.key][None] - named if term.is_negated else named
+
+    return {each: set.intersection(*map(holders, terms)) if terms else set() for each, terms in parsed.items()}
+
+
 def matches(selector: str, labels: Mapping[str, str]) -> bool:
-    """Return whether labels satisfy a checked selector; an empty one selects nothing."""
-    terms = parse_selector(selector)
-    return bool(terms) and all(term.holds(labels) for term in terms)
-
-
-def selected_containers(state: State, service: Service) -> list[Container]:
-    """Return the containers that a service adopts, whatever their state and its own; never its own or removed ones.
-
-    For a service with a selector this reads all containers.
-    """
-    if not service.selector_container:
-        return []
-    return [row for row in state.containers.values() if row.launch.labels and adopts(service, row)]
+    """Return whether labels satisfy a checked selector."""
+    return bool(select([selector], [(0, labels)])[selector])
 
 
 def adopts(service: Service, row: Container) -> bool:
@@ -106,9 +104,9 @@ def selector_keys(selector: str) -> list[str]:
     """Return keys of which all labels that satisfy a selector have one: those of its narrowest term."""
     terms = parse_selector(selector)
     for term in terms:
-        if term.values is not None and not term.is_negated:
+        if not term.is_negated:
             return [f"{term.key}={value}" for value in sorted(term.values)]
-    return [term.key.lower() for term in terms[:1]]
+    return [term.key for term in terms[:1]]
 
 
 def has_selector(row: Service) -> bool:

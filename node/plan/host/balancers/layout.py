@@ -10,9 +10,10 @@ from collections.abc import Iterable
 from urllib.parse import unquote_to_bytes
 
 import msgspec
+from msgspec.structs import replace
 
 from node.model import BalancerConfig, PortRule, Service, State, Stickiness
-from node.plan.host.balancers.targets import BalancerTargets, ExternalServer, TargetFinder, TargetSource
+from node.plan.host.balancers.targets import BalancerTargets, ExternalServer, TargetFinder, TargetSource, share_servers
 from node.state.resources.ports import LAST_PORT
 from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT
@@ -77,12 +78,14 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
     for rule in filter(_is_usable, port_rules(state, service)):
         by_port.setdefault(rule.source_port, []).append(rule)
     backends: dict[str, Backend] = {}
-    listeners = {port: _listener(port, rules, backends, finder) for port, rules in by_port.items()}
+    listeners = {port: _listener(port, rules, backends) for port, rules in by_port.items()}
     if config.is_built_in:
         listeners |= _built_in(listeners[HTTPS_PORT].routes if HTTPS_PORT in listeners else ())
+    ordered = [backends[name] for name in sorted(backends)]
+    external = share_servers([finder.external_servers(each.sources) for each in ordered])
     return BalancerLayout(
         listeners=tuple(listeners[port] for port in sorted(listeners)),
-        backends=tuple(backends[name] for name in sorted(backends)),
+        backends=tuple(replace(each, external=found) for each, found in zip(ordered, external, strict=True)),
         certificates=served_certificates(state, service),
         stickiness=config.stickiness,
         cookie_key=digest_of(service.uuid),
@@ -95,8 +98,9 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
 
 def plan_targets(layout: BalancerLayout, finder: TargetFinder) -> BalancerTargets:
     """Return the present targets of a layout, which may be of an earlier state."""
+    servers = share_servers([finder.container_servers(each.sources) for each in layout.backends])
     return BalancerTargets(
-        {backend.name: finder.container_servers(backend.sources) for backend in layout.backends},
+        {each.name: found for each, found in zip(layout.backends, servers, strict=True)},
         frozenset(backend.name for backend in layout.backends if backend.is_http and layout.stickiness is not None),
         finder.lost_addresses,
     )
@@ -120,7 +124,7 @@ def _is_usable(rule: PortRule) -> bool:
     return has_ports and has_names and rule.source_port != HEALTH_PORT
 
 
-def _listener(port: int, rules: list[PortRule], backends: dict[str, Backend], finder: TargetFinder) -> Frontend:
+def _listener(port: int, rules: list[PortRule], backends: dict[str, Backend]) -> Frontend:
     """Return a listener, and add its backends.  Rules that differ only in their targets share the requests."""
     is_http = any(rule.protocol in ("http", "https") for rule in rules)
     groups: dict[tuple[str, str, int], set[TargetSource]] = {}
@@ -132,8 +136,7 @@ def _listener(port: int, rules: list[PortRule], backends: dict[str, Backend], fi
     for (hostname, path, priority), found in groups.items():
         sources = tuple(sorted(found))
         name = f"{'http' if is_http else 'tcp'}_{digest_of(sources)}"
-        if name not in backends:
-            backends[name] = Backend(name, is_http, sources, finder.external_servers(sources))
+        backends[name] = Backend(name, is_http, sources)
         routes.append(HostRoute(hostname, path, name, priority))
     ends_tls = any(rule.protocol in ("https", "tls") for rule in rules)
     return Frontend(port, is_http, ends_tls, _in_order(routes))

@@ -3,8 +3,10 @@
 Only services of the balancer's environment count, if they run.  An alias stands for what it leads to.  Pure.
 """
 
-from collections.abc import Iterable, Iterator
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
+from typing import TypeVar
 
 import msgspec
 
@@ -12,8 +14,13 @@ from dns.zone import is_address
 from node.model import Container, HealthCheck, Service, State
 from node.plan.host.names import address_of, answering
 from node.state.service_states import STAGES
-from node.state.traffic.selectors import matches, selected_containers
+from node.state.traffic.selectors import select
 from protocol.ids import NodeId
+
+MAX_SERVERS = 16_384
+"""Containers of one balancer, and external targets too; one that is in several backends counts for each."""
+MAX_FOLLOWED = 1024
+"""Links of aliases behind one rule."""
 
 
 class TargetSource(msgspec.Struct, frozen=True, order=True):
@@ -54,6 +61,22 @@ class ExternalServer(msgspec.Struct, frozen=True):
         return f"external_{self.service_id}_{self.address}:{self.port}"
 
 
+Server = TypeVar("Server", ContainerServer, ExternalServer)
+
+
+def share_servers(backends: Sequence[Iterator[Server]]) -> list[tuple[Server, ...]]:
+    """Return the servers of each backend, by name.  They are taken in turn, so the bound cuts only the largest."""
+    found: list[dict[str, Server]] = [{} for _ in backends]
+    waiting, room = deque(zip(found, backends, strict=True)), MAX_SERVERS
+    while waiting and room:
+        own, servers = turn = waiting.popleft()
+        if (server := next(servers, None)) is not None:
+            own.setdefault(server.name, server)
+            waiting.append(turn)
+            room -= 1
+    return [tuple(own[name] for name in sorted(own)) for own in found]
+
+
 class BalancerTargets(msgspec.Struct, frozen=True):
     """The part of a balancer's configuration that changes without a reload."""
 
@@ -71,26 +94,25 @@ class TargetFinder:
     def __init__(self, state: State, environment_id: int, lost: frozenset[NodeId] = frozenset()) -> None:
         self.state, self._environment_id, self.lost = state, environment_id, lost
         self._behind: dict[tuple[int, str], list[Service]] = {}
+        self._answering: dict[int, list[Container]] = {}
 
-    def container_servers(self, sources: Iterable[TargetSource]) -> tuple[ContainerServer, ...]:
-        found: dict[str, ContainerServer] = {}
-        for source in sources:
-            for service in self._services_behind(source):
-                for row in answering(self._containers_of(service), self._lost_hosts):
-                    if (address := address_of(row, self.state)) is not None and is_address(address):
-                        server = ContainerServer(address, source.port, source.send_proxy, service.id, row.id)
-                        found.setdefault(server.name, server)
-        return tuple(found[name] for name in sorted(found))
+    def container_servers(self, sources: Iterable[TargetSource]) -> Iterator[ContainerServer]:
+        return (
+            ContainerServer(address, source.port, source.send_proxy, service.id, row.id)
+            for source in sources
+            for service in self._services_behind(source)
+            for row in self._containers_of(service)
+            if (address := address_of(row, self.state)) is not None and is_address(address)
+        )
 
-    def external_servers(self, sources: Iterable[TargetSource]) -> tuple[ExternalServer, ...]:
-        servers = (
+    def external_servers(self, sources: Iterable[TargetSource]) -> Iterator[ExternalServer]:
+        return (
             ExternalServer(address, source.port, source.send_proxy, service.id, external.health_check)
             for source in sources
             for service in self._services_behind(source)
             if (external := service.external) is not None
             for address in filter(None, (*external.addresses, external.hostname))
         )
-        return tuple({server.name: server for server in servers}.values())
 
     @cached_property
     def lost_addresses(self) -> frozenset[str | None]:
@@ -117,23 +139,33 @@ class TargetFinder:
                 found.setdefault(row.service_id, []).append(row)
         return found
 
-    def _containers_of(self, service: Service) -> Iterable[Container]:
-        return [*self._primaries.get(service.id, ()), *selected_containers(self.state, service)]
+    @cached_property
+    def _adopted(self) -> dict[str, set[int]]:
+        rows = (row for row in self.state.containers.values() if row.environment_id == self._environment_id)
+        labelled = ((row.id, row.launch.labels) for row in rows if row.removed is None)
+        return select({row.selector_container for row in self._running.values()}, labelled)
+
+    def _containers_of(self, service: Service) -> list[Container]:
+        if service.id not in self._answering:
+            found = sorted(self._adopted[service.selector_container]) if service.selector_container else ()
+            adopted = (row for each in found if (row := self.state.containers[each]).service_id != service.id)
+            self._answering[service.id] = answering([*self._primaries.get(service.id, ()), *adopted], self._lost_hosts)
+        return self._answering[service.id]
 
     def _services_behind(self, source: TargetSource) -> list[Service]:
         key = source.service_id, source.selector
         if key not in self._behind:
-            rows = self._running.values() if source.selector else ()
-            selected = (row.id for row in rows if matches(source.selector, row.launch.labels))
+            labelled = ((row.id, row.launch.labels) for row in self._running.values())
+            selected = sorted(select([source.selector], labelled)[source.selector])
             self._behind[key] = sorted(self._follow([source.service_id, *selected]), key=lambda row: row.id)
         return self._behind[key]
 
     def _follow(self, waiting: list[int]) -> Iterator[Service]:
         """Yield each service once, also if aliases lead to each other."""
-        seen: set[int] = set()
-        while waiting:
-            row = self._running.get(waiting.pop())
-            if row is not None and row.id not in seen:
-                seen.add(row.id)
-                waiting += (link.service_id for link in row.links if row.kind == "dnsService")
+        seen, most = set[int](), len(waiting) + MAX_FOLLOWED
+        for each in waiting:
+            if each not in seen and (row := self._running.get(each)) is not None:
+                seen.add(each)
+                if row.kind == "dnsService":
+                    waiting += (link.service_id for link in row.links[: most - len(waiting)])
                 yield row

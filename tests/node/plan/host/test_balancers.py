@@ -167,6 +167,18 @@ def test_selectors_find_services_and_containers() -> None:
     assert addresses(state, rule(3)) == ["10.42.1.3"]
 
 
+@pytest.mark.parametrize("is_external", [False, True])
+def test_domains_times_targets_are_bounded_and_small_services_keep_all_theirs(is_external: bool) -> None:
+    many = tuple(f"10.42.3.{number}" for number in range(1, 65))
+    domains = tuple(Domain(name=f"n{port}.example", port=port) for port in range(1, 499))
+    state = serving(TWO, 1, "10.42.1.2", "10.42.1.3", domains=(Domain(name="z.example", port=8000),))
+    external = ExternalTarget(addresses=many) if is_external else None
+    state = serving(state, 3, *(() if is_external else many), external=external, domains=domains)
+    text = rendered(balancing(state, is_built_in=True)).text
+    assert 16_000 < text.count("    server ") < 16_400
+    assert text.count(":8000\n") == 2
+
+
 def test_new_servers_come_before_old_ones_go_and_only_lost_ones_are_cut_off() -> None:
     wanted = BalancerTargets({"b": (ContainerServer("new", 1),)}, lost=frozenset({"lost", "just-lost"}))
     up, busy = ProxyStats("UP"), ProxyStats("MAINT", connections=1, status_age=3)

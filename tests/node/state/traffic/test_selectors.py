@@ -9,10 +9,10 @@ from hypothesis import given, strategies as st
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import Refused, State, WantedLink
+from node.model import Refused, StackFiles, State, WantedLink
 from node.state.apply import apply
+from node.state.rules.bounds import MAX_VALUES
 from node.state.tables.service_links import MAX_LINKS
-from node.state.traffic import selected_links
 from node.state.traffic.selectors import (
     MAX_SELECTING,
     MAX_SELECTOR,
@@ -29,14 +29,14 @@ LABELS = {"Tier": "Web", "zone": "a", "empty": ""}
 
 @pytest.mark.parametrize(
     "selector",
-    ["Tier", "tier=web", " TIER = WEB ", "tier!=db", "tier in (db, web)", "tier NOTIN(db,x),zone=a", "empty=", "zone,"],
+    ["tier", "tier=web", " TIER = WEB ", "tier!=db", "tier in (db, web)", "tier NOTIN(db,x),zone=a", "empty=", "zone,"],
 )
 def test_selector_matches(selector: str) -> None:
     assert matches(selector, LABELS)
 
 
 @pytest.mark.parametrize(
-    "selector", ["", " ", "tier", "tier=we", "tier!=WEB", "x!=a", "x notin (a)", "tier notin (a,web)", "Tier,zone=b"]
+    "selector", ["", " ", "tie", "tier=we", "tier!=WEB", "x!=a", "x notin (a)", "tier notin (a,web)", "Tier,zone=b"]
 )
 def test_selector_does_not_match(selector: str) -> None:
     assert not matches(selector, LABELS)
@@ -69,7 +69,7 @@ def holds(key: str, operator: str, values: list[str], labels: dict[str, str]) ->
     present = [value.lower() for name, value in labels.items() if name.lower() == key.lower()]
     if operator in ("=", "in"):
         return any(value in named for value in present)
-    return any(value not in named for value in present) if operator else key in labels
+    return bool(present) and not (operator and any(value in named for value in present))
 
 
 @given(st.lists(TERMS, min_size=1, max_size=3), st.dictionaries(WORDS, WORDS), st.sampled_from(("", " ")))
@@ -159,24 +159,39 @@ def test_selector_links_to_the_oldest_services_that_there_is_room_for() -> None:
     assert [link.service_id for link in state.services[1].links] == list(range(2, MAX_LINKS + 2))
 
 
-def test_environment_has_few_selectors_and_a_new_service_is_matched_only_against_those(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    state, asked = crowded(5000), list[str]()
+class CountedLabels(dict[str, str]):
+    reads = 0
 
-    def counted(selector: str, labels: dict[str, str]) -> bool:
-        asked.append(selector)
-        return matches(selector, labels)
+    def items(self) -> Any:
+        self.reads += 1
+        return super().items()
 
-    monkeypatch.setattr(selected_links, "matches", counted)
+
+def test_command_reads_labels_once_however_many_selectors_and_terms_it_has() -> None:
+    state, labels = crowded(50), CountedLabels(tier="a")
+    state = replace(state, services=state.services | {50: replace(state.services[50], launch=launch(labels=labels))})
+    changes = tuple(c.UpdateService(id=each, selector_link=f"tier=a,tier!={each}") for each in range(1, 33))
+    state = done(state, c.UpgradeStack(id=1, files=StackFiles(), changes=changes))
+    assert (labels.reads, len(state.services[1].links)) == (1, 49)
+    with_service(state, "new", launch=launch(labels={"tier": "a"}))
+    assert labels.reads == 1
+
+
+def test_environment_has_few_selectors() -> None:
+    state = crowded(200)
     selecting = (
         c.UpdateService(id=each, selector_link=f"tier,app={each + 99}") for each in range(1, MAX_SELECTING + 1)
     )
     state = done(state, c.Batch(commands=tuple(selecting)))
     state = with_service(state, "new", launch=launch(labels={"app": "100", "tier": "b"}))
-    assert [link.service_id for link in state.services[1].links] == [100, 5001]
-    assert len(asked) == 3 * MAX_SELECTING
+    assert [link.service_id for link in state.services[1].links] == [100, 201]
     refused = apply(state, c.UpdateService(id=99, selector_container="app"), at=1000).result
     assert isinstance(refused, Refused)
     assert (refused.code, refused.field) == ("MaxLimitExceeded", "selectorContainer")
     done(done(state, c.UpdateService(id=1, selector_link="")), c.UpdateService(id=99, selector_container="app"))
+
+
+def test_full_service_with_a_selector_keeps_no_other_from_being_made() -> None:
+    full = {"list": [0] * (MAX_VALUES - 1)}
+    state = with_service(with_stack(found()), selector_link="app", metadata=full)
+    assert with_service(state, "new", launch=launch(labels={"app": "1"})).services[1].links
