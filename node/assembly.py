@@ -16,7 +16,6 @@ from dns.messages import VERSION as DNS_PROTOCOL
 from node.adapters import Adapters, Options
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
-from node.api.metadata import MetadataServer
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
@@ -45,6 +44,7 @@ from node.host.image_puller import ImagePuller
 from node.host.join_secrets import JoinSecrets
 from node.host.local_identity import LocalIdentity
 from node.host.lookups import Lookups
+from node.host.metadata import MetadataServer
 from node.host.names import Names
 from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop

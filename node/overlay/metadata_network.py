@@ -9,7 +9,6 @@ import trio
 from pyroute2 import IPRoute, NetlinkError
 
 from dns.zone import NAMESERVER_ADDRESS
-from node.api.http_server.listeners import BACKLOG
 from node.overlay import firewall, netlink
 from node.overlay.overlay import FAILURES, Overlay
 from node.plan.host.bridge_rules import BRIDGE_TABLE, render_bridge_rules
@@ -34,7 +33,7 @@ class KernelMetadataNetwork:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
             await sock.bind((NAMESERVER_ADDRESS, METADATA_PORT))
-            sock.listen(BACKLOG)
+            sock.listen(socket.SOMAXCONN)
         except BaseException:
             sock.close()
             raise

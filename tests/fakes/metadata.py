@@ -9,11 +9,11 @@ import msgspec
 import trio
 
 from node.api.http_server.messages import Request, Response
-from node.api.metadata import MetadataServer
 from node.api.serving import container_route
 from node.api.sockets.feed import Feed
 from node.engine.memory import MemoryEngine
 from node.host.address_guard import AddressGuard
+from node.host.metadata import MetadataServer
 from node.model import State
 from node.peers.streams import Streams
 from node.plan.host.waking import changed_topics

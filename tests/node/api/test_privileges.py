@@ -9,8 +9,8 @@ from node.commands import PlaceContainer, Placement
 from node.model import LaunchConfig, Ulimit, VolumeOptions
 from node.state.rules.privileges import host_privileges
 from tests.node.api.resources.test_methods import report
-from tests.node.api.test_metadata import KEY_LABELS
 from tests.node.api.world import Caller, World
+from tests.node.host.test_metadata import KEY_LABELS
 
 PRIVILEGED: tuple[dict[str, Any], ...] = (
     {"privileged": True},

@@ -10,12 +10,12 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.api import metadata
 from node.api.http_server.messages import Request, Response
-from node.api.metadata import MAX_WAITING
 from node.auth.access import Credentials, decide, still
 from node.auth.container_keys import container_secret
 from node.commands import CreateEnvironment, CreateStack, UpdateService, UpdateStack
+from node.host import metadata
+from node.host.metadata import MAX_WAITING
 from node.model import ContainerStatus, ServiceLink, Sidekick, State
 from node.plan.host.spec import render_spec
 from node.ports import ContainerSpec
