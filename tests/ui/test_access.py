@@ -206,6 +206,24 @@ def test_new_role_counts_at_once(page: Page, admin: Admin) -> None:
     expect(page.get_by_role("link", name="Add service")).to_be_visible()
 
 
+def test_restricted_member_can_only_read_balancers(page: Page, admin: Admin) -> None:
+    member = {"externalId": admin.add_user("rita"), "externalIdType": "rancher_id", "role": "restricted"}
+    members = [{**member, "externalId": "1a1", "role": "owner"}, member]
+    project = f"/v1/projects/{admin.ask('POST', '/v1/projects', {'name': 'guarded', 'members': members})['id']}"
+    stack = admin.ask("POST", f"{project}/environments", {"name": "web"})["id"]
+    admin.ask("POST", f"{project}/loadbalancerservices", {"name": "lb", "environmentId": stack})
+    page.goto(address_of(admin.node))
+    log_in(page, "rita")
+    page.get_by_role("button", name="Add another kind of service").click()
+    expect(page.get_by_role("menuitem")).to_have_text(["Add alias", "Add external service"])
+    page.keyboard.press("Escape")
+    page.get_by_role("link", name="lb", exact=True).click()
+    expect(page.get_by_text("None of its containers runs.")).to_be_visible()
+    expect(page.get_by_role("link", name=re.compile(r"Edit rules|Upgrade"))).to_have_count(0)
+    page.get_by_role("button", name="More: lb").click()
+    expect(page.get_by_role("menuitem")).to_have_text([re.compile(r"^Copy")])
+
+
 def test_tab_of_one_account_is_not_left_to_the_next(page: Page, context: BrowserContext, admin: Admin) -> None:
     admin.add_user("erin")
     page.goto(address_of(admin.node, "/env/1a5/apps/add-service"))

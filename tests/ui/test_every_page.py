@@ -61,6 +61,8 @@ def node(shared_cluster: LightCluster) -> LightNode:
     launch |= {"dataVolumes": ["pages:/pages"], "labels": {"corral.volumes": "per-host"}}
     wish = {"name": LONG, "environmentId": stack, "scale": 2, "startOnCreate": True, "launchConfig": launch}
     service = node.ask("POST", f"{project}/services", wish).body["id"]
+    rule = {"sourcePort": 8081, "hostname": f"{LONG}.example.com", "serviceId": service, "targetPort": 80}
+    node.ask("POST", f"{project}/loadbalancerservices", {"name": "lb", "environmentId": stack, "portRules": [rule]})
     eventually(lambda: node.ask("GET", f"{project}/services/{service}").body["state"] == "active" or None, "runs")
     return node
 
@@ -112,6 +114,7 @@ def path_of(route: str, node: LightNode) -> str:
     if route.endswith(("/container-log", "/console")):
         route += f"?instanceId={first('containers')}"
     lists = {"stackId": "environments", "serviceId": "services", "hostId": "hosts", "containerId": "containers"}
+    lists["balancerId"] = "loadbalancerservices"
     return re.sub(r":(\w+)", lambda found: first(lists[found[1]]) if found[1] in lists else "1a5", route)
 
 

@@ -7,6 +7,12 @@ export const routes: readonly Route[] = [
   { path: "/env/:projectId/infra/containers", load: () => import("./pages/containers/containers.tsx") },
   { path: "/env/:projectId/apps/add-service", load: () => import("./pages/services/add-service.tsx") },
   { path: "/env/:projectId/apps/add-alias", load: () => import("./pages/services/add-alias.tsx") },
+  { path: "/env/:projectId/apps/add-external", load: () => import("./pages/services/add-external.tsx") },
+  { path: "/env/:projectId/apps/add-balancer", load: () => import("./pages/balancers/add-balancer.tsx") },
+  {
+    path: "/env/:projectId/apps/stacks/:stackId/services/:balancerId/rules",
+    load: () => import("./pages/balancers/edit-balancer.tsx"),
+  },
   { path: "/env/:projectId/apps/stacks/add", load: () => import("./pages/stacks/add-stack.tsx") },
   { path: "/env/:projectId/apps/stacks/:stackId/upgrade", load: () => import("./pages/stacks/upgrade-stack.tsx") },
   {

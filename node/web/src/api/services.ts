@@ -1,5 +1,12 @@
 /** What pages work out of services and their containers.  Pure: it neither asks nor draws. */
-import type { Container, LaunchConfig, PublicEndpoint, Service } from "./types.ts";
+import type {
+  Container,
+  ExternalService,
+  LaunchConfig,
+  LoadBalancerService,
+  PublicEndpoint,
+  Service,
+} from "./types.ts";
 
 /** `docker:nginx:1.8` → `nginx:1.8`. */
 export const imageOf = (config: LaunchConfig | null | undefined): string =>
@@ -10,21 +17,58 @@ export const digestOf = (row: Pick<Service, "launchConfig" | "imageDigests">): s
   (row.imageDigests?.[imageOf(row.launchConfig)] ?? "").slice(0, "sha256:".length + 12);
 
 /** Whether it is only a name that leads to other services, without containers of its own. */
-export const isAlias = (service: Service): boolean => service.launchConfig === null;
+export const isAlias = (service: Service): boolean => service.type === "dnsService";
+
+export type Balancer = Service & LoadBalancerService;
+export const isBalancer = (service: Service): service is Balancer => service.type === "loadBalancerService";
+
+/** Whether it is the balancer that the cluster makes for the domains of an environment. */
+export const isBuiltIn = (service: Service): boolean => isBalancer(service) && service.builtIn;
+
+/** Whether it is a name for something outside the cluster. */
+export const isExternal = (service: Service): service is Service & ExternalService =>
+  service.type === "externalService";
+
+/** Whether an image stands for none: the service leads only to what its selectors find. */
+export const isNoImage = (image: string): boolean => /^rancher\/none(:|$)/.test(image);
+
+/** Whether it has containers of its own.  The others may have a launchConfig too, for their labels. */
+export const runsContainers = (service: Service): boolean =>
+  !isAlias(service) && !isExternal(service) && !isNoImage(imageOf(service.launchConfig));
+
+/** Return what a service is made of: its image, or where it leads if it has no containers. */
+export function sourceOf(service: Service): string {
+  if (isExternal(service)) return service.hostname ?? (service.externalIpAddresses ?? []).join(", ");
+  return runsContainers(service)
+    ? imageOf(service.launchConfig)
+    : (service.selectorContainer ?? service.selectorLink ?? "");
+}
+
+/** Whether it is worth asking for its domains: they come from its field, or from labels for Traefik. */
+export const mayHaveDomains = (service: Service): boolean =>
+  !!service.domains?.length || Object.keys(service.launchConfig?.labels ?? {}).some((name) => /^traefik\./i.test(name));
+
+/** Whether a balancer speaks HTTPS on a port. */
+function isSecure(service: Service | undefined, port: number | null): boolean {
+  if (!service || !isBalancer(service) || port === null) return false;
+  const rule = service.portRules?.find((each) => each.sourcePort === port);
+  const listed = service.builtIn ? "443" : (service.launchConfig?.labels?.["io.rancher.loadbalancer.ssl.ports"] ?? "");
+  return rule ? rule.protocol === "https" : listed.split(",").map(Number).includes(port);
+}
 
 /** Whether a service has one container on each host, whatever its scale says. */
 export const isGlobal = (service: Service): boolean =>
   service.launchConfig?.labels?.["io.rancher.scheduler.global"] === "true";
 
 /** Where a published port answers; IPv6 addresses need brackets. */
-export function endpointUrl(endpoint: PublicEndpoint): string {
+export function endpointUrl(service: Service | undefined, endpoint: PublicEndpoint): string {
   const address = endpoint.ipAddress.includes(":") ? `[${endpoint.ipAddress}]` : endpoint.ipAddress;
-  return `http://${address}:${endpoint.port}`;
+  return `${isSecure(service, endpoint.port) ? "https" : "http"}://${address}:${endpoint.port}`;
 }
 
 /** Return the addresses of a service, each once. */
 export function endpointUrls(service: Service): readonly string[] {
-  return [...new Set((service.publicEndpoints ?? []).map(endpointUrl))];
+  return [...new Set((service.publicEndpoints ?? []).map((each) => endpointUrl(service, each)))];
 }
 
 type Made = Pick<Container, "id" | "name" | "createIndex">;

@@ -8,6 +8,7 @@ import type {
   ApiKey,
   Certificate,
   Container,
+  Domain,
   Environment,
   Host,
   Password,
@@ -47,6 +48,7 @@ export interface Lists {
   apikeys: ApiKey;
   certificates: Certificate;
   containers: Pick<Container, "id" | "type" | (typeof CONTAINER_FIELDS)[number]>;
+  domains: Domain;
   environments: Environment;
   hosts: Host;
   passwords: Password;
@@ -64,6 +66,7 @@ const LIST_OF: Readonly<Record<string, ListName>> = {
   apiKey: "apikeys",
   certificate: "certificates",
   container: "containers",
+  domain: "domains",
   environment: "environments",
   host: "hosts",
   password: "passwords",
@@ -72,6 +75,8 @@ const LIST_OF: Readonly<Record<string, ListName>> = {
   secret: "secrets",
   service: "services",
   dnsService: "services",
+  externalService: "services",
+  loadBalancerService: "services",
 };
 /** Lists of which it tells nothing: they are read again now and then, as long as the environment is open. */
 const READ_AGAIN: ReadonlySet<ListName> = new Set(["accounts", "projects", "volumes"]);

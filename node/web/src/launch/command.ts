@@ -11,6 +11,10 @@ export interface ServiceWish {
   /** Whether a container that replaces another gets its address. */
   readonly retainIp: boolean;
   readonly config: Config;
+  readonly domains?: readonly string[];
+  readonly assignServiceIpAddress?: boolean;
+  readonly selectorLink?: string | null;
+  readonly selectorContainer?: string | null;
 }
 
 /** Values that a config shows although they were not given. */
@@ -65,6 +69,10 @@ export function createCommand(wish: ServiceWish): { readonly line: string; reado
     ...(isGlobal ? ["--global"] : wish.scale === 1 ? [] : ["--scale", String(wish.scale)]),
     ...(wish.description ? ["--description", wish.description] : []),
     ...(wish.retainIp ? ["--retain-ip"] : []),
+    ...(wish.assignServiceIpAddress ? ["--vip"] : []),
+    ...(wish.selectorLink ? ["--selector-link", wish.selectorLink] : []),
+    ...(wish.selectorContainer ? ["--selector-container", wish.selectorContainer] : []),
+    ...each("--domain", wish.domains),
     ...each("--port", ports),
     ...pairs("--env", environment),
     ...pairs("--label", otherLabels),

@@ -1,5 +1,6 @@
-/** The requests that make a service or an alias, with its links. */
+/** The requests that make a service of any kind, with its links. */
 import { ApiError, post, remove, request } from "../api/client.ts";
+import { copyName } from "../api/services.ts";
 import type { Environment, Service } from "../api/types.ts";
 import { listUrl, store } from "../context.ts";
 
@@ -14,9 +15,16 @@ export const stackNamed = (name: string): Environment | undefined =>
     ?.rows("environments")
     .find((stack) => stack.state !== "removing" && stack.name?.toLowerCase() === name.trim().toLowerCase());
 
+/** Return a name that is free in the stack. */
+export function proposeName(stack: string, name: string): string {
+  const taken = store.value?.where("services", "environmentId", stackNamed(stack)?.id ?? "") ?? [];
+  const names = taken.map((service) => service.name);
+  return names.includes(name) ? copyName(name, names) : name;
+}
+
 /** Make a service in a stack, which is made first if there is none of that name.  If it is refused, that stack goes again. */
 export async function createService(
-  list: "services" | "dnsservices",
+  list: "services" | "dnsservices" | "externalservices" | "loadbalancerservices",
   stack: string,
   body: Readonly<Record<string, unknown>>,
   links: readonly Target[],

@@ -1,9 +1,12 @@
 /** What a new service will be, what stands in its way as far as this page can know, and the command that does the same. */
+import { isBalancer, isNoImage } from "../api/services.ts";
+import type { Service } from "../api/types.ts";
 import { store } from "../context.ts";
 import { Copyable } from "../parts/form.tsx";
 import { Fold } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
+import { listenerPort } from "./balancer.ts";
 import { hostPorts, sharedPorts, unfinishedPort } from "./checks.ts";
 import { createCommand, type ServiceWish } from "./command.ts";
 import { stackNamed } from "./create.ts";
@@ -58,7 +61,8 @@ export function Summary({ unsaid, sidekicks, ...wish }: Props) {
   return (
     <>
       <p>
-        {isGlobal ? words.everywhere(hosts) : words.containers(scale)} <b class="mono">{image}</b>
+        {isNoImage(image) ? words.containers(0) : isGlobal ? words.everywhere(hosts) : words.containers(scale)}{" "}
+        <b class="mono">{image}</b>
         {isNewStack ? words.inNewStack : words.inStack} <b>{stack}</b>
         {words.end}
       </p>
@@ -70,6 +74,12 @@ export function Summary({ unsaid, sidekicks, ...wish }: Props) {
       </Fold>
     </>
   );
+}
+
+/** Return the launchConfig of a service; `80` is a port of the hosts for a balancer, and of the container for others. */
+function publishing(service: Service): Config {
+  if (!isBalancer(service)) return service.launchConfig as unknown as Config;
+  return { ports: service.launchConfig?.ports?.map(listenerPort).map((port) => `${port}:${port}`) };
 }
 
 /** What the ports of the hosts mean for where containers can run. */
@@ -89,7 +99,7 @@ export function PortNotes({
   const ports = hostPorts(config);
   const others = (store.value?.rows("services") ?? [])
     .filter((service) => service.id !== id && service.launchConfig)
-    .map((service) => ({ name: service.name ?? service.id, config: service.launchConfig as unknown as Config }));
+    .map((service) => ({ name: service.name ?? service.id, config: publishing(service) }));
   return (
     <>
       {ports.length > 0 && <p>{words.opens(ports.join(", "))}</p>}

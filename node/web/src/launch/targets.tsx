@@ -1,7 +1,7 @@
 /** To which services something leads: a line for each. */
 import { store } from "../context.ts";
 import { Field } from "../parts/form.tsx";
-import { Remove } from "../parts/inputs.tsx";
+import { type Option, Remove } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import type { Target } from "./create.ts";
@@ -18,11 +18,16 @@ interface Props {
   readonly hasNames?: boolean;
 }
 
-export function Targets({ label, hint, value, onChange, error, hasNames = false }: Props) {
+/** Return the services of the environment, to choose from. */
+export function serviceOptions(): readonly Option[] {
   const stacks = new Map(store.value?.rows("environments").map((stack) => [stack.id, stack.name]));
-  const services = (store.value?.rows("services") ?? [])
-    .map((service) => ({ id: service.id, title: `${stacks.get(service.environmentId) ?? "?"}/${service.name}` }))
-    .sort((a, b) => a.title.localeCompare(b.title));
+  return (store.value?.rows("services") ?? [])
+    .map((service) => ({ value: service.id, label: `${stacks.get(service.environmentId) ?? "?"}/${service.name}` }))
+    .sort((a, b) => a.label.localeCompare(b.label));
+}
+
+export function Targets({ label, hint, value, onChange, error, hasNames = false }: Props) {
+  const services = serviceOptions();
   const put = (at: number, targets: readonly Target[]) =>
     onChange([...value.slice(0, at), ...targets, ...value.slice(at + 1)]);
   return (
@@ -38,8 +43,8 @@ export function Targets({ label, hint, value, onChange, error, hasNames = false 
               >
                 <option value="">{words.choose}</option>
                 {services.map((service) => (
-                  <option key={service.id} value={service.id}>
-                    {service.title}
+                  <option key={service.value} value={service.value}>
+                    {service.label}
                   </option>
                 ))}
               </select>

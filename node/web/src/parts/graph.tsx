@@ -1,7 +1,7 @@
 /** Services and the links between them.  Names and ports are always written: nothing has to be hunted with the mouse. */
 import type { graphlib } from "@dagrejs/dagre";
 import { useEffect, useState } from "preact/hooks";
-import { imageOf } from "../api/services.ts";
+import { isBalancer, sourceOf } from "../api/services.ts";
 import type { Service, ServiceConsumeMap } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -78,6 +78,16 @@ function curve(points: readonly { x: number; y: number }[]): string {
   return `M${first.x} ${first.y}${bends.join("")}L${last.x} ${last.y}`;
 }
 
+/** Return a line for each port on which a balancer sends to a service. */
+const ruleEdges = (): readonly Edge[] =>
+  (store.value?.rows("services") ?? [])
+    .filter(isBalancer)
+    .flatMap(({ id, portRules }) =>
+      (portRules ?? []).flatMap(({ serviceId: to, sourcePort }) =>
+        to ? [{ from: id, to, name: `:${sourcePort}` }] : [],
+      ),
+    );
+
 interface GraphProps {
   readonly services: readonly Service[];
   /** Whether they are of several stacks, so that their names need those of the stacks. */
@@ -91,9 +101,10 @@ export function ServiceGraph({ services, hasStacks = false }: GraphProps) {
   ]);
   const [layout, setLayout] = useState<Layout | null>(null);
   const own = new Set(services.map((each) => each.id));
-  const edges = (value?.data ?? [])
-    .filter((map) => !map.removed && (own.has(map.serviceId ?? "") || own.has(map.consumedServiceId ?? "")))
+  const links = (value?.data ?? [])
+    .filter((map) => !map.removed)
     .map((map) => ({ from: map.serviceId ?? "", to: map.consumedServiceId ?? "", name: map.name ?? "" }));
+  const edges = [...links, ...ruleEdges()].filter((edge) => own.has(edge.from) || own.has(edge.to));
   const linked = [...new Set(edges.flatMap((edge) => [edge.from, edge.to]))];
   const shape = JSON.stringify(edges);
   useEffect(() => {
@@ -182,7 +193,7 @@ function Box({ id, isOutside = false, hasStack = false, place }: BoxProps) {
       <span>
         <ServiceFence service={service} />
       </span>
-      <span class="soft">{ports || imageOf(service.launchConfig)}</span>
+      <span class="soft">{ports || sourceOf(service)}</span>
     </a>
   );
 }

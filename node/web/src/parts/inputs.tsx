@@ -92,8 +92,9 @@ export function Several({
   value,
   onChange,
   options,
+  labelOf = String,
   ...field
-}: Props<readonly string[]> & { options: readonly string[] }) {
+}: Props<readonly string[]> & { options: readonly string[]; labelOf?: (option: string) => string }) {
   return (
     <Field {...field}>
       {(attributes) => (
@@ -103,10 +104,10 @@ export function Several({
               key={each}
               type="button"
               class="chip"
-              aria-label={words.remove(each)}
+              aria-label={words.remove(labelOf(each))}
               onClick={() => onChange(value.filter((other) => other !== each))}
             >
-              {each} ✕
+              {labelOf(each)} ✕
             </button>
           ))}
           <select {...attributes} value="" onChange={(event) => onChange([...value, event.currentTarget.value])}>
@@ -114,7 +115,9 @@ export function Several({
             {options
               .filter((option) => !value.includes(option))
               .map((option) => (
-                <option key={option}>{option}</option>
+                <option key={option} value={option}>
+                  {labelOf(option)}
+                </option>
               ))}
           </select>
         </div>

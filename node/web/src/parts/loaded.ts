@@ -40,5 +40,15 @@ export function useLoaded<T>(
   return shown.path === path ? shown : { value: null, error: null };
 }
 
+/** Return a number that grows every so many milliseconds while the page is seen: a version of what nobody tells of. */
+export function useTurn(every: number): number {
+  const [turn, setTurn] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => document.hidden || setTurn((known) => known + 1), every);
+    return () => clearInterval(timer);
+  }, [every]);
+  return turn;
+}
+
 const keep = <T>(known: Loaded<T> & { path?: string | undefined }, path: string) =>
   known.path === path ? { value: known.value } : {};

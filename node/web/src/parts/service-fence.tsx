@@ -1,5 +1,5 @@
 /** The containers of a service as a fence; those that an upgrade keeps, or that are missing, are only counted. */
-import { countUnits, isAlias, isGlobal, keptOf } from "../api/services.ts";
+import { countUnits, isAlias, isExternal, isGlobal, keptOf, runsContainers } from "../api/services.ts";
 import type { Service } from "../api/types.ts";
 import { store } from "../context.ts";
 import { speak } from "../words/index.ts";
@@ -8,12 +8,16 @@ import { Fence } from "./fence.tsx";
 const words = speak(
   {
     alias: "alias",
+    external: "external",
+    selector: "by labels",
     kept: (n: number) => `+ ${n} kept`,
     missing: (n: number) => `${n} missing`,
     why: "An upgrade keeps them for a rollback",
   },
   {
     alias: "别名",
+    external: "外部服务",
+    selector: "按标签",
     kept: (n: number) => `+ 保留 ${n} 个`,
     missing: (n: number) => `缺少 ${n} 个`,
     why: "升级保留它们以便回滚",
@@ -25,6 +29,8 @@ const GROWING: ReadonlySet<string> = new Set(["activating", "active", "updating-
 
 export function ServiceFence({ service }: { service: Service }) {
   if (isAlias(service)) return <span class="soft">{words.alias}</span>;
+  if (!runsContainers(service))
+    return <span class="soft">{isExternal(service) ? words.external : words.selector}</span>;
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const kept = keptOf(service, containers);
   const shown = containers.filter((each) => !kept.has(each.id));

@@ -5,7 +5,7 @@ import type { Setting } from "../../api/types.ts";
 import { mayCreate } from "../../context.ts";
 import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
 import { TextField } from "../../parts/form.tsx";
-import { Choice, Fold } from "../../parts/inputs.tsx";
+import { Choice, Fold, Lines } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { useTitle } from "../../parts/title.ts";
 import { common } from "../../words/common.ts";
@@ -28,6 +28,15 @@ const words = speak(
     "password.min.lengthSays": "For new passwords. Below 8, a password may also be the login.",
     "quota.environment.mib": "Size of an environment, in MiB",
     "quota.environment.mibSays": "How much of the cluster's state one environment may use.",
+    "lb.image": "Image of load balancers",
+    "lb.imageSays": "HAProxy 2.6 or later, for new balancers. Those that exist keep theirs until they are upgraded.",
+    "acme.directory": "ACME server for the certificates of domains",
+    "acme.directorySays":
+      "The URL of its directory. After a change, all public names are ordered there. With “off”, each environment signs them itself.",
+    "acme.email": "Email address for the ACME server",
+    "acme.emailSays": "Its operator may write to it. Optional.",
+    "acme.ca": "Authority of a private ACME server",
+    "acme.caSays": "The certificates to trust for it, in PEM.",
     more: "More",
     others: "Settings for clients of Rancher",
     othersSay: "Corral keeps them for its clients, and does nothing with most of them.",
@@ -48,6 +57,14 @@ const words = speak(
     "password.min.lengthSays": "仅适用于新密码。小于 8 时，密码也可以与登录名相同。",
     "quota.environment.mib": "环境大小上限（MiB）",
     "quota.environment.mibSays": "一个环境最多可以占用的集群状态空间。",
+    "lb.image": "负载均衡器的镜像",
+    "lb.imageSays": "HAProxy 2.6 或更高版本，用于新的负载均衡器。已有的负载均衡器在升级前保持原镜像。",
+    "acme.directory": "签发域名证书的 ACME 服务器",
+    "acme.directorySays": "其目录的 URL。更改后，所有公开域名都会向它申请证书。填“off”则由各环境自行签发。",
+    "acme.email": "提供给 ACME 服务器的邮箱",
+    "acme.emailSays": "其运营方可能向此地址发信。可不填。",
+    "acme.ca": "私有 ACME 服务器的证书机构",
+    "acme.caSays": "需要信任的证书，PEM 格式。",
     more: "更多",
     others: "供 Rancher 客户端使用的设置",
     othersSay: "Corral 为客户端保留这些设置，大多数对 Corral 本身没有作用。",
@@ -62,6 +79,10 @@ const OWN = [
   "host.move.delay.seconds",
   "password.min.length",
   "quota.environment.mib",
+  "lb.image",
+  "acme.directory",
+  "acme.email",
+  "acme.ca",
 ] as const;
 /** Access control has a page of its own. */
 const ELSEWHERE = /^api\.(auth|security)\./;
@@ -140,6 +161,12 @@ function One({ row, label, hint, after }: OneProps) {
       <fieldset disabled={!mayCreate("setting")}>
         {row.name === "host.dockersocket" ? (
           <Choice {...field} options={["true", "false"].map((value) => ({ value, label: words[value as "true"] }))} />
+        ) : row.name === "acme.ca" ? (
+          <Lines
+            {...field}
+            value={field.value ? field.value.split("\n") : []}
+            onChange={(lines) => field.onChange(lines.join("\n"))}
+          />
         ) : (
           <TextField {...field} isMono />
         )}

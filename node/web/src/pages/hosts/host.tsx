@@ -218,7 +218,7 @@ const portColumns: () => readonly Column<PublicEndpoint>[] = () => [
     class: "main",
     by: (row) => row.port ?? 0,
     cell: (row) => (
-      <a href={endpointUrl(row)} target="_blank" rel="noreferrer">
+      <a href={endpointUrl(store.value?.row("services", row.serviceId), row)} target="_blank" rel="noreferrer">
         {row.ipAddress}:{row.port}
       </a>
     ),

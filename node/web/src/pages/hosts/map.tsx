@@ -163,7 +163,12 @@ function Ports({ host, group }: { host: Host; group: Group }) {
   return (
     <span class="map-ports">
       {ports.map((port) => (
-        <a key={port.port} href={endpointUrl(port)} target="_blank" rel="noreferrer">
+        <a
+          key={port.port}
+          href={endpointUrl(store.value?.row("services", port.serviceId), port)}
+          target="_blank"
+          rel="noreferrer"
+        >
           :{port.port}
         </a>
       ))}

@@ -1,13 +1,13 @@
 /** Makes a service, also as a copy of another one.  Says what will be made before it is. */
 import { ApiError } from "../../api/client.ts";
 import { countOf } from "../../api/numbers.ts";
-import { copyName } from "../../api/services.ts";
 import type { Service, ServiceConsumeMap } from "../../api/types.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
-import { createService, stackNamed, type Target } from "../../launch/create.ts";
+import { createService, proposeName, type Target } from "../../launch/create.ts";
 import { type Config, configOf, formOf } from "../../launch/form.ts";
 import { whatIsMissing } from "../../launch/missing.ts";
 import { nameOfImage } from "../../launch/names.ts";
+import { entriesOf, type Reach, ReachFields, reachOf, reachWords } from "../../launch/reach.tsx";
 import { DEFAULT_STACK, StackField } from "../../launch/stack-field.tsx";
 import { Summary } from "../../launch/summary.tsx";
 import { Targets } from "../../launch/targets.tsx";
@@ -52,14 +52,7 @@ const words = speak(
   },
 );
 
-/** Return a name that is free in the stack. */
-function proposeName(stack: string, name: string): string {
-  const taken = store.value?.where("services", "environmentId", stackNamed(stack)?.id ?? "") ?? [];
-  const names = taken.map((service) => service.name);
-  return names.includes(name) ? copyName(name, names) : name;
-}
-
-interface Draft {
+interface Draft extends Reach {
   /** Null: as proposed. */
   readonly stack: string | null;
   readonly name: string | null;
@@ -71,6 +64,7 @@ interface Draft {
 }
 
 const EMPTY: Draft = {
+  ...reachOf(null),
   stack: null,
   name: null,
   description: "",
@@ -85,10 +79,15 @@ function draftOf(service: Service, links: readonly ServiceConsumeMap[]): Draft {
   const sidekicks = service.secondaryLaunchConfigs as unknown as readonly (Config & { name: string })[];
   return {
     ...EMPTY,
+    ...reachOf(service),
+    // The original has them.
+    domains: [],
     description: service.description ?? "",
     scale: String(service.scale),
     retainIp: service.retainIp ?? false,
-    links: links.map((link) => ({ serviceId: link.consumedServiceId ?? "", name: link.name ?? "" })),
+    links: links
+      .filter((link) => !link.selected)
+      .map((link) => ({ serviceId: link.consumedServiceId ?? "", name: link.name ?? "" })),
     parts: [
       { name: "", config: (service.launchConfig ?? {}) as unknown as Config, changes: {} },
       ...sidekicks.map((config) => ({ name: config.name, config, changes: {} })),
@@ -122,6 +121,10 @@ function bodyOf(value: Draft, parts: readonly Part[], original: Service | null) 
     description: value.description,
     scale: countOf(value.scale) ?? 0,
     retainIp: value.retainIp,
+    domains: entriesOf(value.domains),
+    assignServiceIpAddress: value.assignServiceIpAddress,
+    selectorLink: value.selectorLink.trim() || null,
+    selectorContainer: value.selectorContainer.trim() || null,
     ...(original?.metadata && { metadata: original.metadata }),
     ...(original?.dependsOn && { dependsOn: original.dependsOn }),
     launchConfig,
@@ -170,7 +173,17 @@ function Form({ first, original }: { first: Draft; original: Service | null }) {
         />
       }
     >
-      <Unit parts={parts} onChange={(parts) => change({ parts })} error={action[1]} groups={<More {...props} />}>
+      <Unit
+        parts={parts}
+        onChange={(parts) => change({ parts })}
+        error={action[1]}
+        groups={
+          <>
+            <Reached {...props} />
+            <More {...props} />
+          </>
+        }
+      >
         <Basics {...props} isGlobal={form.isGlobal} />
       </Unit>
     </LongForm>
@@ -204,6 +217,21 @@ function Basics({ value, change, error, isGlobal }: FieldsProps & { isGlobal: bo
         onChange={(scale) => change({ scale })}
       />
     </div>
+  );
+}
+
+function Reached(props: FieldsProps) {
+  const { value, error } = props;
+  const stable = value.assignServiceIpAddress && reachWords.stable;
+  const says = [...value.domains, stable, value.selectorLink, value.selectorContainer].filter(Boolean).join(", ");
+  return (
+    <Fold
+      title={reachWords.title}
+      says={says}
+      isOpen={error instanceof ApiError && (error.field ?? "") in reachOf(null)}
+    >
+      <ReachFields type="service" {...props} />
+    </Fold>
   );
 }
 

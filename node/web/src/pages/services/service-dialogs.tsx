@@ -2,9 +2,10 @@
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
 import { changedFields } from "../../api/edits.ts";
-import { endpointUrls } from "../../api/services.ts";
+import { endpointUrls, isBuiltIn, runsContainers } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
+import { ReachFields, reachFields, reachOf } from "../../launch/reach.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { go } from "../../router.ts";
@@ -23,6 +24,9 @@ const words = speak(
     stopTitle: (name: string) => `Stop ${name}?`,
     stopSays: (containers: number) => `${common.countContainers(containers)} will stop. You can start them again.`,
     deleteTitle: (name: string) => `Delete the service ${name}?`,
+    leadsNowhere: "Its name leads nowhere until you start it again.",
+    noDomains: "Until then, no domain of this environment is served.",
+    comesAgain: "The cluster makes it again, as long as a service has a domain.",
     deleteSays: "This goes with it:",
     itsContainers: (containers: number) =>
       `${common.countContainers(containers)}, with all files written outside of volumes`,
@@ -36,6 +40,9 @@ const words = speak(
     stopTitle: (name: string) => `停止 ${name}？`,
     stopSays: (containers: number) => `${common.countContainers(containers)}将停止，之后可以重新启动。`,
     deleteTitle: (name: string) => `删除服务 ${name}？`,
+    leadsNowhere: "重新启动之前，其名称不指向任何地址。",
+    noDomains: "在此之前，此环境的所有域名都无法访问。",
+    comesAgain: "只要还有服务带有域名，集群就会重新创建它。",
     deleteSays: "将一并删除：",
     itsContainers: (containers: number) => `${common.countContainers(containers)}及其在卷以外写入的数据`,
     itsPorts: (ports: string) => `地址 ${ports}`,
@@ -46,8 +53,8 @@ const words = speak(
 
 const countOf = (service: Service): number => store.value?.where("containers", "serviceId", service.id).length ?? 0;
 
-/** Change the name and the description of a service or a stack. */
-export function EditNames({ row, onClose, hint }: { row: Service | Environment; onClose: () => void; hint?: string }) {
+/** Change the name and the description of a stack. */
+export function EditNames({ row, onClose }: { row: Environment; onClose: () => void }) {
   const [name, setName] = useState(row.name ?? "");
   const [description, setDescription] = useState(row.description ?? "");
   const [first] = useState({ name, description });
@@ -58,15 +65,40 @@ export function EditNames({ row, onClose, hint }: { row: Service | Environment; 
       onClose={onClose}
       act={() => put(row.links["self"] ?? "", changedFields(first, { name, description }))}
     >
-      <TextField label={common.name} name="name" value={name} onChange={setName} isRequired {...(hint && { hint })} />
+      <TextField label={common.name} name="name" value={name} onChange={setName} isRequired />
       <TextField label={common.description} name="description" value={description} onChange={setDescription} />
     </Ask>
   );
 }
 
-export const EditService = ({ service, onClose }: Props) => (
-  <EditNames row={service} onClose={onClose} hint={words.nameHint} />
-);
+/** Change all of a service that needs no new containers. */
+export function EditService({ service, onClose }: Props) {
+  const [first] = useState({ name: service.name ?? "", description: service.description ?? "", ...reachOf(service) });
+  const [value, setValue] = useState(first);
+  const change = (patch: Partial<typeof first>) => setValue({ ...value, ...patch });
+  const act = () => put(service.links["self"] ?? "", reachFields(changedFields(first, value), service));
+  return (
+    <Ask title={words.editTitle(service.name ?? service.id)} verb={common.save} onClose={onClose} act={act}>
+      {(error: Error | null) => (
+        <>
+          <TextField
+            label={common.name}
+            hint={words.nameHint}
+            value={value.name}
+            onChange={(name) => change({ name })}
+            isRequired
+          />
+          <TextField
+            label={common.description}
+            value={value.description}
+            onChange={(description) => change({ description })}
+          />
+          <ReachFields type={service.type} value={value} change={change} error={error} />
+        </>
+      )}
+    </Ask>
+  );
+}
 
 export function StopService({ service, onClose }: Props) {
   return (
@@ -76,7 +108,8 @@ export function StopService({ service, onClose }: Props) {
       onClose={onClose}
       act={() => post(service.actions["deactivate"] ?? "")}
     >
-      <p>{words.stopSays(countOf(service))}</p>
+      <p>{runsContainers(service) ? words.stopSays(countOf(service)) : words.leadsNowhere}</p>
+      {isBuiltIn(service) && <p>{words.noDomains}</p>}
     </Ask>
   );
 }
@@ -104,7 +137,8 @@ export function DeleteService({ service, onClose }: Props) {
       act={act}
       {...(losesData(service) && { name: service.name ?? service.id })}
     >
-      {service.launchConfig && (
+      {isBuiltIn(service) && <p>{words.comesAgain}</p>}
+      {runsContainers(service) && (
         <>
           <p>{words.deleteSays}</p>
           <ul class="goes">

@@ -1,7 +1,7 @@
 /** The services that a service calls by a name of its own, and those that call it. */
 import { useState } from "preact/hooks";
 import { get, post } from "../../api/client.ts";
-import { isAlias } from "../../api/services.ts";
+import { isAlias, isBalancer, isExternal } from "../../api/services.ts";
 import type { Service, ServiceConsumeMap } from "../../api/types.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
@@ -24,6 +24,8 @@ const words = speak(
     addTitle: "Give a service another name here",
     asHint: (name: string) => `The containers of ${name} find it by this name. Empty: its own name.`,
     remove: "Remove",
+    rules: "Rules",
+    selected: "by its selector",
   },
   {
     uses: "它还可通过以下名称找到这些服务",
@@ -36,6 +38,8 @@ const words = speak(
     addTitle: "为服务指定另一个名称",
     asHint: (name: string) => `${name} 的容器通过此名称找到它。留空则使用原名称。`,
     remove: "移除",
+    rules: "规则",
+    selected: "来自选择器",
   },
 );
 
@@ -45,6 +49,12 @@ export function fullName(id: string, stackId: string): string {
   if (!service) return id;
   const stack = store.value?.row("environments", service.environmentId);
   return service.environmentId === stackId ? (service.name ?? id) : `${stack?.name}/${service.name}`;
+}
+
+/** A service's name as a link, seen from a stack. */
+export function ServiceLink({ id, stackId }: { id: string; stackId: string }) {
+  const stack = store.value?.row("services", id)?.environmentId ?? stackId;
+  return <a href={inEnvironment(`apps/stacks/${stack}/services/${id}`)}>{fullName(id, stackId)}</a>;
 }
 
 export function Links({ service }: { service: Service }) {
@@ -57,10 +67,14 @@ export function Links({ service }: { service: Service }) {
     const now = await get<{ data: ServiceConsumeMap[] }>(
       `${listUrl("serviceconsumemaps")}?serviceId=${service.id}&limit=-1`,
     );
-    const others = now.data.filter((each) => each.id !== map.id && each.state === "active");
+    const others = now.data.filter((each) => each.id !== map.id && each.state === "active" && !each.selected);
     if (!map.name && others.some((each) => each.consumedServiceId === map.consumedServiceId)) {
       // Without a name, the API would remove all links to that service.
-      const serviceLinks = others.map((each) => ({ serviceId: each.consumedServiceId, name: each.name }));
+      const serviceLinks = others.map((each) => ({
+        serviceId: each.consumedServiceId,
+        name: each.name,
+        ports: each.ports,
+      }));
       await post(service.actions["setservicelinks"] ?? "", { serviceLinks });
     } else await post(service.actions["removeservicelink"] ?? "", { serviceLink });
     setTurn(turn + 1);
@@ -78,7 +92,9 @@ export function Links({ service }: { service: Service }) {
         keyOf={(row) => row.id}
         empty={<p class="empty">{words.none}</p>}
         tools={
-          service.actions["addservicelink"] && (
+          service.actions["addservicelink"] &&
+          !isBalancer(service) &&
+          !isExternal(service) && (
             <button type="button" class="button is-small" onClick={() => setAdding(true)}>
               {isAlias(service) ? words.target : words.add}
             </button>
@@ -117,6 +133,12 @@ const asColumn = (): Column<ServiceConsumeMap> => ({
   cell: (row) => row.name,
 });
 
+const rulesColumn = (): Column<ServiceConsumeMap> => ({
+  id: "rules",
+  head: words.rules,
+  cell: (row) => <code>{row.ports?.join(", ")}</code>,
+});
+
 function columnsOf(
   service: Service,
   side: "serviceId" | "consumedServiceId",
@@ -129,22 +151,22 @@ function columnsOf(
       head: common.service,
       class: "main",
       by: (row) => fullName(other(row), service.environmentId),
-      cell: (row) => {
-        const stack = store.value?.row("services", other(row))?.environmentId ?? service.environmentId;
-        const path = `apps/stacks/${stack}/services/${other(row)}`;
-        return <a href={inEnvironment(path)}>{fullName(other(row), service.environmentId)}</a>;
-      },
+      cell: (row) => <ServiceLink id={other(row)} stackId={service.environmentId} />,
     },
-    ...(isAlias(service) && side === "consumedServiceId" ? [] : [asColumn()]),
+    ...(side === "serviceId" || service.type === "service" ? [asColumn()] : isBalancer(service) ? [rulesColumn()] : []),
     {
       id: "tools",
       head: "",
       class: "tools",
       cell: (row) =>
-        remove && (
-          <ActionButton kind="link" act={() => remove(row)}>
-            {words.remove}
-          </ActionButton>
+        row.selected ? (
+          <span class="soft">{words.selected}</span>
+        ) : (
+          remove && (
+            <ActionButton kind="link" act={() => remove(row)}>
+              {words.remove}
+            </ActionButton>
+          )
         ),
     },
   ];

@@ -1,11 +1,11 @@
 /** All that can be done with a service, in one menu: on its own page and in lists. */
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
-import { isAlias } from "../../api/services.ts";
+import { isBalancer, isBuiltIn, runsContainers } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, mayCreate, store } from "../../context.ts";
 import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
-import { Menu } from "../../parts/menu.tsx";
+import { Menu, type MenuItem } from "../../parts/menu.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { DeleteService, EditService, StopService } from "./service-dialogs.tsx";
@@ -16,14 +16,22 @@ export const serviceWords = speak(
     finish: "Finish the upgrade",
     restart: "Restart",
     rollback: "Roll back the upgrade",
+    rules: "Edit rules",
     upgrade: "Upgrade",
+    loadBalancerService: "Add load balancer",
+    dnsService: "Add alias",
+    externalService: "Add external service",
   },
   {
     clone: "克隆",
     finish: "完成升级",
     restart: "重启",
     rollback: "回滚升级",
+    rules: "编辑规则",
     upgrade: "升级",
+    loadBalancerService: "添加负载均衡器",
+    dnsService: "添加别名",
+    externalService: "添加外部服务",
   },
 );
 
@@ -32,6 +40,24 @@ type Window = "copy" | "edit" | "stop" | "delete" | null;
 export const servicePath = (service: Service): string =>
   inEnvironment(`apps/stacks/${service.environmentId}/services/${service.id}`);
 
+/** The forms that make a copy, by the type of the service. */
+const FORMS: Readonly<Record<string, string>> = {
+  service: "add-service",
+  loadBalancerService: "add-balancer",
+  externalService: "add-external",
+};
+
+/** Return the ways to the other kinds of services that the caller may make, in a stack or in none yet. */
+export const otherKinds = (stackId?: string): readonly MenuItem[] =>
+  (["loadBalancerService", "dnsService", "externalService"] as const).filter(mayCreate).map((type) => ({
+    label: serviceWords[type],
+    href: inEnvironment(`apps/${FORMS[type] ?? "add-alias"}${stackId ? `?stackId=${stackId}` : ""}`),
+  }));
+
+/** Whether the caller may change port rules of a service. */
+export const hasRules = (service: Service): boolean =>
+  isBalancer(service) && !service.builtIn && !!service.actions["update"];
+
 /** Restart the containers one after the other. */
 export const restart = (service: Service): Promise<unknown> =>
   post(service.actions["restart"] ?? "", { rollingRestartStrategy: {} });
@@ -39,9 +65,9 @@ export const restart = (service: Service): Promise<unknown> =>
 function commandsFor(service: Service): readonly string[] {
   const stack = store.value?.row("environments", service.environmentId);
   const name = quote(`${stack?.name}/${service.name}`);
-  if (isAlias(service)) return [`corral service inspect ${name}`];
+  if (!runsContainers(service)) return [`corral service inspect ${name}`];
   return [
-    `corral service inspect ${name}`,
+    `corral ${isBalancer(service) ? "lb" : "service"} inspect ${name}`,
     `corral service scale ${name}=${service.scale}`,
     `corral logs --follow ${name}`,
   ];
@@ -52,12 +78,12 @@ export function ServiceMenu({ service, isShort = false }: { service: Service; is
   const [window, setWindow] = useState<Window>(null);
   const close = () => setWindow(null);
   const { actions } = service;
-  const runs = service.launchConfig !== null;
+  const runs = runsContainers(service);
   const simply = (action: string, label: string) => {
     const url = actions[action];
     return !isShort && url ? { label, act: () => post(url) } : null;
   };
-  const copy = `apps/add-service?from=${service.id}`;
+  const form = mayCreate(service.type) && !isBuiltIn(service) && FORMS[service.type];
   return (
     <>
       <Menu
@@ -71,8 +97,9 @@ export function ServiceMenu({ service, isShort = false }: { service: Service; is
           simply("rollback", serviceWords.rollback),
           simply("activate", common.start),
           !isShort && actions["restart"] ? { label: serviceWords.restart, act: () => restart(service) } : null,
-          actions["update"] ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
-          mayCreate("service") && runs ? { label: `${serviceWords.clone}…`, href: inEnvironment(copy) } : null,
+          !isShort && hasRules(service) && { label: `${serviceWords.rules}…`, href: `${servicePath(service)}/rules` },
+          actions["update"] && !isBuiltIn(service) ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
+          form ? { label: `${serviceWords.clone}…`, href: inEnvironment(`apps/${form}?from=${service.id}`) } : null,
           { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
           actions["deactivate"] ? { label: `${common.stop}…`, act: () => setWindow("stop") } : null,
           actions["remove"] ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,

@@ -1,5 +1,5 @@
 /** Why a service is in problem: what the cluster says, and the last lines of a container that is ill. */
-import { countUnits, isGlobal } from "../../api/services.ts";
+import { countUnits, isBalancer, isGlobal } from "../../api/services.ts";
 import type { Lists } from "../../api/store.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
@@ -39,9 +39,13 @@ export function Waiting({ service }: { service: Service }) {
   return <a href="?tab=placement">{words.why}</a>;
 }
 
+/** Whether a balancer runs, but not as it should: mostly HAProxy has refused a change, and serves on as before. */
+export const isBehind = (service: Service): boolean =>
+  isBalancer(service) && service.condition === "ok" && !service.upgrade && !!service.transitioningMessage;
+
 export function ServiceProblem({ service }: { service: Service }) {
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
-  if (toneOf(service) !== "bad") return null;
+  if (toneOf(service) !== "bad" && !isBehind(service)) return null;
   const ill = containers.filter((each) => toneOf(each) === "bad");
   const own = service.transitioningMessage;
   const messages = own ? [own] : ill.map((each) => each.transitioningMessage);

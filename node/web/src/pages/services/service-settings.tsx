@@ -41,10 +41,10 @@ export function Ports({ service }: { service: Service }) {
       id: "address",
       head: words.open,
       class: "main",
-      by: endpointUrl,
+      by: (row) => endpointUrl(service, row),
       cell: (row) => (
-        <a href={endpointUrl(row)} target="_blank" rel="noopener noreferrer">
-          {endpointUrl(row).replace("http://", "")} ↗
+        <a href={endpointUrl(service, row)} target="_blank" rel="noopener noreferrer">
+          {endpointUrl(service, row).replace("http://", "")} ↗
         </a>
       ),
     },

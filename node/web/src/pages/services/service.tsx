@@ -1,9 +1,21 @@
 /** One service: how it is, how many containers it has, and all that can be done with it. */
 
 import { post } from "../../api/client.ts";
-import { digestOf, endpointUrls, imageOf, isGlobal } from "../../api/services.ts";
+import {
+  digestOf,
+  endpointUrls,
+  imageOf,
+  isAlias,
+  isBalancer,
+  isExternal,
+  isGlobal,
+  mayHaveDomains,
+  runsContainers,
+  sourceOf,
+} from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, mayUse, store } from "../../context.ts";
+import { reachWords } from "../../launch/reach.tsx";
 import { ActionButton } from "../../parts/action.tsx";
 import { Logs } from "../../parts/logs.tsx";
 import { Power } from "../../parts/power.tsx";
@@ -16,11 +28,13 @@ import { useTitle } from "../../parts/title.ts";
 import type { PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
-import { Containers } from "./service-containers.tsx";
+import { Traffic } from "../balancers/balancer-traffic.tsx";
+import { Containers, Selected } from "./service-containers.tsx";
+import { Domains } from "./service-domains.tsx";
 import { Links } from "./service-links.tsx";
-import { restart, ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
+import { hasRules, restart, ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
 import { Placement, placementTitle } from "./service-placement.tsx";
-import { ServiceProblem, Waiting } from "./service-problem.tsx";
+import { isBehind, ServiceProblem, Waiting } from "./service-problem.tsx";
 import { Labels, Ports } from "./service-settings.tsx";
 import { UpgradeInProgress } from "./service-upgrade.tsx";
 import { Versions, versionsTitle } from "./service-versions.tsx";
@@ -31,6 +45,12 @@ const words = speak(
     goneWhy: "It may have been deleted.",
     toStacks: "Go to the stacks",
     alias: "An alias: its name leads to other services",
+    external: "An external service: its name leads out of the cluster",
+    traffic: "Rules and targets",
+    selected: "Selected containers",
+    selectorLink: "Links to services with",
+    selectorContainer: "Leads to containers with",
+    healthCheck: "Health check",
     onEachHost: "one on each host",
     running: (running: number, scale: number) => `${running} of ${scale} run`,
     open: "Open",
@@ -43,6 +63,12 @@ const words = speak(
     goneWhy: "它可能已被删除。",
     toStacks: "前往应用栈",
     alias: "别名：其名称指向其他服务",
+    external: "外部服务：其名称指向集群之外",
+    traffic: "规则与目标",
+    selected: "选中的容器",
+    selectorLink: "所链接服务的标签",
+    selectorContainer: "所指向容器的标签",
+    healthCheck: "健康检查",
     onEachHost: "每台主机一个",
     running: (running: number, scale: number) => `${running}/${scale} 运行中`,
     open: "访问",
@@ -63,7 +89,10 @@ export default function ServicePage({ params }: PageProps) {
       <Head service={service} />
       <ServiceProblem service={service} />
       <UpgradeInProgress service={service} />
+      {isAlias(service) && <p class="soft section">{words.alias}</p>}
+      {isExternal(service) && <p class="soft section">{words.external}</p>}
       <Facts service={service} />
+      {mayHaveDomains(service) && <Domains service={service} />}
       <Tabs label={words.parts} tabs={tabsOf(service)} />
     </>
   );
@@ -82,12 +111,18 @@ function Gone() {
 
 function tabsOf(service: Service): (Tab | false)[] {
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
-  const runs = service.launchConfig !== null;
+  const runs = runsContainers(service);
   return [
+    isBalancer(service) && { id: "traffic", label: words.traffic, show: () => <Traffic service={service} /> },
     runs && { id: "containers", label: common.containers, show: () => <Containers service={service} /> },
+    !!service.selectorContainer && {
+      id: "selected",
+      label: words.selected,
+      show: () => <Selected service={service} />,
+    },
     runs && { id: "ports", label: common.ports, show: () => <Ports service={service} /> },
     { id: "links", label: words.links, show: () => <Links service={service} /> },
-    runs && { id: "labels", label: common.labels, show: () => <Labels service={service} /> },
+    !!service.launchConfig && { id: "labels", label: common.labels, show: () => <Labels service={service} /> },
     runs &&
       mayUse("service", "logs") && {
         id: "logs",
@@ -99,16 +134,18 @@ function tabsOf(service: Service): (Tab | false)[] {
       label: timelineTitle(),
       show: () => <Timeline of={service.id} versions={[service, containers]} />,
     },
-    !!service.links["placement"] && {
-      id: "placement",
-      label: placementTitle(),
-      show: () => <Placement service={service} />,
-    },
-    !!service.links["launchVersions"] && {
-      id: "versions",
-      label: versionsTitle(),
-      show: () => <Versions service={service} />,
-    },
+    runs &&
+      !!service.links["placement"] && {
+        id: "placement",
+        label: placementTitle(),
+        show: () => <Placement service={service} />,
+      },
+    runs &&
+      !!service.links["launchVersions"] && {
+        id: "versions",
+        label: versionsTitle(),
+        show: () => <Versions service={service} />,
+      },
   ];
 }
 
@@ -122,15 +159,25 @@ function Head({ service }: { service: Service }) {
         <span class="soft">/</span>
       </nav>
       <h1>{service.name}</h1>
-      <State row={service} says={toneOf(service) !== "bad" && !service.upgrade} />
+      <State row={service} says={toneOf(service) !== "bad" && !service.upgrade && !isBehind(service)} />
       <Power row={service} />
       <Waiting service={service} />
       <div class="push">
         {activate && <ActionButton act={() => post(activate)}>{common.start}</ActionButton>}
-        {mayRestart && <ActionButton act={() => restart(service)}>{serviceWords.restart}</ActionButton>}
-        {upgrade && service.launchConfig && (
-          <a class={service.upgrade ? "button" : "button is-main"} href={`${servicePath(service)}/upgrade`}>
+        {mayRestart && runsContainers(service) && (
+          <ActionButton act={() => restart(service)}>{serviceWords.restart}</ActionButton>
+        )}
+        {upgrade && runsContainers(service) && (
+          <a
+            class={service.upgrade || isBalancer(service) ? "button" : "button is-main"}
+            href={`${servicePath(service)}/upgrade`}
+          >
             {serviceWords.upgrade}
+          </a>
+        )}
+        {hasRules(service) && (
+          <a class={service.upgrade ? "button" : "button is-main"} href={`${servicePath(service)}/rules`}>
+            {serviceWords.rules}
           </a>
         )}
         <ServiceMenu service={service} isShort />
@@ -141,11 +188,35 @@ function Head({ service }: { service: Service }) {
 }
 
 function Facts({ service }: { service: Service }) {
-  if (service.launchConfig === null) return <p class="soft section">{words.alias}</p>;
+  const check = isExternal(service) && service.healthCheck;
+  const facts = [
+    [reachWords.addresses, isExternal(service) && sourceOf(service)],
+    [words.healthCheck, check && `:${check.port} ${check.requestLine ?? ""}`],
+    [reachWords.stable, service.vip],
+    [words.selectorLink, service.selectorLink],
+    [words.selectorContainer, service.selectorContainer],
+  ].filter(([, text]) => text);
+  if (!runsContainers(service) && facts.length === 0) return null;
+  return (
+    <dl class="facts card">
+      {runsContainers(service) && <ContainerFacts service={service} />}
+      {facts.map(([name, text]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>
+            <code>{text}</code>
+          </dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+function ContainerFacts({ service }: { service: Service }) {
   const urls = endpointUrls(service);
   const mayScale = !!service.actions["update"];
   return (
-    <dl class="facts card">
+    <>
       <div>
         <dt>{common.scale}</dt>
         <dd>
@@ -184,6 +255,6 @@ function Facts({ service }: { service: Service }) {
           ))}
         </dd>
       </div>
-    </dl>
+    </>
   );
 }

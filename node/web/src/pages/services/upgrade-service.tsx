@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { amountOf } from "../../api/numbers.ts";
-import { imageOf } from "../../api/services.ts";
+import { imageOf, isBalancer, runsContainers } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { type Changes, type Config, configOf, isSame } from "../../launch/form.ts";
@@ -34,6 +34,8 @@ const words = speak(
     kept: "The old containers are stopped and kept until you choose Finish. Until then, Roll back starts them again.",
     again: (image: string) => `This takes the place of the unfinished upgrade. Roll back still leads to ${image}.`,
     stopped: "The service is stopped: it takes the new settings at once, and nothing is kept for a rollback.",
+    balancer:
+      "A balancer runs an image with “haproxy” in its name, or else that of the setting lb.image. Its hosts set the command and the health check.",
     how: "How",
     batchSize: "Containers at a time",
     interval: "Seconds between batches",
@@ -58,6 +60,7 @@ const words = speak(
     kept: "旧容器会停止并保留，直到选择“完成”。在此之前可以回滚，重新启动旧容器。",
     again: (image: string) => `本次升级将取代尚未完成的升级。回滚仍会回到 ${image}。`,
     stopped: "服务已停止：新设置立即生效，不保留用于回滚的容器。",
+    balancer: "负载均衡器只运行名称中含有“haproxy”的镜像，否则使用设置 lb.image 中的镜像。命令和健康检查由主机设定。",
     how: "方式",
     batchSize: "每批容器数",
     interval: "批次间隔（秒）",
@@ -84,8 +87,9 @@ interface Draft {
 const EMPTY: Draft = { changes: [], batchSize: "1", interval: "2", startFirst: false, rollBackAfter: "", monitor: "" };
 
 export default function UpgradeService({ params }: PageProps) {
+  const type = store.value?.row("services", params["serviceId"])?.type ?? "service";
   return (
-    <Known type="service" lists={["services"]}>
+    <Known type={type} lists={["services"]}>
       {() => <Upgrade id={params["serviceId"] ?? ""} />}
     </Known>
   );
@@ -93,7 +97,7 @@ export default function UpgradeService({ params }: PageProps) {
 
 function Upgrade({ id }: { id: string }) {
   const service = store.value?.row("services", id);
-  if (!service?.launchConfig) return <p class="empty">{words.gone}</p>;
+  if (!service || !runsContainers(service)) return <p class="empty">{words.gone}</p>;
   if (service.actions["upgrade"]) return <Form key={service.id} service={service} />;
   return (
     <div class="empty">
@@ -165,6 +169,7 @@ function Form({ service }: { service: Service }) {
           )}
           <TagNote old={imageOf(service.launchConfig)} now={String(launchConfig?.["imageUuid"] ?? "")} />
           <p class="soft">{service.state === "inactive" ? words.stopped : words.kept}</p>
+          {isBalancer(service) && <p class="note">{words.balancer}</p>}
           {previous && <p class="soft">{words.again(imageOf(previous))}</p>}
           {service.state !== "inactive" && <How service={service} value={value} change={change} error={error} />}
           <AbandonData error={error} value={abandonData} onChange={setAbandonData} />

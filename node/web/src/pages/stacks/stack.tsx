@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
-import { endpointUrls, imageOf, keptOf } from "../../api/services.ts";
+import { endpointUrls, isBuiltIn, keptOf, sourceOf } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, mayCreate, mayUse, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
@@ -21,7 +21,8 @@ import { go, type PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { EditNames } from "../services/service-dialogs.tsx";
-import { ServiceMenu, servicePath } from "../services/service-menu.tsx";
+import { FirstDomain } from "../services/service-domains.tsx";
+import { otherKinds, ServiceMenu, servicePath } from "../services/service-menu.tsx";
 import { Ways } from "../services/service-upgrade.tsx";
 import { Compose } from "./stack-compose.tsx";
 import { DeleteStack, StopStack } from "./stack-dialogs.tsx";
@@ -33,7 +34,6 @@ const words = speak(
     goneWhy: "It may have been deleted.",
     toStacks: "Go to the stacks",
     none: "No services yet",
-    addAlias: "Add alias",
     addService: "Add service",
     startAll: "Start all",
     parts: "Parts of the stack",
@@ -48,7 +48,6 @@ const words = speak(
     goneWhy: "它可能已被删除。",
     toStacks: "前往应用栈",
     none: "还没有服务",
-    addAlias: "添加别名",
     addService: "添加服务",
     startAll: "全部启动",
     parts: "应用栈的各部分",
@@ -85,7 +84,8 @@ export default function StackPage({ params }: PageProps) {
         tabs={[
           { id: "list", label: common.services, show: () => <Services services={services} /> },
           { id: "graph", label: words.graph, show: () => <ServiceGraph services={services} /> },
-          !!stack.actions["exportconfig"] && { id: "compose", label: "Compose", show: () => <Compose stack={stack} /> },
+          !!stack.actions["exportconfig"] &&
+            !services.some(isBuiltIn) && { id: "compose", label: "Compose", show: () => <Compose stack={stack} /> },
           mayUse("environment", "logs") && {
             id: "logs",
             label: common.logs,
@@ -109,6 +109,8 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
   const close = () => setWindow(null);
   const name = stack.name ?? stack.id;
   const { activateservices, deactivateservices, remove, update, upgrade } = stack.actions;
+  // The stack of the built-in balancer is the cluster's.
+  const isOpen = !services.some(isBuiltIn);
   return (
     <div class="page-head">
       <nav class="crumb">
@@ -120,7 +122,7 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
         {activateservices && services.some((each) => each.actions["activate"]) && (
           <ActionButton act={() => post(activateservices)}>{words.startAll}</ActionButton>
         )}
-        {mayCreate("service") && (
+        {isOpen && mayCreate("service") && (
           <a class="button is-main" href={inEnvironment(`apps/add-service?stackId=${stack.id}`)}>
             {words.addService}
           </a>
@@ -129,11 +131,11 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
           label={`${common.more}: ${stack.name}`}
           class="button"
           items={[
-            update ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
-            upgrade ? { label: words.fromFiles, href: inEnvironment(`apps/stacks/${stack.id}/upgrade`) } : null,
-            mayCreate("dnsService")
-              ? { label: words.addAlias, href: inEnvironment(`apps/add-alias?stackId=${stack.id}`) }
+            isOpen && update ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
+            isOpen && upgrade
+              ? { label: words.fromFiles, href: inEnvironment(`apps/stacks/${stack.id}/upgrade`) }
               : null,
+            ...(isOpen ? otherKinds(stack.id) : []),
             { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
             deactivateservices && services.some((each) => each.actions["deactivate"])
               ? { label: `${common.stop}…`, act: () => setWindow("stop") }
@@ -205,7 +207,7 @@ function Services({ services }: { services: readonly Service[] }) {
       columns={columns()}
       keyOf={(row) => row.id}
       {...(services.length > 10 && {
-        textOf: (row: Service) => `${row.name} ${wordOf(row)} ${imageOf(row.launchConfig)}`,
+        textOf: (row: Service) => `${row.name} ${wordOf(row)} ${sourceOf(row)}`,
       })}
       empty={<p class="empty">{words.none}</p>}
     />
@@ -255,15 +257,20 @@ const columns = (): readonly Column<Service>[] => [
   {
     id: "image",
     head: common.image,
-    by: (row) => imageOf(row.launchConfig),
+    by: (row) => sourceOf(row),
     class: "image",
-    cell: (row) => <code>{imageOf(row.launchConfig)}</code>,
+    cell: (row) => <code>{sourceOf(row)}</code>,
   },
   {
     id: "ports",
     head: common.ports,
     class: "nowrap",
-    cell: (row) => <Endpoints urls={endpointUrls(row)} />,
+    cell: (row) => (
+      <>
+        <FirstDomain service={row} />
+        <Endpoints urls={endpointUrls(row)} />
+      </>
+    ),
   },
   { id: "tools", head: "", class: "tools", cell: (row) => <ServiceMenu service={row} /> },
 ];

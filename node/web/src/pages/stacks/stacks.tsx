@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
-import { endpointUrl, imageOf } from "../../api/services.ts";
+import { endpointUrl, isBuiltIn, runsContainers, sourceOf } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, mayCreate, mayUse, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
@@ -14,7 +14,8 @@ import { State } from "../../parts/state.tsx";
 import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { localTimes, speak } from "../../words/index.ts";
-import { ServiceMenu, servicePath, serviceWords } from "../services/service-menu.tsx";
+import { FirstDomain } from "../services/service-domains.tsx";
+import { otherKinds, ServiceMenu, servicePath, serviceWords } from "../services/service-menu.tsx";
 import { DeleteStack, StopStack, stackWords } from "./stack-dialogs.tsx";
 
 const words = speak(
@@ -23,7 +24,7 @@ const words = speak(
     noHosts: "This environment has no hosts yet: services wait until it has one.",
     addHost: "Add host",
     addService: "Add service",
-    addAlias: "Add alias",
+    addOther: "Add another kind of service",
     addStack: "Add stack",
     none: "No stacks yet",
     noneWhy: "A stack is a group of services that belong together. Begin with a service: its stack is made with it.",
@@ -40,7 +41,7 @@ const words = speak(
     noHosts: "此环境还没有主机：服务会等到有主机后才运行。",
     addHost: "添加主机",
     addService: "添加服务",
-    addAlias: "添加别名",
+    addOther: "添加其他类型的服务",
     addStack: "添加应用栈",
     none: "还没有应用栈",
     noneWhy: "应用栈是一组相关的服务。从添加服务开始：应用栈会一并创建。",
@@ -141,6 +142,9 @@ function Head() {
             {words.addService}
           </a>
         )}
+        <Menu label={words.addOther} class="button" items={otherKinds()}>
+          ⋯
+        </Menu>
       </div>
     </div>
   );
@@ -252,6 +256,7 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
   const { activateservices, deactivateservices, finishupgrade, rollback, remove } = stack.actions;
   const mayStart = activateservices && services.some((each) => each.actions["activate"]);
   const mayStop = deactivateservices && services.some((each) => each.actions["deactivate"]);
+  const isOpen = !services.some(isBuiltIn);
   return (
     <div class="push">
       <Menu
@@ -260,12 +265,10 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
           mayStart ? { label: common.start, act: () => post(activateservices) } : null,
           finishupgrade ? { label: serviceWords.finish, act: () => post(finishupgrade) } : null,
           rollback ? { label: serviceWords.rollback, act: () => post(rollback) } : null,
-          mayCreate("service")
+          isOpen && mayCreate("service")
             ? { label: words.addService, href: inEnvironment(`apps/add-service?stackId=${stack.id}`) }
             : null,
-          mayCreate("dnsService")
-            ? { label: words.addAlias, href: inEnvironment(`apps/add-alias?stackId=${stack.id}`) }
-            : null,
+          ...(isOpen ? otherKinds(stack.id) : []),
           services.length && mayUse("environment", "logs")
             ? { label: common.logs, href: inEnvironment(`infra/container-log?stackId=${stack.id}`) }
             : null,
@@ -280,7 +283,7 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
 }
 
 function ServiceLine({ service }: { service: Service }) {
-  const ports = new Map((service.publicEndpoints ?? []).map((each) => [each.port, endpointUrl(each)]));
+  const ports = new Map((service.publicEndpoints ?? []).map((each) => [each.port, endpointUrl(service, each)]));
   const message = localTimes(service.transitioningMessage ?? "", Date.now());
   return (
     <li class="service-line">
@@ -299,10 +302,11 @@ function ServiceLine({ service }: { service: Service }) {
           </span>
         )}
       </span>
-      <code class="soft clip is-end service-image" title={imageOf(service.launchConfig)}>
-        <bdi dir="ltr">{imageOf(service.launchConfig)}</bdi>
+      <code class="soft clip is-end service-image" title={sourceOf(service)}>
+        <bdi dir="ltr">{sourceOf(service)}</bdi>
       </code>
-      <span class="line">
+      <span class="line service-ways">
+        <FirstDomain service={service} />
         {[...ports].map(([port, url]) => (
           <a key={port} href={url} target="_blank" rel="noopener noreferrer">
             {port}
@@ -310,7 +314,7 @@ function ServiceLine({ service }: { service: Service }) {
         ))}
       </span>
       <span class="line service-tools">
-        {mayUse("service", "logs") && service.launchConfig && (
+        {mayUse("service", "logs") && runsContainers(service) && (
           <a href={inEnvironment(`infra/container-log?serviceId=${service.id}`)}>{common.logs}</a>
         )}
         <ServiceMenu service={service} />
