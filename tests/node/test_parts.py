@@ -69,7 +69,6 @@ from tests.fakes.overlay import OverlayInMemory
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id
-from tests.node.api import test_metadata
 from tests.node.api.client import context_of
 from tests.node.api.http_server.test_server import ask as ask_server
 from tests.node.api.sockets.test_streaming import NoLink
@@ -79,6 +78,7 @@ from tests.node.host import (
     host_parts,
     test_api_certificate as certificates,
     test_image_puller,
+    test_metadata,
     test_secret_keys,
     test_upgrader,
 )
