@@ -75,7 +75,9 @@ def _config_values(config: BalancerConfig) -> Values | None:
         sections = {"defaults": config.custom_defaults or None, "global": config.custom_global or None}
         custom = {"type": "haproxyConfig", **sections}
     if config.stickiness is not None:
-        policy = {"type": "loadBalancerCookieStickinessPolicy", **msgspec.structs.asdict(config.stickiness)}
+        # Rancher's schema takes no null in these fields, and clients send back what they have read.
+        given = {name: each for name, each in msgspec.structs.asdict(config.stickiness).items() if each is not None}
+        policy = {"type": "loadBalancerCookieStickinessPolicy", **given}
     values = {"type": "loadBalancerConfig", "haproxyConfig": custom, "lbCookieStickinessPolicy": policy}
     return values if custom or policy else None
 

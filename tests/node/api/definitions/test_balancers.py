@@ -311,6 +311,12 @@ async def test_certificate_of_a_removed_balancer_can_be_removed() -> None:
     assert (await shop.client.delete(f"/v1/certificates/{used}")).status == 200
 
 
+async def test_configuration_that_was_read_can_be_sent_back() -> None:
+    shop = await balanced(loadBalancerConfig={"lbCookieStickinessPolicy": {"cookie": "c1"}})
+    shown = (await shop.client.get(f"{URL}/{LB}")).body["loadBalancerConfig"]
+    assert (await (await Shop().build()).post(loadBalancerConfig=shown)).body["loadBalancerConfig"] == shown
+
+
 async def test_stickiness_and_custom_lines_come_back_unchanged() -> None:
     policy = {"name": "my policy", "cookie": "c1", "domain": ".test.com", "mode": "prefix", "nocache": True}
     custom = {"global": "maxconn 4096\n\ttune.bufsize 32768", "defaults": "timeout client 5s"}
