@@ -7,16 +7,18 @@ import os
 import socket
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 
 NETLINK_NETFILTER = 12
 GET, DELETE = 0x101, 0x102
-REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
+REQUEST, DUMP = 0x1, 0x300
 ERROR, DONE = 2, 3
 NESTED = 0x8000
-ORIGINAL, REPLY = 1, 2
-ADDRESSES, PROTOCOL = 1, 2
-SOURCE, DESTINATION, NUMBER = 1, 2, 1
+ORIGINAL, REPLY, PROTOCOL_INFO = 1, 2, 4
+ADDRESSES = 1
+SOURCE, DESTINATION = 1, 2
+TCP_INFO, TCP_STATE = 1, 1
+TIME_WAIT, CLOSED = 7, 8
+AT_ONCE = 256
 TIMEOUT = 10.0
 
 _HEADER = struct.Struct("=IHH8x")
@@ -26,26 +28,42 @@ _TO_LINK_LOCAL = _ATTRIBUTE.pack(8, DESTINATION) + bytes((169, 254))
 
 
 def delete_flows(is_stale: Callable[[str, str], bool]) -> None:
-    """Delete flows to link-local addresses, except those of TCP, which end by themselves.
+    """Delete flows to link-local addresses, except open TCP connections, which end by themselves.
 
     `is_stale` gets the address that was called, and the one that answers.
+
+    Closed connections must go too.  When a container stops, Docker lists its flows and deletes them by their original
+    direction.  A client that has used the same port again meanwhile would lose its new connection to another
+    container.  For the same reason, flows are named by their replies here.
     """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as link:
         link.settimeout(TIMEOUT)
-        flows = [_attributes(each) for each in _ask(link, GET, DUMP) if _TO_LINK_LOCAL in each]
+        flows = [_attributes(each) for each in _dump(link) if _TO_LINK_LOCAL in each]
+        requests = []
         for flow in flows:
             original, reply = _attributes(flow[ORIGINAL]), _attributes(flow[REPLY])
             called = socket.inet_ntoa(_attributes(original[ADDRESSES])[DESTINATION])
             answering = socket.inet_ntoa(_attributes(reply[ADDRESSES])[SOURCE])
-            if _attributes(original[PROTOCOL])[NUMBER][0] != socket.IPPROTO_TCP and is_stale(called, answering):
-                key = _ATTRIBUTE.pack(_ATTRIBUTE.size + len(flow[ORIGINAL]), ORIGINAL | NESTED) + flow[ORIGINAL]
-                with suppress(FileNotFoundError):  # It has just timed out.
-                    list(_ask(link, DELETE, ACK, key))
+            if is_stale(called, answering) and not _is_open_connection(flow):
+                key = _ATTRIBUTE.pack(_ATTRIBUTE.size + len(flow[REPLY]), REPLY | NESTED) + flow[REPLY]
+                requests.append(_message(DELETE, REQUEST, key))
+        # The kernel has done them when `send` returns.  It answers only for flows that have just timed out.
+        for start in range(0, len(requests), AT_ONCE):
+            link.send(b"".join(requests[start : start + AT_ONCE]))
 
 
-def _ask(link: socket.socket, kind: int, flags: int, attributes: bytes = b"") -> Iterator[bytes]:
-    """Send a request, and yield the attributes of each answer."""
-    link.send(_HEADER.pack(_HEADER.size + len(_FAMILY) + len(attributes), kind, REQUEST | flags) + _FAMILY + attributes)
+def _is_open_connection(flow: dict[int, bytes]) -> bool:
+    tcp = _attributes(flow.get(PROTOCOL_INFO, b"")).get(TCP_INFO)
+    return tcp is not None and _attributes(tcp)[TCP_STATE][0] not in (TIME_WAIT, CLOSED)
+
+
+def _message(kind: int, flags: int, attributes: bytes = b"") -> bytes:
+    return _HEADER.pack(_HEADER.size + len(_FAMILY) + len(attributes), kind, flags) + _FAMILY + attributes
+
+
+def _dump(link: socket.socket) -> Iterator[bytes]:
+    """Yield the attributes of each flow."""
+    link.send(_message(GET, REQUEST | DUMP))
     while True:
         messages, at = link.recv(1 << 16), 0
         while at < len(messages):

@@ -83,6 +83,14 @@ class Scene:
                 server.send(self._servers[server].encode())
         return client.recv(100).decode()
 
+    def hang_up(self, client: socket.socket) -> None:
+        """Close a connection at both ends."""
+        client.shutdown(socket.SHUT_WR)
+        (server,) = select.select([*self._servers], [], [], 20)[0]
+        del self._servers[server]
+        server.close()
+        assert client.recv(1) == b""
+
     def _serve(self, space: Space, kind: int) -> socket.socket:
         server = self._socket(space, kind)
         server.bind(("", PORT))
@@ -139,6 +147,18 @@ def test_connections_stay_and_only_udp_flows_to_lost_targets_move(scene: Scene, 
     assert scene.who(flows[0]) == FAR
     with pytest.raises(ConnectionRefusedError):
         scene.who(flows[1])
+
+
+def test_closed_connections_to_a_lost_target_are_forgotten_before_docker_looks_for_them(scene: Scene) -> None:
+    scene.forward({VIP: [NEAR, FAR]})
+    clients = [scene.connect(TCP) for _ in range(4)]
+    assert [*map(scene.who, clients)] == [NEAR, FAR, NEAR, FAR]
+    ports = [client.getsockname()[1] for client in clients]
+    for client in clients[:2]:
+        scene.hang_up(client)
+    scene.forward({VIP: [FAR]})
+    tracked = scene.host.run("cat", "/proc/net/nf_conntrack")
+    assert [f"dst={VIP} sport={port} " in tracked for port in ports] == [False, True, True, True]
 
 
 def test_table_is_repaired_but_not_replaced_by_an_older_one_and_goes_with_the_last_address(scene: Scene) -> None:
