@@ -14,10 +14,11 @@ from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Result, Stage, render_summary
 from scripts.demolib.steps import STEPS
 from scripts.demolib.worlds import LabWorld, LightWorld
-from scripts.lablib import Lab, LabError, ground
+from scripts.lablib import Lab, LabError, ground, pebble
 
 LAB = "demo"
 LAB_PROGRAMS = {"curl": "curl"}
+SITE_PROGRAMS = {**pebble.PROGRAMS, "wrk": "wrk"}
 _LIGHT = "three daemons as processes on loopback addresses, with containers in memory"
 
 
@@ -74,6 +75,10 @@ def _choose(*, is_light: bool) -> LabWorld | LightWorld | None:
         return LightWorld()
     missing = [line for fine, line in ground.findings() if not fine]
     if not missing:
+        try:
+            ground.install(SITE_PROGRAMS, _say)
+        except LabError as error:
+            _say(f"the last step will fail: {error}")
         return LabWorld(Lab(LAB, say=_say))
     _say("this machine cannot make hosts:")
     for line in missing:

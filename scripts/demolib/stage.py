@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
@@ -98,6 +99,8 @@ class Stage:
         self.world = world
         self.notes: dict[str, str] = {}
         """What later acts need of earlier ones: ids, addresses, tokens."""
+        self.props = ExitStack()
+        """What acts have started for the rest of their step."""
         self._colour = colour
 
     # What acts do
@@ -145,7 +148,11 @@ class Stage:
 
     def play(self, steps: Iterable[Step]) -> list[Result]:
         """Play all steps; return how each went."""
-        return [self._play(step) for step in steps]
+        results = []
+        for step in steps:
+            with self.props:
+                results.append(self._play(step))
+        return results
 
     def _play(self, step: Step) -> Result:
         result, started_at = Result(step), time.monotonic()

@@ -1,6 +1,6 @@
 """The list of steps of the walk-through, and which of them need lab hosts."""
 
-from scripts.demolib import acts, composing, faults, people, upgrades
+from scripts.demolib import acts, composing, faults, people, site, upgrades
 from scripts.demolib.stage import Act, Step
 
 
@@ -152,6 +152,15 @@ STEPS = (
             Act("writes work again, and no acknowledged change is lost", faults.kill_the_leader),
             _kernel("containers and DNS are not affected", faults.never_notice),
             _kernel("the restarted daemon takes over its containers", faults.adopt),
+        ),
+    ),
+    Step(
+        18,
+        "A site with HTTPS",
+        (
+            _kernel("a service with a domain gets a certificate by itself", site.publish),
+            _kernel("every host that DNS points at serves the same certificate", site.visit_every_host),
+            _kernel("an upgrade under load loses no request", site.upgrade_under_load),
         ),
     ),
 )

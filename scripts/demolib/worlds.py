@@ -99,7 +99,7 @@ class LightWorld:
 
     def entrance(self) -> str:
         """Return how to look around in a world that is kept."""
-        # The last step kills the leader, and only lab hosts play its return.
+        # Step 17 kills the leader, and only lab hosts play its return.
         for node in self._nodes.values():
             if node.is_active() and not node.is_running():
                 self._processes.start(node)
