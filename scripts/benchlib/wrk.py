@@ -47,11 +47,14 @@ def script_of(asked: Asked, pause_ms: int = 0) -> str:
     return "\n".join(lines) + _DONE
 
 
-def run_wrk(folder: Path, asked: Asked, *, connections: int, seconds: int, pause_ms: int = 0) -> Found:
-    """Run wrk on one thread; WrkError unless all answers were good."""
+def run_wrk(
+    folder: Path, asked: Asked, *, connections: int, seconds: int, pause_ms: int = 0, network: Path | None = None
+) -> Found:
+    """Run wrk on one thread, perhaps in another network namespace; WrkError unless all answers were good."""
     script = folder / "wrk.lua"
     script.write_text(script_of(asked, pause_ms))
     words = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout", "10s", "-s", str(script), asked.url]
+    words = words if network is None else ["nsenter", f"--net={network}", *words]
     done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=seconds + PATIENCE)
     return read_found(done.stdout + done.stderr)
 

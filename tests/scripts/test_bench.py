@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from scripts.benchlib.traffic import Traffic
 from scripts.benchlib.writers import Write, acknowledged, first_after, slowest_extra
 from scripts.benchlib.wrk import Asked, Found, WrkError, read_found, script_of
 from tests.fakes.programs import executable
@@ -268,6 +269,28 @@ def test_wrk_is_read_and_refused_answers_are_an_error() -> None:
     for text in ("FOUND 1.0 3 1.0 1.0 1.0", "unable to connect"):
         with pytest.raises(WrkError):
             read_found(text)
+
+
+@pytest.mark.parametrize(
+    ("said", "holds"),
+    [
+        ("900 12 0 0 0 0 0 0 old new old", True),
+        ("900 12 0 0 0 0 0 0 old", False),
+        ("900 12 0 1 0 0 0 0 old new", False),
+        ("900 12 0 0 0 0 0 1 old new", False),
+    ],
+)
+def test_traffic_holds_only_if_no_request_failed_and_both_images_answered(
+    said: str, holds: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    found = Traffic()
+    found.read(f"Running 60m test\nTRAFFIC {said}\n")
+    assert load("lb", monkeypatch).judge_traffic("upgrade", found, ("old", "new")).holds is holds
+
+
+def test_rates_are_judged_by_the_median_of_the_rounds_ratios(monkeypatch: pytest.MonkeyPatch) -> None:
+    verdict = load("lb", monkeypatch).judge_rates("rate", "theirs", [(90, 100), (188, 200), (500, 250)])
+    assert (verdict.figure, verdict.holds) == ("0.940 of theirs (0.90 to 2.00; 188 requests a second)", False)
 
 
 def test_wrk_sends_what_was_asked_with_a_pause_where_wanted() -> None:
