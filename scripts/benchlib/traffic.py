@@ -23,7 +23,7 @@ _SCRIPT = """
 local threads = {}
 setup = function(thread) table.insert(threads, thread); thread:set("number", #threads) end
 init = function()
-  if number % 2 == 0 then wrk.headers["Connection"] = "close" end
+  if number <= ANEW then wrk.headers["Connection"] = "close" end
   answered_at, images = 0, ""
 end
 delay = function() return PAUSE_MS end
@@ -75,8 +75,10 @@ class Traffic:
 def traffic(url: str, network: Path) -> Iterator[Traffic]:
     """Send requests from a network namespace while the block runs; half of the clients connect anew for each."""
     found = Traffic()
+    # With TLS only one does: wrk spins during a handshake, and more of them take the processor from all others.
+    anew = 1 if url.startswith("https:") else CONNECTIONS // 2
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
-        script.write(f"PAUSE_MS, TIMEOUT = {PAUSE_MS}, {TIMEOUT}{_SCRIPT}")
+        script.write(f"PAUSE_MS, TIMEOUT, ANEW = {PAUSE_MS}, {TIMEOUT}, {anew}{_SCRIPT}")
         script.flush()
         words = ["wrk", f"-t{CONNECTIONS}", f"-c{CONNECTIONS}", "-d1h", f"--timeout={TIMEOUT}s", "-s", script.name, url]
         with subprocess.Popen(
