@@ -405,7 +405,7 @@ async def api_certificate_is_shown(folder: Path) -> None:
     own = OwnFiles(folder / "api.pem", folder / "api.pem", fault.before(leader.now))
     async with supervised("API certificate", own.run):
         await strike(fault)
-        await until(lambda: own.shown.certificate is not None)
+        await until(lambda: own.shown.certificate is not None, seconds=4000)  # Time jumps while threads read.
 
 
 async def subscribers_are_told_what_broke_off(folder: Path) -> None:
