@@ -8,7 +8,7 @@ from node.api.definitions.definition import File, Values
 from node.api.definitions.services import containers_of
 from node.api.http_server.messages import Response
 from node.model import Service
-from node.plan.host.balancer_status import BalancerStatus, Counts, TargetStatus
+from node.plan.host.balancer_status import BalancerStatus, Counts, TargetStatus, judged
 
 _JSON = "application/json"
 
@@ -34,7 +34,7 @@ async def _write(call: Call, row: Service) -> Response:
     hosts = (call.state.hosts[host_id] for host_id in sorted({each.host_id or 0 for each in running}))
     status = BalancerStatus()
     if call.node.balancers is not None:
-        status = await call.node.balancers.status_of(row.id, [host for host in hosts if host.up])
+        status = judged(await call.node.balancers.status_of(row.id, [host for host in hosts if host.up]))
     targets = [_target(call, each) for each in status.targets]
     values = {"type": "balancerStatus", "containers": len(running), "answered": status.containers}
     values |= {**_counts(status), "targets": targets}

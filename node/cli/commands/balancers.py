@@ -263,6 +263,13 @@ def _targets_up(row: Json) -> str | None:
     return f"{states.count('up')}/{len(states)}" if row["status"]["answered"] else None
 
 
+def _message(row: Json, names: Mapping[str, str]) -> str:
+    """Return a balancer's message, and which services have targets that are down."""
+    down = (each for each in row["status"]["targets"] if each["state"] == "down")
+    places = sorted({f"{names.get(each['serviceId'], '?')}:{each['target'].rpartition(':')[2]}" for each in down})
+    return "; ".join(filter(None, (message_of(row), f"targets are down: {', '.join(places)}" if places else "")))
+
+
 @command.command("ls", examples=("node lb ls", "node lb ls --format '{{.name}} {{.scale}}'"))
 @list_options()
 @reach_options()
@@ -285,7 +292,7 @@ def ls(session: ApiSession) -> None:
         Column("RULES", lambda row: _rules_of(row, names), is_whole=True),
         Column("ENDPOINTS", services.endpoints_of),
         Column("IMAGE", services.image_of, is_extra=True),
-        Column("MESSAGE", message_of, is_whole=True),
+        Column("MESSAGE", lambda row: _message(row, names), is_whole=True),
         age_column(),
     ]
     rows = session.list("lb", include="consumedservices")

@@ -27,6 +27,26 @@ def _certificate_of(row: Json) -> str:
     return f"{state}, until {row['certificateExpiresAt'][:10]}" if state == "issued" else state
 
 
+def _targets(session: ApiSession) -> list[Json]:
+    """Return the targets of the built-in balancer, as its hosts see them now."""
+    balancers = (row for row in session.list("lb") if row["builtIn"])
+    return [
+        each for row in balancers for each in session.client.get(f"{session.path('lb', row['id'])}/status")["targets"]
+    ]
+
+
+def with_targets(row: Json, targets: Sequence[Json]) -> Json:
+    """Return a domain as degraded if targets of it are down, which only the balancer knows."""
+    own = [
+        each for each in targets if each["serviceId"] == row["serviceId"] and each["target"].endswith(f":{row['port']}")
+    ]
+    down = [each["instanceName"] or each["target"] for each in own if each["state"] == "down"]
+    if not down or row["state"] != "active":
+        return row
+    said = f"{len(down)} of {len(own)} targets do not answer, such as {down[0]}: is {row['port']} the right port?"
+    return {**row, "state": "degraded", "transitioning": "error", "transitioningMessage": said}
+
+
 @command.command("ls", examples=("node domain ls", "node domain ls --format '{{.url}} {{.certificateState}}'"))
 @list_options()
 @reach_options()
@@ -48,7 +68,9 @@ def ls(session: ApiSession) -> None:
             "MESSAGE", lambda row: "; ".join(filter(None, (message_of(row), row["certificateFailure"]))), is_whole=True
         ),
     ]
-    session.printer.rows(columns, sorted(session.list("domain"), key=lambda row: row["url"]))
+    rows = sorted(session.list("domain"), key=lambda row: row["url"])
+    targets = _targets(session) if rows else []
+    session.printer.rows(columns, [with_targets(row, targets) for row in rows])
 
 
 def _place_of(text: str) -> str:

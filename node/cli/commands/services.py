@@ -73,6 +73,8 @@ def health_column(rows: Sequence[Json]) -> list[Column]:
 
 def _has_health(row: Json) -> bool:
     """Whether a service or container is checked; that its image has a HEALTHCHECK shows only once it runs."""
+    if row["type"] == "externalService":
+        return False  # Only load balancers know the result of its check.
     containers = row.get("instances") or () if "launchConfig" in row else (row,)
     return bool((row.get("launchConfig") or row).get("healthCheck")) or any(map(_reports_health, containers))
 

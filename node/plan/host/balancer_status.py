@@ -8,7 +8,7 @@ import msgspec
 MAX_TARGETS = 1000
 """That a status lists."""
 TargetState = Literal["down", "draining", "up"]
-"""`down` fails its health check; `draining` gets no new requests."""
+"""`down` fails its health check, or has had nothing but errors; `draining` gets no new requests."""
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,6 +47,20 @@ def combined(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
     targets = [msgspec.structs.replace(min(rows, key=_rank), **sums_of(rows)) for rows in same.values()]
     listed = tuple(sorted(targets, key=_rank)[:MAX_TARGETS])
     return BalancerStatus(containers=sum(each.containers for each in found), targets=listed, **sums_of(found))
+
+
+def judged(status: BalancerStatus) -> BalancerStatus:
+    """Return the status of all containers with those targets as down that were tried and have never answered.
+
+    HAProxy does not check containers, so it takes a wrong port for up.
+    """
+    targets = (
+        msgspec.structs.replace(each, state="down")
+        if each.state == "up" and each.errors and not each.requests
+        else each
+        for each in status.targets
+    )
+    return msgspec.structs.replace(status, targets=tuple(sorted(targets, key=_rank)))
 
 
 def _rank(row: TargetStatus) -> tuple[str, str]:

@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from node.cli.commands.domains import with_targets
 from node.commands import Observation, ReportContainers
 from node.model import ContainerStatus, SealedSecret
 from tests.fakes.sealed import certificate, give_key
@@ -50,6 +51,23 @@ def test_domain_says_why_requests_do_not_get_through(typed: Typed) -> None:
     ):
         assert typed("service", *command, "--yes").code == 0
         assert said in only_domain(typed)["transitioningMessage"]
+
+
+def test_domain_is_degraded_by_its_own_targets_that_are_down(typed: Typed) -> None:
+    typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example:81")
+    row = only_domain(typed)
+    down = {"serviceId": row["serviceId"], "instanceName": "shop_web_1", "target": "10.42.0.2:81", "state": "down"}
+    others = [{**down, "serviceId": "1s99"}, {**down, "target": "10.42.0.2:8081"}, {**down, "state": "up"}]
+    assert with_targets(row, others) == row
+    shown = with_targets(row, [down, *others])
+    assert shown["state"] == "degraded"
+    assert "1 of 2 targets do not answer, such as shop_web_1: is 81 the right port?" in shown["transitioningMessage"]
+
+
+def test_external_service_is_not_called_healthy(typed: Typed) -> None:
+    typed(*CREATE, "shop/web", "nginx")
+    assert typed("service", "external", "shop/db", "192.0.2.7", "--health-port", "80").code == 0
+    assert "healthy" not in typed("service", "ls").out
 
 
 def test_domain_says_who_has_port_80(typed: Typed) -> None:

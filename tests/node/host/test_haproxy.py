@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, Literal
 
 import pytest
 import trio
@@ -23,6 +23,7 @@ from node.engine.balancer_folder import BalancerFolder
 from node.host.balancers.files import CANDIDATE, HaproxyFiles
 from node.host.balancers.haproxy import Haproxy
 from node.model import Domain, DomainCertificate, DomainIssuer, ExternalTarget, HealthCheck, PortRule, State, Stickiness
+from node.plan.host.balancer_status import judged
 from node.plan.host.balancers.layout import BalancerLayout
 from node.plan.host.balancers.targets import TargetFinder
 from node.ports import EngineError
@@ -412,6 +413,17 @@ async def test_external_address_that_fails_its_check_gets_no_requests() -> None:
         await until(only_b)
         states = {each.target.split(":")[0]: each.state for each in (await rig.haproxy.status()).targets}
         assert (states[A], states[B]) == ("down", "up")
+
+
+@pytest.mark.parametrize("protocol", ["http", "tcp"])
+async def test_target_that_has_never_answered_shows_as_down(protocol: Literal["http", "tcp"]) -> None:
+    async with rigged() as rig:
+        await rig.start(balancing(serving(EMPTY, 1, A, "127.0.0.9"), rig.rule(protocol=protocol)))
+        assert {each.state for each in judged(await rig.haproxy.status()).targets} == {"up"}
+        for _ in range(4):
+            assert A in await raw(rig)
+        states = {each.target.split(":")[0]: each.state for each in judged(await rig.haproxy.status()).targets}
+        assert states == {A: "up", "127.0.0.9": "down"}
 
 
 async def test_haproxy_takes_what_is_made_of_hostile_texts() -> None:

@@ -58,8 +58,10 @@ def _stats_of(row: Mapping[str, str]) -> ProxyStats:
     def count(*columns: str) -> int:
         return sum(int(text) for each in columns if (text := row.get(each, "")[:15]).isdecimal())
 
-    requests = count("req_tot" if row.get("mode") == "http" else "stot")
-    errors = count("hrsp_5xx", "econ", "eresp") if row["svname"] not in ("FRONTEND", "BACKEND") else count("hrsp_5xx")
+    is_server = row["svname"] not in ("FRONTEND", "BACKEND")
+    failed = count("econ", "wretr", "wredis") if is_server else 0
+    requests = count("req_tot") if row.get("mode") == "http" else max(count("stot") - failed, 0)
+    errors = count("hrsp_5xx", "eresp") + failed if is_server else count("hrsp_5xx")
     return ProxyStats(row.get("status", "")[:20], count("scur"), requests, errors, count("lastchg"))
 
 
