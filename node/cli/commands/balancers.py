@@ -41,7 +41,10 @@ def command() -> None:
 def _shared_options(func: F) -> F:
     """The options of `create` and `update`."""
     certificates = "A certificate for https and tls; the first is for clients that name none of them."
+    custom = "A line for this section of HAProxy's configuration; '' for none."
     for option in (
+        click.option("--haproxy-defaults", multiple=True, metavar="LINE", help=custom),
+        click.option("--haproxy-global", multiple=True, metavar="LINE", help=custom),
         click.option("--image", help="An image with haproxy in its name; default: the setting lb.image."),
         click.option("--scale", type=click.IntRange(min=0), help="How many containers."),
         click.option("--sticky/--no-sticky", default=None, help="A cookie keeps each client with one container."),
@@ -67,6 +70,18 @@ def _read_rules(session: ApiSession, texts: Sequence[str]) -> list[Json]:
 def _certificates(session: ApiSession, names: Sequence[str]) -> Json:
     ids = [each.id for each in session.find_all("certificate", names)] if names else []
     return {"defaultCertificateId": ids[0] if ids else None, "certificateIds": ids[1:]}
+
+
+def _config(old: Json, said: Mapping[str, Any]) -> Json:
+    """Return `loadBalancerConfig` with the cookie and the custom lines of the options."""
+    config = dict(old)
+    if said["sticky"] is not None:
+        policy = old.get("lbCookieStickinessPolicy") or _COOKIE
+        config["lbCookieStickinessPolicy"] = policy if said["sticky"] else None
+    for section in ("global", "defaults"):
+        if lines := said[f"haproxy_{section}"]:
+            config["haproxyConfig"] = {**(config.get("haproxyConfig") or {}), section: "\n".join(lines)}
+    return config
 
 
 def _check_has_certificate(balancer: Json) -> None:
@@ -126,7 +141,7 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
         "startOnCreate": True,
         "launchConfig": {"labels": labels, "ports": ports, **_image(said["image"])},
         "portRules": rules,
-        "loadBalancerConfig": {"lbCookieStickinessPolicy": _COOKIE if said["sticky"] else None},
+        "loadBalancerConfig": _config({}, said),
         **_certificates(session, said["certs"]),
     }
     _check_has_certificate(body)
@@ -142,6 +157,7 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
         "node lb update shop/lb --rule shop.example.com/api=shop/api:8000",
         "node lb update shop/lb --rm-rule shop.example.com/api --scale 3",
         "node lb update shop/lb --rule 443=shop/web:8000 --cert shop --cert blog",
+        "node lb update shop/lb --haproxy-defaults 'log global' --haproxy-defaults 'option httplog'",
         "node lb update shop/lb --image haproxy:3.2",
     ),
 )
@@ -155,9 +171,9 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
 def update(session: ApiSession, /, balancer: str, **said: Any) -> None:
     """Change a load balancer; `node lb create --help` explains rules.
 
-    --rule takes the place of the rules with the same listener, and --cert that of all certificates.  Containers are
-    replaced, one by one, only for another image or other public ports.  A new port is public, unless the balancer has
-    only internal ones.
+    --rule takes the place of the rules with the same listener, --cert that of all certificates, and custom lines that
+    of their section's; `node lb ls` says if HAProxy refuses them.  Containers are replaced, one by one, only for
+    another image or other public ports.  A new port is public, unless the balancer has only internal ones.
     """
     found = session.find("lb", balancer)
     old, name, given = found.row, found.names[0], _read_rules(session, said["rules"])
@@ -193,10 +209,8 @@ def _changes(session: ApiSession, found: NamedRow, given: list[Json], said: Mapp
         body |= _certificates(session, said["certs"])
     if body:
         _check_has_certificate({**old, **body})
-    if said["sticky"] is not None:
-        config = old["loadBalancerConfig"] or {}
-        policy = (config.get("lbCookieStickinessPolicy") or _COOKIE) if said["sticky"] else None
-        body["loadBalancerConfig"] = {**config, "lbCookieStickinessPolicy": policy}
+    if _config({}, said):
+        body["loadBalancerConfig"] = _config(old["loadBalancerConfig"] or {}, said)
     if said["scale"] is not None:
         if is_global(old):
             raise CliError(f"the scale of {found.names[0]} does not count", "it has one container on each host")

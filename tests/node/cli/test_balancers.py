@@ -54,6 +54,15 @@ def test_rule_replaces_those_of_its_listener_and_keeps_the_containers(lb: Typed)
     assert (shown(lb)["launchVersion"], shown(lb)["currentScale"]) == (1, 2)
 
 
+def test_custom_lines_are_set_by_section_and_taken_away(lb: Typed) -> None:
+    lb("create", "shop/lb", "--rule", "80=web", "--sticky", "--haproxy-global", "maxconn 9")
+    assert lb("update", "shop/lb", "--haproxy-defaults", "log global", "--haproxy-defaults", "retries 1").code == 0
+    config = shown(lb)["loadBalancerConfig"]
+    assert config["haproxyConfig"].items() >= {"global": "maxconn 9", "defaults": "log global\nretries 1"}.items()
+    assert lb("update", "shop/lb", "--haproxy-defaults", "", "--haproxy-global", "").code == 0
+    assert shown(lb)["loadBalancerConfig"] == {**config, "haproxyConfig": None}
+
+
 def test_public_ports_come_and_go_with_their_rules(lb: Typed) -> None:
     lb("create", "shop/lb", "--rule", "80=web")
     for words, ports in (
