@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 import trio
+from msgspec.structs import replace
 
 from node.host.balancers.files import CANDIDATE, HaproxyFiles
 from node.plan.host.balancer_status import BalancerStatus
@@ -61,6 +62,10 @@ async def check_in_container(engine: StreamingEngine, external_id: str | None) -
         return None if await session.exit_code() == 0 else output.decode(errors="replace")
 
 
+def _without_custom_lines(layout: BalancerLayout) -> BalancerLayout:
+    return replace(layout, custom_global="", custom_defaults="")
+
+
 @dataclass(slots=True, eq=False)
 class Haproxy:
     """The processes of one container."""
@@ -69,6 +74,8 @@ class Haproxy:
     check: Callable[[], Awaitable[str | None]]
     """Has HAProxy check the candidate, and returns its output if that is bad; may raise EngineError."""
     offload: Offload = trio.to_thread.run_sync
+    has_run: bool = False
+    """Whether the container ran before this daemon did."""
     problem: str | None = None
     """Why it does not serve the wanted layout."""
     _refused: BalancerLayout | None = None
@@ -77,17 +84,24 @@ class Haproxy:
     _reload_at: float = -inf
     _look_at: float = -inf
     _silent_rounds: int = 0
+    _was_prepared: bool = False
     _lock: trio.Lock = field(default_factory=trio.Lock)
 
     async def prepare(self, wanted: BalancerLayout, finder: TargetFinder) -> None:
-        """Write the files before a start, or raise EngineError.  The first layout cannot be checked: nothing runs."""
+        """Write the files before a start, or raise EngineError.  The first layout cannot be checked: nothing runs.
+
+        A reboot takes the accepted layout away.  If the start with the wanted one then fails, the next is without its
+        custom lines.  A new container keeps failing, so that an upgrade stops.
+        """
         async with self._lock:
+            if self.has_run and self._was_prepared:
+                wanted = _without_custom_lines(wanted)
             try:
                 await self.offload(self.files.open)
                 await self.offload(self.files.write, self.files.accepted or wanted, finder)
             except OSError as error:
                 raise EngineError("failed", self._cannot_write(error)) from error
-            self._look_at, self._silent_rounds = -inf, 0
+            self._look_at, self._silent_rounds, self._was_prepared = -inf, 0, True
 
     async def follow(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
         """Run one round; return the seconds after which the next is due."""
@@ -165,7 +179,8 @@ class Haproxy:
             output = await self._reload()
         self.problem, self._look_at = None, -inf
         if output is not None:
-            self.problem = f"HAProxy refuses the new configuration, and serves the old one: {complaint_in(output)}"
+            serves = "without custom lines" if before == _without_custom_lines(wanted) else "the old one"
+            self.problem = f"HAProxy refuses the new configuration, and serves {serves}: {complaint_in(output)}"
             self._refused, self._check_at = wanted, trio.current_time() + CHECK_AGAIN
             log.warning("%s", self.problem)
             await self.offload(self.files.write, before, finder)

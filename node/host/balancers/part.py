@@ -151,6 +151,7 @@ class Balancers:
         if (own := self._own.get(row.uuid)) is None:
             files = HaproxyFiles(BalancerFolder.of(root, row.uuid), self.seal_private)
             haproxy = Haproxy(files, lambda: check_in_container(self.engine, new.row.seen.external_id), self.offload)
+            haproxy.has_run = row.seen.starts > 0
             own = new = self._own[row.uuid] = _OwnBalancer(row, haproxy)
         own.row = row
         return own

@@ -380,6 +380,20 @@ async def test_bad_configuration_leaves_the_old_one_with_new_targets_also_after_
         assert await rig.worker() == worker
 
 
+async def test_bad_custom_lines_do_not_keep_a_balancer_down_after_a_reboot() -> None:
+    async with rigged() as rig:
+        bad = balancing(THREE, rig.rule(), custom_defaults="nonsense here")
+        for has_run, starts in ((False, 2), (True, 1)):
+            rig.haproxy = rig.new_daemon()
+            rig.haproxy.has_run = has_run
+            for _ in range(starts):
+                await rig.haproxy.prepare(*rig.plan(bad))
+                assert "nonsense" in (rig.folder.config / "haproxy.cfg").read_text()
+        await rig.start(bad)
+        assert "serves without custom lines: unknown keyword 'nonsense'" in str(rig.haproxy.problem)
+        assert await rig.who() == A
+
+
 async def test_algorithm_that_takes_no_new_servers_gets_them_by_a_reload() -> None:
     async with rigged() as rig:
         state = balancing(THREE, rig.rule(), custom_defaults="balance source")
