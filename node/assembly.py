@@ -353,6 +353,7 @@ class Node:
             resolvers=adapters.resolvers,
             bridge_addresses=lambda: self._agent.bridge_addresses,
             forwarder=adapters.forwarder,
+            heard=lambda: self.gossip.members,
         )
 
     def _make_for_api(self, identity: Identity, folder: DataFolder) -> None:

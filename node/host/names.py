@@ -6,7 +6,7 @@ targets of stable addresses in the same round, and first: no name leads to an ad
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Literal, Protocol
@@ -41,6 +41,8 @@ MAX_TOLD = 5
 MAX_WHY = 500
 ASK_EVERY = 1.0
 """How often to check that the server still runs."""
+UNHEARD_AFTER = 5.0
+"""Seconds from the start after which a host that gossip has never heard of counts as dead."""
 REACHABILITY_EVERY = 1.0
 """How often to check hosts whose daemon is silent."""
 
@@ -136,6 +138,11 @@ class Names:
     bridge_addresses: Callable[[], Mapping[str, str]] = dict
     """Returns the addresses of containers on Docker's own bridge, by uuid."""
     forwarder: Forwarder | None = None
+    heard: Callable[[], Collection[NodeId]] | None = None
+    """Returns the members that gossip knows, dead or alive."""
+    _unheard: frozenset[NodeId] | None = None
+    """The hosts that were in the state at the start, and of which gossip has not heard since."""
+    _unheard_at: float = inf
     _doubtful: bool = False
     """Whether a host is reachable without its daemon: it may go away at any time, and only polling would show that."""
     _client: ZoneServer | None = None
@@ -245,10 +252,24 @@ class Names:
             self._problem.note_forwarding(self.forwarder.problem, trio.current_time())
 
     async def _find_lost(self) -> frozenset[NodeId]:
-        dead = self.dead() - {self.me}
+        unheard = self._find_unheard()
+        is_early = trio.current_time() < self._unheard_at
+        dead = (self.dead() if is_early else self.dead() | unheard) - {self.me}
         lost = self.lost = dead if self.unreachable is None else await self.unreachable(dead)
-        self._doubtful = lost != dead
+        self._doubtful = lost != dead or (is_early and bool(unheard))
         return lost
+
+    def _find_unheard(self) -> frozenset[NodeId]:
+        """Gossip forgets all with the daemon, and calls no one dead who was gone before that."""
+        if self.heard is None:
+            return frozenset()
+        hosts = self.consensus.state.hosts.values()
+        if self._unheard is None:
+            self._unheard = frozenset(row.node for row in hosts if row.removed is None)
+            self._unheard_at = trio.current_time() + UNHEARD_AFTER
+        if self._unheard:
+            self._unheard &= {row.node for row in hosts if row.removed is None}.difference(self.heard())
+        return self._unheard
 
     async def _render(self, lost: frozenset[NodeId]) -> Zone | None:
         """Return the zone for the newest state, the same object if nothing changed; None if this node is no host."""

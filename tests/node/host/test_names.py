@@ -19,13 +19,15 @@ from node.host.names import (
     AT_LEAST_EVERY,
     MAX_RETRY_AFTER,
     RETRY_AFTER,
+    UNHEARD_AFTER,
     Names,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.plan.host.names import Forward, NameRenderer
 from node.tasks.supervisor import LAST_WAIT, Supervisor
 from node.tasks.wakeup import Wakeup
-from tests.fakes.consensus import ME, founded_disk, leading_alone, make_consensus, now_ms, running, two_voters
+from protocol.ids import NodeId
+from tests.fakes.consensus import ME, OTHER, founded_disk, leading_alone, make_consensus, now_ms, running, two_voters
 
 METADATA = "rancher-metadata.rancher.internal"
 
@@ -86,6 +88,7 @@ async def publishing(
     server: FakeServer,
     supervisor: Supervisor | None = None,
     forwarder: FakeForwarder | None = None,
+    heard: set[NodeId] | None = None,
 ) -> AsyncIterator[Names]:
     names = Names(
         me=ME,
@@ -97,6 +100,7 @@ async def publishing(
         also_allow=("127.0.0.0/8",),
         find_server=server.find,
         forwarder=forwarder,
+        heard=None if heard is None else lambda: heard,
     )
     async with trio.open_nursery() as nursery:
         await nursery.start((supervisor or Supervisor()).run, "names", names.run)
@@ -147,6 +151,23 @@ async def test_host_that_has_not_caught_up_offers_its_forwards_but_no_names(auto
     async with running(make_consensus(two_voters())) as consensus, publishing(consensus, server, None, forwarder):
         await trio.sleep(60)
         assert (set(forwarder.calls), server.zones) == ({(False, 0)}, [])
+
+
+async def test_host_that_was_gone_before_the_start_is_lost_until_gossip_hears_it(autojump_clock: MockClock) -> None:
+    forwarder, heard, disk = FakeForwarder(server := FakeServer()), {ME}, two_voters()
+    disk.commit = disk.disk.saved.entries[-1].index
+    async with (
+        running(make_consensus(disk)) as consensus,
+        publishing(consensus, server, None, forwarder, heard) as names,
+    ):
+        await trio.sleep(UNHEARD_AFTER - 1)
+        assert names.lost == set()
+        await trio.sleep(3)
+        assert names.lost == {OTHER}
+        for change in (heard.add, heard.remove):
+            change(OTHER)
+            await trio.sleep(AT_LEAST_EVERY + 1)
+            assert names.lost == set()
 
 
 async def test_forwarding_comes_before_names_and_its_failure_is_an_alarm(autojump_clock: MockClock) -> None:
