@@ -45,7 +45,7 @@ class VipForwarder:
     async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None:
         """Make the kernel forward these; a failure is left in `problem`, and the next call repairs it.
 
-        Unless they are current, they replace no table: that of an earlier run may be newer.
+        Unless they are current, they replace no table of an earlier run: it may be newer.
         """
         if not forwards and self._loaded == {}:
             return
@@ -66,7 +66,7 @@ class VipForwarder:
         new = old if old is not None and forwards is self._given else dict(forwards.values())
         if is_check:
             stamp = firewall.read_comment(VIP_TABLE, STAMP)
-            if stamp is not None and not is_current:
+            if stamp is not None and not is_current and old is None:
                 return
             if stamp is None and not new:
                 old = {}

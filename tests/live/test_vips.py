@@ -163,7 +163,8 @@ def test_closed_connections_to_a_lost_target_are_forgotten_before_docker_looks_f
 
 def test_table_is_repaired_but_not_replaced_by_an_older_one_and_goes_with_the_last_address(scene: Scene) -> None:
     before = scene.host.picture()
-    scene.forward({VIP: [FAR]}, is_current=False)
+    scene.forward({VIP: [NEAR]}, is_current=False)
+    scene.forward({VIP: [FAR]}, is_current=False, is_later=True)
     scene.start_daemon()
     scene.forward({VIP: [NEAR]}, is_current=False)
     assert scene.who(scene.connect(TCP)) == FAR
