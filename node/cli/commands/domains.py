@@ -41,9 +41,10 @@ def with_targets(row: Json, targets: Sequence[Json]) -> Json:
         each for each in targets if each["serviceId"] == row["serviceId"] and each["target"].endswith(f":{row['port']}")
     ]
     down = [each["instanceName"] or each["target"] for each in own if each["state"] == "down"]
-    if not down or row["state"] != "active":
+    if not down or row["state"] not in ("active", "degraded"):
         return row
-    said = f"{len(down)} of {len(own)} targets do not answer, such as {down[0]}: is {row['port']} the right port?"
+    said = f"{len(down)} of {len(own)} targets are down, such as {down[0]}: does it answer on port {row['port']}?"
+    said = "; ".join(filter(None, (said, message_of(row))))
     return {**row, "state": "degraded", "transitioning": "error", "transitioningMessage": said}
 
 

@@ -61,7 +61,9 @@ def test_domain_is_degraded_by_its_own_targets_that_are_down(typed: Typed) -> No
     assert with_targets(row, others) == row
     shown = with_targets(row, [down, *others])
     assert shown["state"] == "degraded"
-    assert "1 of 2 targets do not answer, such as shop_web_1: is 81 the right port?" in shown["transitioningMessage"]
+    assert "1 of 2 targets are down, such as shop_web_1: does it answer on port 81?" in shown["transitioningMessage"]
+    both = with_targets({**row, "state": "degraded", "transitioningMessage": "h2 is lost"}, [down])
+    assert both["transitioningMessage"].endswith("port 81?; h2 is lost")
 
 
 def test_external_service_is_not_called_healthy(typed: Typed) -> None:
