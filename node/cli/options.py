@@ -152,6 +152,17 @@ def wait_options() -> Callable[[F], F]:
     )
 
 
+def follow_options() -> Callable[[F], F]:
+    """Whether and how long the work of the cluster itself is followed."""
+    return _all(
+        [
+            _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it has begun."),
+            _option("--wait-timeout", type=float, metavar="SECONDS", help=f"How long; default: {WAIT_TIMEOUT:g}."),
+            _option("--progress", type=click.Choice(["auto", "plain", "none"]), help="How to show progress."),
+        ]
+    )
+
+
 def progress_options(timeout: str, *, steady: float) -> Callable[[F], F]:
     """How a change is waited for; the arguments are for the help."""
     return _all(

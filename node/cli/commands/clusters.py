@@ -4,6 +4,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands import rotations
 from node.cli.completing import complete_names
 from node.cli.lazy import CliGroup
 from node.cli.options import one_options, reach_options
@@ -68,6 +69,9 @@ def demote(session: ApiSession, host: str) -> None:
     `node host label HOST corral.vote-` lets the cluster choose again.
     """
     _set_vote(session, host, "no", "does not vote once another host can")
+
+
+command.add_command(rotations.command)
 
 
 def _set_vote(session: ApiSession, host: str, vote: str, done: str) -> None:

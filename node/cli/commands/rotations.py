@@ -1,0 +1,84 @@
+"""`cluster rotate`: replaces a key of the cluster, and follows how far the hosts are.
+
+The cluster does the work, so these commands may end at any time.  Run again, they follow the rotation that is under way.
+"""
+
+import sys
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.lazy import CliGroup
+from node.cli.options import follow_options, one_options, reach_options
+from node.cli.output import clean
+from node.cli.session import CLUSTER, ApiSession
+from node.cli.waiting import display_for
+
+F = TypeVar("F", bound=Callable[..., Any])
+Json = dict[str, Any]
+
+POLL = 0.25
+
+
+@click.group("rotate", cls=CliGroup, examples=("node cluster rotate gossip", "node cluster rotate sessions --dry-run"))
+def command() -> None:
+    """Replace a key of the cluster, without a restart.  For administrators."""
+
+
+def rotation_options(func: F) -> F:
+    """The options of every rotation; the command gets `yes` and `dry_run`."""
+    options: list[Callable[[F], F]] = [
+        click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal."),
+        click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
+        follow_options(),
+        one_options(),
+        reach_options(),
+    ]
+    for option in reversed(options):
+        func = option(func)
+    return func
+
+
+def read_cluster(session: ApiSession, field: str) -> Json:
+    """Return the cluster; CliError if the node's release lacks the `field` of a rotation, or the user the right."""
+    cluster = session.client.get(CLUSTER)
+    if field not in cluster:
+        raise CliError("this node's release cannot rotate that key", try_="see Upgrading Corral in docs/operations.md")
+    if "transferleader" not in cluster["actions"]:
+        raise CliError("rotations are for administrators", try_="run this as root on a host")
+    return cluster
+
+
+def agree(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bool) -> bool:
+    """Show what a rotation will do, and ask.  Return False after a dry run; CliError if the user does not agree."""
+    if dry_run:
+        session.printer.one({"dryRun": True, "effects": list(effects)}, "\n".join(map(clean, effects)))
+        return False
+    for line in effects:
+        session.note(clean(line))
+    if not yes and not sys.stdin.isatty():
+        raise CliError("nothing was done", "there is no terminal to ask on", "add --yes")
+    if not yes and not click.confirm("Continue?", err=True):
+        raise CliError("nothing was done")
+    return True
+
+
+def follow_rotation(session: ApiSession, cluster: Json, describe: Callable[[Json], Sequence[str]]) -> Json:
+    """Show the lines that `describe` makes of the cluster until there are none, and return the cluster then."""
+    display, deadline = display_for(session), time.monotonic() + session.settings.wait_timeout
+    again = "the same command follows it again"
+    try:
+        while session.settings.wait and (lines := [clean(line) for line in describe(cluster)]):
+            display.show(lines)
+            if time.monotonic() > deadline:
+                raise NotConverged("the rotation is not complete yet", "; ".join(lines), f"it continues; {again}")
+            time.sleep(POLL)
+            cluster = session.client.get(CLUSTER)
+    except KeyboardInterrupt:
+        raise Interrupted("the cluster goes on by itself", try_=again) from None
+    finally:
+        display.end()
+    return cluster
