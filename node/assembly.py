@@ -73,6 +73,7 @@ from node.plan.host.problems import ProblemNotice
 from node.plan.host.waking import changed_topics
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
+from node.store.old_data import keep_old_data
 from protocol.ids import Incarnation, NodeId
 from protocol.join import Finding
 from protocol.seal import Keyring
@@ -227,6 +228,7 @@ class Node:
             supervisor=adapters.supervisor,
             on_unreadable=self.link.drop,
             before_part=lambda: self.claims.before_part(),
+            keep_old=partial(keep_old_data, folder.log_file),
         )
 
     def _link_hooks(self) -> LinkHooks:

@@ -23,6 +23,7 @@ from node.consensus.context import ConsensusContext
 from node.consensus.core_failure import BrokenCoreError, CoreFailure
 from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
 from node.consensus.disk_failure import DiskFailure, stand_in, transfer_on_failure
+from node.consensus.generations import GenerationFence
 from node.consensus.group import Group
 from node.consensus.inbox import Inbox
 from node.consensus.keepalives import Keepalives
@@ -43,6 +44,7 @@ from node.peers.link import Handler, Taker
 from node.plan.host.problems import Problem
 from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
+from node.state import encode_state
 from node.tasks.alarm import Alarm
 from node.tasks.notify import notify
 from node.tasks.supervisor import Supervisor
@@ -50,19 +52,17 @@ from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
-from protocol.raft.messages import (
-    Config,
-    decode_message,
-    encode_message,
-)
+from protocol.raft.messages import Config, RaftMessage
 from protocol.raft.vocabulary import (
     DEFAULT_LIMITS,
     ConfigChanged,
     Envelope,
+    HardState,
     LeaderChanged,
     Limits,
     Output,
     SavedState,
+    Snapshot,
     Timing,
 )
 
@@ -71,6 +71,11 @@ MAX_STEPS_WITHOUT_TIMER = 8
 INPUTS_PER_STEP = 256
 SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
+COPY_RETRY = 1.0
+
+KeepOld = Callable[[int, SavedState, Snapshot], None]
+"""Keeps a copy of the log from before a generation; blocks, and raises StoreFailedError or OSError."""
+
 log = logging.getLogger("corral.consensus")
 
 
@@ -79,6 +84,8 @@ class Consensus(LocalReplica):
 
     _resting: Raft | None = None
     """The core while it leads, has committed everything, and the driver waits for input."""
+    _founding: tuple[Snapshot, trio.Event] | None = None
+    """The first snapshot of a new group while it is not on the disk, and what to set then."""
 
     def __init__(
         self,
@@ -97,13 +104,14 @@ class Consensus(LocalReplica):
         supervisor: Supervisor | None = None,
         on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None,
         before_part: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        keep_old: KeepOld = lambda generation, saved, snapshot: None,
     ) -> None:
         """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
         self._storage, self._transport, self._now_ms, self._rng = storage, transport, now_ms, rng
         self._timing = timing or Timing()
         self._limits = limits
-        self._offload = offload
+        self._offload, self._keep_old = offload, keep_old
         self.crash_loop = crash_loop or CrashLoopGuard()
         self._wake, self._alarm = trio.Event(), Alarm(self._wake_up)
         self._inbox, self._steps_without_timer = Inbox(), 0
@@ -116,6 +124,7 @@ class Consensus(LocalReplica):
             on_progress=lambda: self._group.note_applied(),
         )
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
+        self.fence = GenerationFence(self._context.state)
         self._proposals: Proposals = Proposals(
             me,
             transport,
@@ -205,8 +214,8 @@ class Consensus(LocalReplica):
         if raft is None or self._wake.is_set():
             return False
         with suppress(Exception):  # The driver then gets the message, and deals with the error.
-            message = decode_message(payload)
-            if raft.handle_idle_reply(sender, message, now):
+            message = self.fence.read(payload, raft.last_index, now)
+            if message is not None and raft.handle_idle_reply(sender, message, now):
                 self._clocks.note(sender, message, now)
                 return True
         return False
@@ -225,6 +234,34 @@ class Consensus(LocalReplica):
                 log.debug("membership change not possible now: %s", error)
 
         self._call(propose)
+
+    async def keep_old_data(self, generation: int) -> None:
+        """Keep a copy of the state and the log before a later group replaces them; Unavailable if that fails."""
+        if (state := self._machine.state) is None:
+            return
+        saved = self.raft.saved_from(self._machine.index)
+        if saved.snapshot is not None:
+            snapshot = Snapshot(saved.snapshot, await self._offload(encode_state, state))
+            try:
+                await self._offload(self._keep_old, generation, saved, snapshot)
+            except (StoreFailedError, OSError) as error:
+                raise Unavailable(f"no copy of the old data can be kept: {error}") from None
+
+    async def found_group(self, snapshot: Snapshot, is_still_wanted: Callable[[Raft], bool]) -> None:
+        """Replace log and state by the first snapshot of a new group, in one write; `fence` tells whether it was done.
+
+        The core takes no input between `is_still_wanted` and that write.
+        """
+        done = trio.Event()
+
+        def begin(raft: Raft, now: float) -> None:
+            if is_still_wanted(raft):
+                self._founding = (snapshot, done)
+            else:
+                done.set()
+
+        self._call(begin)
+        await done.wait()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Load the disk and drive the core until cancelled; start again after each failure of the disk or the core."""
@@ -252,20 +289,25 @@ class Consensus(LocalReplica):
         return self._context.raft
 
     async def _begin_again(self, raft: Raft) -> Raft:
-        """Replace a broken core, whose last output was neither saved nor sent, by one made from the disk."""
+        """Replace the core by one made from the disk: it is broken, or this node founds a new group."""
         self._group.read_index.fail()
         await trio.sleep(self._core.pause)
+        founding, self._founding = self._founding, None
         try:
+            if founding is not None:
+                await self._storage.write(replacing_all(founding[0]), founding[0].meta.index)
             raft = await self._make_core()
         except StoreFailedError as error:
-            return await self._recover(raft, error)
+            raft = await self._recover(raft, error)
+        if founding is not None:
+            founding[1].set()
         notify(self._group_listeners)  # Without a leader until one is heard.
         return raft
 
     async def _drive(self, raft: Raft) -> StoreFailedError | None:
         """Run the core until it stops; return the error if the disk failed.
 
-        None means that the core broke, or that this release cannot read the leader's snapshot.
+        None means that the core broke, that this release cannot read the leader's snapshot, or `found_group`.
         """
         failed: StoreFailedError | None = None
         try:
@@ -275,9 +317,11 @@ class Consensus(LocalReplica):
                 keep_alive = partial(self._keepalives.run, partial(self._send_keepalives, raft))
                 nursery.start_soon(self.supervisor.run, "keepalive", keep_alive)
                 nursery.start_soon(self.supervisor.run, "timer", self._alarm.run)
-                while not self.crash_loop.bars():
+                while not self.crash_loop.bars() and self._founding is None:
                     await self._wait_for_input()
                     await self._obey(raft, self._step(raft), nursery)
+                    if self.fence.invited_to is not None:
+                        await self._follow_later_group()
                 nursery.cancel_scope.cancel()
         except* UnreadableSnapshotError as unreadable:
             log.error("%s", first_error(unreadable))
@@ -287,9 +331,28 @@ class Consensus(LocalReplica):
             failed = first_error(errors)
         return failed
 
+    async def _follow_later_group(self) -> None:
+        """Listen to the group that has called from now on; its leader then sends its snapshot."""
+        later, self.fence.invited_to = self.fence.invited_to, None
+        if later is None or self._founding is not None:
+            return
+        try:
+            await self.keep_old_data(later.number)
+        except Unavailable as error:
+            log.error("this host does not follow the recovered cluster yet: %s", error)
+            await trio.sleep(COPY_RETRY)
+            return
+        if self.has_state:
+            log.warning("the cluster was recovered on node %s: this host follows", later.founder[:8])
+        self.fence.move(later, trio.current_time())
+
     def _send_keepalives(self, raft: Raft) -> None:
         for each in raft.keepalives():
-            self._transport.send(each.to, encode_message(each.message))
+            self._transmit(each.to, each.message)
+
+    def _transmit(self, to: NodeId, message: RaftMessage) -> None:
+        if (payload := self.fence.write(message)) is not None:
+            self._transport.send(to, payload)
 
     def _suspend(self, raft: Raft, error: StoreFailedError) -> None:
         """Stop taking part in the group.
@@ -299,7 +362,7 @@ class Consensus(LocalReplica):
         log.error("%s; this node does not vote and takes no changes until then", error)
         now = trio.current_time()
         for to, message in transfer_on_failure(raft, now):
-            self._transport.send(to, encode_message(message))
+            self._transmit(to, message)
         self._disk.note_failed(str(error), now)
         self._step_aside(raft, str(error))
 
@@ -314,7 +377,7 @@ class Consensus(LocalReplica):
     def _step_aside(self, raft: Raft, why: str) -> None:
         """Refuse changes, and show readers a core that never runs."""
         self._context.raft = stand_in(raft, self._machine.index, self._rng, trio.current_time())
-        self._inbox, self._calls = Inbox(), []
+        self._inbox, self._calls, self._founding = Inbox(), [], None
         self._stale_since = self._stale_since or self._now_ms()
         self._proposals.block(why)
         self._group.read_index.fail()
@@ -419,6 +482,7 @@ class Consensus(LocalReplica):
     def _feed(self, raft: Raft) -> None:
         """Give the core what has arrived: messages before the timer, so that a late loop suspects no sound leader."""
         now = trio.current_time()
+        self.fence.expire(now)
         for sender, payload in self._inbox.take(INPUTS_PER_STEP):
             self._handle_message(raft, sender, payload, now)
         calls, self._calls = self._calls, []
@@ -435,7 +499,8 @@ class Consensus(LocalReplica):
 
     def _handle_message(self, raft: Raft, sender: NodeId, payload: bytes, now: float) -> None:
         try:
-            message = decode_message(payload)
+            if (message := self.fence.read(payload, raft.last_index, now)) is None:
+                return
             if not self._snapshots.refuses(message):
                 raft.handle_message(sender, message, now)
             self._caught_up.note_heard(raft, sender, message)
@@ -487,7 +552,7 @@ class Consensus(LocalReplica):
     def _send(self, envelopes: Sequence[Envelope]) -> None:
         now = trio.current_time()
         for envelope in (*self._notifier.pass_or_hold(envelopes, now), *self._notifier.take_due(now)):
-            self._transport.send(envelope.to, encode_message(with_time(envelope.message, self._now_ms())))
+            self._transmit(envelope.to, with_time(envelope.message, self._now_ms()))
 
     async def _write(self, output: Output, commit: Index) -> None:
         """Write an output to the disk, and meanwhile apply committed entries that were there before.
@@ -531,6 +596,11 @@ class Consensus(LocalReplica):
         self._snapshots.note_installed(index)
         self._machine.install(index, state)
         self._proposals.note_installed(state)
+
+
+def replacing_all(snapshot: Snapshot) -> Output:
+    """Return the write after which a disk holds nothing but `snapshot`."""
+    return Output(HardState(snapshot.meta.term), snapshot, Index(1), None, (), (), (), False, (), 0.0)
 
 
 async def beside(write: Callable[[], Awaitable[None]], work: Callable[[], Awaitable[None]]) -> None:

@@ -6,8 +6,21 @@ import msgspec
 
 from node.model.cluster_upgrades import ClusterUpgrade
 from node.model.features import Since
+from protocol.ids import NodeId
 
 OverlayMode = Literal["wireguard", "vxlan"]
+
+
+class ClusterRecovery(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True):
+    """The latest time that a new Raft group was formed, after a lost majority or from a backup."""
+
+    generation: int
+    """The index at which the group's log begins."""
+    founder: NodeId
+    """Its first voter."""
+    at: int
+    given_up: dict[NodeId, str] = {}
+    """The names of the nodes that this recovery and earlier ones have given up, oldest first."""
 
 
 class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -25,6 +38,7 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     open_access: bool = False
     """True while access control was turned off with `--access-control none`."""
     upgrade: Annotated[ClusterUpgrade | None, Since(4)] = None
+    recovery: Annotated[ClusterRecovery | None, Since(4)] = None
 
     @property
     def is_level_held(self) -> bool:

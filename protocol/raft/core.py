@@ -124,6 +124,10 @@ class Raft:
         return self._log.last_index
 
     @property
+    def last_term(self) -> Term:
+        return self._log.last_term
+
+    @property
     def snapshot_index(self) -> Index:
         return self._log.snapshot.index
 
@@ -137,6 +141,14 @@ class Raft:
         if term is None or not self.snapshot_index <= index <= self.applied_index:
             raise ValueError(f"expected an index from {self.snapshot_index} to {self.applied_index}, got {index}")
         return SnapshotMeta(index, term, self._log.config_at(index))
+
+    def saved_from(self, index: Index) -> SavedState:
+        """Return what the disk would hold with a snapshot at `index`, which must be committed."""
+        term = self._log.term_at(index)
+        if term is None or index < self.snapshot_index:
+            raise ValueError(f"expected an index from {self.snapshot_index} to {self.last_index}, got {index}")
+        meta = SnapshotMeta(index, term, self._log.config_at(index))
+        return SavedState(self._election.hard, meta, self._log.entries_after(index))
 
     @property
     def transferee(self) -> NodeId | None:

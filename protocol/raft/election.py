@@ -39,6 +39,10 @@ class Election:
         return self._hard.term
 
     @property
+    def hard(self) -> HardState:
+        return self._hard
+
+    @property
     def may_campaign(self) -> bool:
         # 4.2.2: a voter whose removal is not known to be committed may still be needed to commit it.
         return self.term < LARGEST and any(self._me in config.voters for config in self._log.possible_configs)

@@ -124,6 +124,10 @@ class Log:
         self.commit_index = index
         return True
 
+    def entries_after(self, index: Index) -> tuple[Entry, ...]:
+        """Return all entries after `index`, which must not be before the base."""
+        return tuple(self._entries[index - self.base_index :])
+
     def bytes_after(self, index: Index) -> int:
         """Return the payload of all entries after `index`, which must not be before the base."""
         return sum(len(entry.data) for entry in self._entries[index - self.base_index :])

@@ -1,0 +1,95 @@
+"""The state with which a new Raft group begins, after a lost majority or from a backup.  Pure.
+
+No log has this change: it is the first snapshot of the new group.  See "Recovering a lost majority" in
+docs/architecture.md.
+"""
+
+from collections.abc import Collection
+from random import Random
+
+from msgspec.structs import replace
+
+from node.commands import RemoveHost
+from node.model import ClusterRecovery, Host, State
+from node.state.apply import apply
+from node.state.clock import next_time
+from node.state.codec import encode_state
+from node.state.resources.volumes import data_on_host
+from node.state.secrets import drop_lost
+from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
+from node.state.txn import Txn
+from protocol.ids import Index, NodeId, Term, new_node_id
+from protocol.raft.messages import SnapshotMeta, make_config
+from protocol.raft.vocabulary import Snapshot
+
+RECOVERY_SINCE = 4
+INDEX_GAP = 1 << 32
+"""More entries than a group that is out of sight can add to the longest log that is known."""
+TERM_GAP = 1000
+"""Only saves an election: a follower with a higher term makes the new leader campaign again."""
+MAX_GIVEN_UP = 64
+
+
+def next_generation(highest_index: int, now_ms: int, rng: Random) -> Index:
+    """Return the index at which a new group's log begins: above every index of the groups before it.
+
+    The clock covers groups that are not known here, such as one that was formed after a backup was made: no group
+    writes an entry each microsecond.
+    """
+    return Index(max(highest_index + INDEX_GAP, now_ms * 1000) + rng.randrange(1000))
+
+
+def recovered_state(
+    state: State, founder: NodeId, generation: Index, lost: Collection[NodeId], now_ms: int, rng: Random
+) -> State:
+    """Return `state` with the record of a recovery, and without the nodes in `lost`, which are refused from now on.
+
+    `founder` must have a host in the state, and the feature level must be at least RECOVERY_SINCE.  All hosts that are
+    not lost follow the founder as soon as it reaches them, whatever their logs hold.
+    """
+    at, before = next_time(state.last_at, now_ms), state.cluster.recovery
+    hosts = [host for host in state.hosts.values() if host.removed is None]
+    for host in hosts:
+        if host.node in lost and not data_on_host(state, host.id):
+            state = apply(state, RemoveHost(id=host.id, who="node recover"), at=at).state
+    txn = Txn(state, at)
+    for host in list(txn.table(Host).values()):
+        if host.removed is None and (host.node in lost or is_placeholder(host)):
+            txn.put(_placeholder(host, rng))
+    for node in sorted(lost):
+        txn.note_removed_node(node, REMEMBER_REMOVED_MS)
+        txn.set_sealed(node, None)
+    drop_lost(txn)
+    names = {host.node: host.name for host in hosts}
+    known = [
+        *(before.given_up.items() if before else ()),
+        *((node, names.get(node, node[:8])) for node in sorted(lost)),
+    ]
+    given_up = dict(known[-MAX_GIVEN_UP:])
+    record = ClusterRecovery(generation=generation, founder=founder, at=at, given_up=given_up)
+    txn.set_cluster(replace(txn.cluster, recovery=record))
+    return replace(txn.finish(), last_at=at)
+
+
+def is_placeholder(host: Host) -> bool:
+    """Whether a row only stands for the data on a host that was given up."""
+    return host.removed is None and not host.address and not host.up
+
+
+def _placeholder(host: Host, rng: Random) -> Host:
+    """Keep the row, so that services wait for its data; no machine has its new id or can open what is sealed to it."""
+    nobody, key = new_node_id(rng), rng.randbytes(KEY_BYTES)
+    return replace(host, node=nobody, seal_key=key, overlay_key=b"", address="", up=False, state="inactive")
+
+
+def first_snapshot(state: State, highest_term: int) -> Snapshot:
+    """Return all that the disk of the founder holds, for a result of `recovered_state`; slow for a large state.
+
+    The founder is the only voter, and its leader loop gives votes to others as usual.
+    """
+    record = state.cluster.recovery
+    if record is None:
+        raise ValueError("expected a state with the record of a recovery")
+    others = {host.node for host in state.hosts.values() if host.removed is None} - {record.founder}
+    meta = SnapshotMeta(Index(record.generation), Term(highest_term + TERM_GAP), make_config([record.founder], others))
+    return Snapshot(meta, encode_state(state))
