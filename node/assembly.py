@@ -48,6 +48,7 @@ from node.host.metadata import MetadataServer
 from node.host.names import Names
 from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
+from node.host.repositories import Repositories
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.tunnel_health import TunnelHealth
@@ -140,6 +141,7 @@ class Node:
             self._usages.part,
             self._counters.part,
             self._volumes.part,
+            self._repositories.part,
             self._lookups.part,
             self._join_secrets.part,
             self._comparer.part,
@@ -366,6 +368,9 @@ class Node:
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
         self._counters = BalancerCounters(me, self._balancers.status_of, link, adapters.offload)
         self._volumes = Volumes(me, consensus, adapters.engine, link)
+        self._repositories = Repositories(
+            me, identity.seal_private, lambda: consensus.state, link, folder.path / "restic", adapters.offload
+        )
         stand_in = None if adapters.overlay else self._options.dns_listen[0]
         self._lookups = Lookups(
             me, consensus, adapters.engine, link, lambda: adapters.resolvers.current().servers, stand_in
@@ -457,6 +462,7 @@ class Node:
             lost=lambda: self._names.lost,
             usages=self._usages,
             volumes=self._volumes,
+            repositories=self._repositories,
             balancers=self._counters,
             wheels=self._wheels,
             lookups=self._lookups,

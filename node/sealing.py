@@ -44,6 +44,11 @@ def file_purpose(uuid: str) -> str:
     return f"value of secret {uuid}"
 
 
+def repository_purpose(location: str) -> str:
+    """Return the purpose of a repository's password and credentials; they can be opened only for that location."""
+    return f"keys of repository {location}"
+
+
 def seal_secret(key: EnvironmentKey, text: str | bytes, purpose: str, rng: Random) -> SealedSecret:
     """Encrypt `text` with the environment's public key; `rng` must be the system's."""
     return SealedSecret(key.id, seal_text(key.public, text, purpose, rng))

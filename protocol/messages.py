@@ -64,6 +64,8 @@ class Kind(IntEnum):
     """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply: node.host.doctor."""
     BALANCER_STATUS = 24
     """Ask a host for the counters of a load balancer, by the id of its service: node.host.balancers.counters."""
+    SNAPSHOTS = 46
+    """Ask a host with an environment's key to look into a repository: node.host.repositories."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -72,6 +74,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.WHEEL: 4,
     Kind.PROBE_BRIDGE: 4,
     Kind.BALANCER_STATUS: 4,
+    Kind.SNAPSHOTS: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})

@@ -45,6 +45,7 @@ PLURALS = {
     "domain": "domains",
     "secret": "secrets",
     "volume": "volumes",
+    "repository": "backuprepositories",
 }
 """Our names, and the names in the API."""
 NAMED = ("service", "stack", "container", "host")

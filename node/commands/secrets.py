@@ -12,8 +12,9 @@ from node.model import RegistryConfig, SealedSecret
 from node.model.features import Since
 
 SecretTable = Literal[
-    "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates"
-]
+    "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
+    "backup_repositories",
+]  # fmt: skip
 
 
 class CreateRegistry(Command, RegistryConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -155,7 +156,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
-    table: Annotated[SecretTable, Since(4, ("domain_issuers", "domain_certificates"))]
+    table: Annotated[SecretTable, Since(4, ("domain_issuers", "domain_certificates", "backup_repositories"))]
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -13,6 +13,7 @@ from node.commands import AddEnvironmentKey, Resealed, ResealSecrets, ShareEnvir
 from node.commands.secrets import SecretTable
 from node.consensus.driver import Consensus
 from node.model import (
+    BackupRepository,
     Certificate,
     DomainCertificate,
     DomainIssuer,
@@ -39,6 +40,7 @@ from node.sealing import (
     open_bytes,
     open_key,
     password_purpose,
+    repository_purpose,
     seal_secret,
     token_purpose,
 )
@@ -175,6 +177,7 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     Secret: "secrets",
     DomainIssuer: "domain_issuers",
     DomainCertificate: "domain_certificates",
+    BackupRepository: "backup_repositories",
 }
 
 
@@ -190,4 +193,6 @@ def purpose_of(state: State, row: SecretRow) -> str:
         return issuer_purpose(row.uuid)
     if isinstance(row, DomainCertificate):
         return domain_purpose(row.name)
+    if isinstance(row, BackupRepository):
+        return repository_purpose(row.location)
     return certificate_purpose(row.uuid)

@@ -60,13 +60,18 @@ def _refuse_foreign(place: InstallDir) -> None:
 def _install_packages() -> None:
     missing = [package for name, package in PACKAGES.items() if shutil.which(name, path=_search_path()) is None]
     missing += [] if find_spec("ensurepip") else [f"python3.{sys.version_info.minor}-venv"]
-    if not missing:
-        return
-    names = " ".join(missing)
-    if shutil.which("apt-get") is None:
+    names, has_apt = " ".join(missing), shutil.which("apt-get") is not None
+    if missing and not has_apt:
         names = names.replace("docker.io", "Docker")
         raise InstallError(f"this host lacks: {names}", "install that with its package manager")
-    _say(f"installing {names}")
+    if missing and not _apt_installs(missing):
+        raise InstallError(f"apt-get could not install {names}", f"apt-get install {names}")
+    if shutil.which("restic", path=_search_path()) is None and not (has_apt and _apt_installs(["restic"])):
+        _say("this host lacks restic, which only backups need: install that with its package manager")
+
+
+def _apt_installs(missing: list[str]) -> bool:
+    _say(f"installing {' '.join(missing)}")
     apt = ["apt-get", "-qq", "-o", "DPkg::Lock::Timeout=300"]
     variables = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "PATH": _search_path()}
     # One source that does not answer fails the update, but not the installation.
@@ -74,8 +79,7 @@ def _install_packages() -> None:
         done = subprocess.run(
             [*apt, *words], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env=variables, check=False
         )
-    if done.returncode:
-        raise InstallError(f"apt-get could not install {names}", f"apt-get install {names}")
+    return done.returncode == 0
 
 
 def link_commands(place: InstallDir, folder: Path, search_path: str) -> str:

@@ -21,3 +21,4 @@ from node.model.services import *
 from node.model.state import *
 from node.model.traffic import *
 from node.model.upgrades import *
+from node.model.volume_backups import *

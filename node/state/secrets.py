@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import msgspec
 
 from node.model import (
+    BackupRepository,
     Certificate,
     DomainCertificate,
     DomainIssuer,
@@ -28,7 +29,7 @@ MAX_SECRET_BYTES = 65 * 1024
 MAX_VALUE_BYTES = 500 * 1024
 """Of a secret for containers.  The command that seals it again has it twice, and must fit into a log entry."""
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
-SecretRow = RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate
+SecretRow = RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
 
 
 def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
@@ -40,6 +41,7 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(Secret).values(),
         *tables.table(DomainIssuer).values(),
         *tables.table(DomainCertificate).values(),
+        *tables.table(BackupRepository).values(),
     )
 
 

@@ -39,6 +39,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "ufw": "ufw",
     "haproxy": "haproxy",
     "pebble": "pebble",
+    "restic": "restic",
     "openssl": "openssl",
 }
 """What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""

@@ -15,10 +15,11 @@ from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
 from node.auth.ring import ClusterKeys
 from node.config import PlainHttp
-from node.model import AuditEntry, Container, Host, JoinToken, Secret, State, Wheel
+from node.model import AuditEntry, Container, Host, JoinToken, SealedSecret, Secret, State, Wheel
 from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
+from node.plan.host.snapshots import VolumeSnapshot
 from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import ConsensusView, EngineVolume, MemberView, Offload, Replica
 from protocol.ids import NodeId
@@ -89,6 +90,15 @@ class ComparesSecrets(Protocol):
         """Return None if no host can tell now."""
 
 
+class ReadsRepositories(Protocol):
+    """Runs restic on a host that can open a repository's keys."""
+
+    async def look(
+        self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
+    ) -> Sequence[VolumeSnapshot]:
+        """Raise RefusedError if restic fails, Unavailable if no host answers."""
+
+
 class OpensJoinSecrets(Protocol):
     """The secrets of join tokens, which only some hosts can open."""
 
@@ -156,6 +166,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     logs: ReadsLogs | None = None
     comparer: ComparesSecrets | None = None
     volumes: HostVolumes | None = None
+    repositories: ReadsRepositories | None = None
     wheels: KeepsWheels | None = None
     balancers: CountsTraffic | None = None
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.volume_repository import repository
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
@@ -24,6 +25,9 @@ REMOVE_TIMEOUT = 60.0
 )
 def command() -> None:
     """List the volumes on all hosts, and remove those that nothing uses."""
+
+
+command.add_command(repository)
 
 
 def _volumes(session: ApiSession) -> list[NamedRow]:

@@ -101,6 +101,29 @@ export interface AuditLog extends Resource {
   readonly responseObject: string;
 }
 
+export interface BackupRepository extends Resource {
+  readonly accessKey: string | null;
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly knownHosts: string | null;
+  readonly location: string;
+  readonly name: string | null;
+  readonly password: string | null;
+  readonly region: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly secretKey: string | null;
+  readonly sshKey: string | null;
+  readonly state: "active" | "removed";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+}
+
 export interface Balance extends Resource {
   readonly moves: readonly unknown[];
 }
@@ -1712,6 +1735,14 @@ export interface Snapshot extends Resource {
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
   readonly volumeId: string;
+}
+
+export interface SnapshotList extends Resource {
+  readonly snapshots: readonly unknown[];
+}
+
+export interface SnapshotListInput extends Resource {
+  readonly volume: string | null;
 }
 
 export interface StackPlan extends Resource {

@@ -1,0 +1,113 @@
+"""The repository in which an environment has its backups; its password and credentials are never returned."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from node.api.calls.access import Access
+from node.api.calls.call import Call, ReadsRepositories
+from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.stacks import environment_for_new
+from node.api.http_server.errors import ApiError
+from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
+from node.model import BackupRepository
+from node.plan.host.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
+from node.sealing import repository_purpose
+from node.state.tables.backup_repositories import MAX_LOCATION, check_location
+
+LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
+_ACTIVE = frozenset({"active"})
+_KEYS = {
+    "password": "password",
+    "accessKey": "access_key",
+    "secretKey": "secret_key",
+    "region": "region",
+    "sshKey": "ssh_key",
+    "knownHosts": "known_hosts",
+}
+"""Fields, and their names in node.host.restic.RepositoryKeys."""
+
+
+class SnapshotList(msgspec.Struct, frozen=True):
+    """The answer of the action `snapshots`."""
+
+    snapshots: Sequence[VolumeSnapshot]
+
+
+def _values(call: Call, row: BackupRepository) -> Values:
+    message = LOST if row.secret is None and row.removed is None else None
+    values = common_values(row, kind="backupRepository", owner=row.environment_id, state=row.state, message=message)
+    return {**values, **dict.fromkeys(_KEYS), "location": row.location}
+
+
+def _repositories(call: Call) -> ReadsRepositories:
+    if call.node.repositories is None or call.state.feature_level < SetBackupRepository.SINCE:
+        raise ApiError("Conflict", "hosts of earlier releases make no backups: upgrade all hosts first")
+    return call.node.repositories
+
+
+def _create(call: Call, data: Input) -> Creation:
+    """The repository is tried first, so that a mistake does not replace one that works."""
+    location, environment_id = data["location"], environment_for_new(call)
+    check_location(location)
+    keys = {name: data[field] for field, name in _KEYS.items() if data.get(field)}
+    if any("\0" in each for each in keys.values()):
+        raise ApiError("InvalidFormat", "passwords and keys are texts without the character NUL")
+
+    async def try_and_seal(access: Access) -> AnyCommand:
+        secret = await access.seal(environment_id, msgspec.json.encode(keys), repository_purpose(location))
+        await _repositories(call).look(location, secret, may_create=True)
+        uuid = call.draw_uuid()
+        return SetBackupRepository(uuid=uuid, environment_id=environment_id, location=location, secret=secret)
+
+    return Creation(try_and_seal)
+
+
+def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> AnyCommand:
+    return RemoveBackupRepository(id=row.id)
+
+
+async def _snapshots(call: Call, row: BackupRepository, data: Input) -> SnapshotList:
+    return SnapshotList(await _repositories(call).look(row.location, row.secret, volume=data.get("volume") or ""))
+
+
+BACKUP_REPOSITORY = Definition(
+    id="backupRepository",
+    prefix="1br",
+    plural="backupRepositories",
+    fields={
+        **common_fields(("active", "removed"), writable=""),
+        "location": define("string", "cR", max_length=MAX_LOCATION, description="`s3:…`, `sftp://…` or a folder"),
+        **{name: define("password", "cN", max_length=8192, is_filter=False) for name in _KEYS},
+        "password": define("password", "cNR", min_length=1, max_length=1024, is_filter=False),
+    },
+    links=(Relationship("account", "project", account_of),),
+    actions=(
+        Action("remove", _ACTIVE, output="backupRepository", command=_remove),
+        Action("snapshots", _ACTIVE, input="snapshotListInput", output="snapshotList", answer=_snapshots, status=200),
+    ),
+    acl={"admin": "crd", "project": "crd"},
+    rows=rows_of("backup_repositories"),
+    find=find_in("backup_repositories"),
+    may_see=may_see_owned,
+    values=_values,
+    create=_create,
+    delete=_remove,
+)
+SNAPSHOT_LIST_INPUT = Definition(
+    id="snapshotListInput",
+    plural="snapshotListInputs",
+    fields={"volume": define("string", "cN", max_length=2048, description="without it, those of all volumes")},
+    acl={"admin": "c", "project": "c"},
+)
+_SNAPSHOTS = f"up to {MAX_SNAPSHOTS}, the newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`"
+SNAPSHOT_LIST = Definition(
+    id="snapshotList",
+    plural="snapshotLists",
+    fields={"snapshots": define("array[json]", description=_SNAPSHOTS)},
+    acl={"admin": "", "project": ""},
+    values=lambda call, row: {"snapshots": msgspec.to_builtins(row.snapshots)},
+    is_fleeting=True,
+)
+BACKUP_REPOSITORIES = (BACKUP_REPOSITORY, SNAPSHOT_LIST, SNAPSHOT_LIST_INPUT)

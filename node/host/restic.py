@@ -1,0 +1,228 @@
+"""Runs restic (0.14 or later) on one repository.
+
+There is no shell.  Secrets reach it in its environment and in files in memory, never in its arguments or on a disk.
+Each run has a time limit, and its output has a bound.
+"""
+
+import os
+import subprocess
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgspec
+import trio
+
+from node.installation.container import on_host
+from node.model import SealedSecret, State
+from node.sealing import open_bytes, open_key, repository_purpose
+from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
+from protocol.errors import AuthenticityError
+
+MAX_OUTPUT = 16 * 1024 * 1024
+MAX_ERRORS = 4096
+"""Bytes at the end of its standard error that are kept."""
+MAX_REASON = 300
+CHECK_TIMEOUT = 20.0
+LOCK_RETRY = 5.0
+GRACE = 5.0
+"""Seconds that it gets to remove its lock."""
+SIGINT = 2
+MISSING = "restic is not installed on this host: `apt-get install restic`"
+_INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY")
+
+
+class ResticError(Exception):
+    """Restic has failed or cannot run; the text is for people."""
+
+
+class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The secret of a BackupRepository, which has it as JSON."""
+
+    password: str
+    access_key: str = ""
+    secret_key: str = ""
+    region: str = ""
+    ssh_key: str = ""
+    known_hosts: str = ""
+
+    def __repr__(self) -> str:
+        return "RepositoryKeys(…)"
+
+
+@dataclass(frozen=True, slots=True)
+class Restic:
+    """A repository, and how to get into it."""
+
+    location: str
+    keys: RepositoryKeys = field(repr=False)
+    cache: Path | None = None
+
+    async def check(self, *, may_create: bool = False) -> None:
+        """Return if the repository can be opened; `may_create` makes one where there is none."""
+        try:
+            await self.run("--no-lock", "cat", "config", timeout=CHECK_TIMEOUT)
+        except ResticError as error:
+            if not may_create or "unable to open config file" not in str(error):
+                raise
+            await self.run("init", timeout=CHECK_TIMEOUT)
+
+    async def run(
+        self,
+        *words: str,
+        timeout: float,
+        stdin: bytes = b"",
+        cwd: Path | None = None,
+        on_line: Callable[[bytes], None] | None = None,
+        most_bytes: int = MAX_OUTPUT,
+    ) -> bytes:
+        """Return the output, or give it to `on_line`; raises ResticError.  It waits while another one has the lock."""
+        with trio.move_on_after(timeout):
+            while True:
+                try:
+                    return await self._run_once(words, stdin, cwd, _ResticOutput(on_line, most_bytes))
+                except ResticError as error:
+                    if "repository is already locked" not in str(error):
+                        raise
+                await self._run_once(("unlock",), b"", None, _ResticOutput())  # Only the locks of dead processes.
+                await trio.sleep(LOCK_RETRY)
+        raise ResticError(f"restic has not finished in {timeout:.0f} s: is {self.location} reachable, and not locked?")
+
+    async def _run_once(self, words: tuple[str, ...], stdin: bytes, cwd: Path | None, out: "_ResticOutput") -> bytes:
+        with ExitStack() as files:
+            cache = ("--no-cache",) if self.cache is None else ("--cache-dir", str(self.cache), "--cleanup-cache")
+            argv, pipe = ["restic", *cache, *self._ssh_options(files), *words], subprocess.PIPE
+            try:
+                process = await trio.lowlevel.open_process(
+                    argv, stdin=pipe, stdout=pipe, stderr=pipe, cwd=cwd, env=self._variables(cwd)
+                )
+            except OSError as error:
+                is_missing = isinstance(error, FileNotFoundError) and error.filename == "restic"
+                raise ResticError(MISSING if is_missing else f"restic does not start: {error}") from None
+            await _attend(process, stdin, out)
+        if out.is_too_long:
+            raise ResticError(f"restic's answer has more than {out.most_bytes} bytes")
+        if process.returncode != 0:
+            raise ResticError(f"restic: {_reason(bytes(out.errors)) or f'exit status {process.returncode}'}")
+        return bytes(out.kept)
+
+    def _variables(self, cwd: Path | None) -> dict[str, str]:
+        own = {
+            "RESTIC_REPOSITORY": str(on_host(self.location)) if self.location.startswith("/") else self.location,
+            "RESTIC_PASSWORD": self.keys.password,
+            # If the daemon is killed, the next line of progress ends restic, too.
+            "RESTIC_PROGRESS_FPS": "2",
+            "AWS_ACCESS_KEY_ID": self.keys.access_key,
+            "AWS_SECRET_ACCESS_KEY": self.keys.secret_key,
+            "AWS_DEFAULT_REGION": self.keys.region,
+            # The kernel has no name for a folder that is reached through /proc/1/root.
+            "PWD": str(cwd or ""),
+        }
+        return {name: value for name, value in ({name: os.getenv(name) for name in _INHERITED} | own).items() if value}
+
+    def _ssh_options(self, files: ExitStack) -> tuple[str, ...]:
+        if (found := SFTP.fullmatch(self.location)) is None:
+            return ()
+        words = ["ssh", "-oBatchMode=yes", "-oStrictHostKeyChecking=yes", "-oServerAliveInterval=30"]
+        if self.keys.ssh_key:
+            words += ["-oIdentitiesOnly=yes", "-i", _in_memory(self.keys.ssh_key, files)]
+        if self.keys.known_hosts:
+            words.append(f"-oUserKnownHostsFile={_in_memory(self.keys.known_hosts, files)}")
+        words += [*(("-p", found["port"]) if found["port"] else ()), "-l", found["user"], found["host"], "-s", "sftp"]
+        return "-o", f"sftp.command={' '.join(words)}"
+
+
+@dataclass(slots=True)
+class _ResticOutput:
+    """What one run has written."""
+
+    on_line: Callable[[bytes], None] | None = None
+    most_bytes: int = MAX_OUTPUT
+    kept: bytearray = field(default_factory=bytearray)
+    errors: bytearray = field(default_factory=bytearray)
+
+    @property
+    def is_too_long(self) -> bool:
+        return len(self.kept) > self.most_bytes
+
+    async def read(self, stream: trio.abc.ReceiveStream) -> None:
+        async for chunk in stream:
+            self.kept += chunk
+            if self.on_line is not None:
+                *lines, self.kept = self.kept.split(b"\n")
+                for line in lines:
+                    self.on_line(bytes(line))
+            if self.is_too_long:
+                return
+
+    async def read_errors(self, stream: trio.abc.ReceiveStream) -> None:
+        async for chunk in stream:
+            self.errors = (self.errors + chunk)[-MAX_ERRORS:]
+
+
+async def _attend(process: trio.Process, stdin: bytes, out: _ResticOutput) -> None:
+    """Feed and read a process until it ends; end it if this is cancelled."""
+    assert process.stdin is not None
+    assert process.stdout is not None
+    assert process.stderr is not None
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_feed, process.stdin, stdin)
+            nursery.start_soon(out.read_errors, process.stderr)
+            await out.read(process.stdout)
+            if out.is_too_long:
+                nursery.cancel_scope.cancel()
+            await process.wait()
+    finally:
+        with trio.CancelScope(shield=True):
+            process.send_signal(SIGINT)
+            with trio.move_on_after(GRACE):
+                await process.wait()
+            process.kill()
+            for stream in (process.stdin, process.stdout, process.stderr):
+                await stream.aclose()
+            await process.wait()
+
+
+async def _feed(stream: trio.abc.SendStream, data: bytes) -> None:
+    with suppress(trio.BrokenResourceError):
+        await stream.send_all(data)
+    await stream.aclose()  # Not when cancelled: restic would save the half that it has read.
+
+
+def _in_memory(text: str, files: ExitStack) -> str:
+    """Return the path of a file that only root can read, and that ends with `files`."""
+    descriptor = os.memfd_create("ssh")
+    files.callback(os.close, descriptor)
+    os.fchmod(descriptor, 0o600)
+    os.write(descriptor, f"{text.strip()}\n".encode())
+    return f"/proc/{os.getpid()}/fd/{descriptor}"
+
+
+def _reason(errors: bytes) -> str:
+    """Return the lines that say what went wrong, without the trace of Go's stack."""
+    lines = [each for each in errors.decode(errors="replace").splitlines() if each.strip()]
+    told = [each for each in lines if not each.startswith(("\t", "github.com/", "main.", "runtime."))]
+    return "; ".join(dict.fromkeys(told[-4:]))[:MAX_REASON]
+
+
+def open_sealed_repository(
+    state: State, location: str, secret: SealedSecret | None, seal_private: bytes, cache: Path | None = None
+) -> Restic:
+    """Return a repository with its keys; ResticError if this host cannot read them."""
+    if secret is None:
+        raise ResticError("the password of the repository is lost: give it again with `node volume repository set`")
+    if (key := state.environment_keys.get(secret.key_id)) is not None:
+        with suppress(AuthenticityError, msgspec.DecodeError):
+            text = open_bytes(open_key(seal_private, key), secret, repository_purpose(location))
+            return Restic(location, msgspec.json.decode(text, type=RepositoryKeys), cache)
+    raise ResticError("this host cannot read the password of the repository: only the hosts of its environment can")
+
+
+def open_repository(state: State, environment_id: int, seal_private: bytes, cache: Path | None = None) -> Restic:
+    """Return the repository of an environment; ResticError if there is none, or if this host cannot open it."""
+    row = repository_of(state, environment_id)
+    if row is None:
+        raise ResticError(NO_REPOSITORY)
+    return open_sealed_repository(state, row.location, row.secret, seal_private, cache)

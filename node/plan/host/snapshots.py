@@ -1,0 +1,43 @@
+"""The tags by which snapshots of volumes are found.  They need no state, so they also serve another cluster."""
+
+from collections.abc import Iterable
+from urllib.parse import quote, unquote
+
+import msgspec
+
+TAG = "corral-volume"
+"""On each snapshot of a volume; the repository may have others."""
+MAX_SNAPSHOTS = 1000
+"""In one answer: the newest of each volume, and then the newest of all."""
+
+
+class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """One backup of one volume or folder."""
+
+    id: str
+    time: int
+    """Milliseconds since the epoch."""
+    volume: str
+    """Its title: a name, a folder, or `STACK/SERVICE/SLOT:/PATH`."""
+    host: str
+    environment: str
+    """Its uuid."""
+    mode: str
+
+
+def tag_of(name: str, value: str) -> str:
+    """Return a tag; restic splits its options at commas."""
+    return f"{name}={quote(value, safe='/:')}"
+
+
+def read_tags(tags: Iterable[str]) -> dict[str, str]:
+    """Return the values of tags by their names."""
+    return {name: unquote(value) for name, _, value in (each.partition("=") for each in tags)}
+
+
+def newest_first(snapshots: Iterable[VolumeSnapshot]) -> list[VolumeSnapshot]:
+    """Return as many as an answer holds."""
+    ordered = sorted(snapshots, key=lambda each: -each.time)
+    latest = {(each.volume, each.host): each.id for each in reversed(ordered)}
+    kept = sorted(ordered, key=lambda each: latest[each.volume, each.host] != each.id)[:MAX_SNAPSHOTS]
+    return sorted(kept, key=lambda each: -each.time)

@@ -1,0 +1,55 @@
+"""What commands mean for the repository in which an environment has its backups."""
+
+import re
+
+from msgspec.structs import replace
+
+from node.commands import RemoveBackupRepository, SetBackupRepository
+from node.model import BackupRepository, Done, RefusedError, State
+from node.state.handlers import handles
+from node.state.secrets import check_secret, drop_unused_keys
+from node.state.tables.environments import live_environment
+from node.state.txn import Txn
+
+MAX_LOCATION = 512
+NO_REPOSITORY = "the environment has no repository for backups: see `node volume repository set --help`"
+_HOST = r"[A-Za-z0-9][A-Za-z0-9.-]*"
+SFTP = re.compile(rf"sftp://(?P<user>\w[\w.-]*)@(?P<host>{_HOST})(?::(?P<port>\d{{1,5}}))?/[\w./-]+", re.ASCII)
+_OTHERS = re.compile(rf"s3:(?:https?://)?{_HOST}(?::\d{{1,5}})?/[\w./-]+|/[\w./-]+", re.ASCII)
+"""Not restic's other kinds: `rclone:` runs programs, and `rest:` has its password in the location."""
+
+
+def check_location(location: str) -> None:
+    """Raise RefusedError unless restic takes this for S3, SFTP or a folder."""
+    if len(location) > MAX_LOCATION or not (SFTP.fullmatch(location) or _OTHERS.fullmatch(location)):
+        kinds = "s3:HOST/BUCKET, s3:http://HOST:PORT/BUCKET, sftp://USER@HOST[:PORT]//FOLDER or /FOLDER"
+        raise RefusedError("InvalidFormat", f"expected {kinds}, without a password", "location")
+
+
+def repository_of(tables: Txn | State, environment_id: int) -> BackupRepository | None:
+    """Return the repository of an environment, if it has one."""
+    rows = tables.table(BackupRepository).values()
+    return next((row for row in rows if row.environment_id == environment_id and row.removed is None), None)
+
+
+@handles(SetBackupRepository)
+def set_repository(txn: Txn, command: SetBackupRepository) -> Done:
+    live_environment(txn, command.environment_id)
+    check_location(command.location)
+    check_secret(txn, command.environment_id, command.secret)
+    for old in [row for row in txn.table(BackupRepository).values() if row.environment_id == command.environment_id]:
+        txn.drop(BackupRepository, old.id)
+    row = txn.new_row(BackupRepository, command)
+    txn.put(row)
+    drop_unused_keys(txn, row.environment_id)
+    return Done("backupRepository", row.id)
+
+
+@handles(RemoveBackupRepository)
+def remove_repository(txn: Txn, command: RemoveBackupRepository) -> Done:
+    row = txn.table(BackupRepository).get(command.id)
+    if row is None or row.removed is not None:
+        raise RefusedError("Not Found", f"there is no repository 1br{command.id}: see `node volume repository show`")
+    txn.put(replace(row, state="removed", removed=txn.at, secret=None))
+    drop_unused_keys(txn, row.environment_id)
+    return Done("backupRepository", row.id)
