@@ -19,7 +19,6 @@ from node.api.calls.call import NodeContext
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
-from node.auth.ring import derive_keys
 from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
@@ -42,6 +41,7 @@ from node.host.health_checks import HealthChecks
 from node.host.host_reporter import HostReporter
 from node.host.image_puller import ImagePuller
 from node.host.join_secrets import JoinSecrets
+from node.host.key_rotator import KeyRotator
 from node.host.local_identity import LocalIdentity
 from node.host.lookups import Lookups
 from node.host.metadata import MetadataServer
@@ -51,6 +51,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.host.repositories import Repositories
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
+from node.host.shared_keys import SharedKeys
 from node.host.tunnel_health import TunnelHealth
 from node.host.upgrader import Upgrader
 from node.host.usage import Usages
@@ -77,7 +78,6 @@ from node.store.identity import DataFolder, Identity
 from node.store.old_data import keep_old_data
 from protocol.ids import Incarnation, NodeId
 from protocol.join import Finding
-from protocol.seal import Keyring
 from protocol.swim.events import Event
 from protocol.swim.messages import Meta
 
@@ -95,7 +95,7 @@ class Node:
         self.api_stop = trio.Event()
         """Set when the API has to finish its requests and take no more."""
         self._woken_for: State | None = None
-        self._keys = derive_keys(Keyring(identity.gossip_key))
+        self._keys = SharedKeys(identity, folder.rotation_file, lambda: self.consensus, adapters.now_ms)
         self._make_base(identity, folder)
         self._make_host(identity, folder)
         self._make_for_api(identity, folder)
@@ -109,7 +109,7 @@ class Node:
         me, consensus, adapters = self.me, self.consensus, self._adapters
         engine, rng = adapters.engine, adapters.rng
         addresses = AddressTracker(
-            self.identity, consensus, adapters.find_address, lambda: self.parts.wake("own address")
+            self.identity, consensus, adapters.find_address, lambda: self.parts.wake("own address"), self._join_gossip
         )
         context = self._make_context(identity)
         return [
@@ -117,6 +117,7 @@ class Node:
             consensus.part,
             Part("voter connections", wakes_on=("group",), wake=self._connect_to_voters),
             Part("host address", addresses.track_own),
+            KeyRotator(self.identity, self._keys, consensus, self.link, rng).part,
             Part("first state", self._join_cluster),  # All parts below start with a state.
             self._admission.part,
             self._leader_loop.part,
@@ -164,7 +165,7 @@ class Node:
         if self._guard is None:
             return []
         api = partial(container_route, context, self._feed, self._streams)
-        return [self._guard.part, MetadataServer(self.me, self.consensus, self._guard, self._keys.signing[0], api).part]
+        return [self._guard.part, MetadataServer(self.me, self.consensus, self._guard, self._keys.lasting, api).part]
 
     def _list_connections(self) -> list[Part]:
         link, adapters = self.link, self._adapters
@@ -201,7 +202,7 @@ class Node:
         self.gossip = Gossip(
             self.me,
             meta_of(identity),
-            Keyring(identity.gossip_key),
+            self._keys.gossip,
             probe_keys=self._probes.keys,
             # Must grow over restarts: other nodes ignore older incarnations than they know.
             incarnation=Incarnation(adapters.now_ms() // 1000),
@@ -281,7 +282,7 @@ class Node:
             host_search=lambda: adapters.resolvers.current().search,
             is_refused=lambda: bool(link.refused_by),
             balancers=self._balancers,
-            signing_key=self._keys.signing[0],
+            signing_key=self._keys.lasting,
             on_list=self._guard.note if self._guard else lambda containers: None,
         )
         self._names = self._make_names(folder)
@@ -413,6 +414,7 @@ class Node:
             api_certificate=self._api_certificate.shown,
             copies=lambda: self.claims.findings,
             cleanups=(self._agent.remove_all, self._balancers.remove_all, *remove_overlay, self._names.stop_server),
+            join_gossip=self._join_gossip,
             wake_leader=self._leader_loop.wakeup.set,
             now_ms=adapters.now_ms,
             stop=self.stop,
@@ -448,7 +450,7 @@ class Node:
             replica=consensus,
             now_ms=now_ms,
             rng=rng,
-            access=Access(consensus, keys.signing, now_ms=now_ms, clock=trio.current_time, rng=rng),
+            access=Access(consensus, lambda: keys.signing, now_ms=now_ms, clock=trio.current_time, rng=rng),
             keys=keys,
             join_info=self._admission.join_info,
             operations=self.operations,
@@ -493,12 +495,15 @@ class Node:
             self.link.keep_warm(voter for voter in voters if voter != self.me)
 
     async def _join_cluster(self, *, task_status: trio.TaskStatus[None]) -> None:
-        """Contact the addresses that are saved in the identity, and those in the state on disk; wait for a state."""
+        self._join_gossip()
+        await self.consensus.wait_state()
+        task_status.started()
+
+    def _join_gossip(self) -> None:
+        """Contact the addresses that are saved in the identity, and those in the state."""
         hosts = self.consensus.state.hosts.values() if self.consensus.has_state else ()
         known = [(host.address, host.peer_port) for host in hosts if host.state != "removed" and host.node != self.me]
         self.gossip.join(tuple(dict.fromkeys((*self.identity.current.seeds, *known)))[:MAX_SEEDS])
-        await self.consensus.wait_state()
-        task_status.started()
 
     def _host_of(self, node: NodeId) -> Host | None:
         return host_of_node(self.consensus.state, node) if self.consensus.has_state else None

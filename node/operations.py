@@ -22,6 +22,7 @@ from node.plan.host.secret_keys import would_lose_secrets
 from node.ports import EngineError, Unavailable
 from node.state.host_removal import host_removal
 from node.state.tables.audit import LEAVE
+from node.store.identity import seeds_with
 from protocol.ids import NodeId
 from protocol.join import Finding
 
@@ -54,6 +55,7 @@ class NodeOperations:
     wake_leader: Callable[[], None]
     now_ms: Callable[[], int]
     stop: trio.Event
+    join_gossip: Callable[[], None] = lambda: None
     wants_to_leave: bool = False
     """Whether this host's removal is intended, and so is no error to log."""
     has_left: bool = False
@@ -86,6 +88,14 @@ class NodeOperations:
             await consensus.transfer_leadership(None if host is None else host.node)
         except RefusedError as refused:
             raise ApiError(refused.code, str(refused)) from None
+
+    async def contact(self, addresses: Sequence[str]) -> None:
+        """Look for other hosts at these addresses."""
+        try:
+            await self.identity.save(seeds=seeds_with(self.identity.current, addresses))
+        except ValueError as error:
+            raise ApiError("InvalidFormat", str(error), field="addresses") from None
+        self.join_gossip()
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends."""

@@ -66,6 +66,8 @@ class Kind(IntEnum):
     """Ask a host for the counters of a load balancer, by the id of its service: node.host.balancers.counters."""
     SNAPSHOTS = 46
     """Ask a host with an environment's key to look into a repository: node.host.repositories."""
+    KEY_ROTATION = 39
+    """A host without a leader and another one show each other the latest rotation of keys: node.host.key_rotator."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -75,6 +77,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.PROBE_BRIDGE: 4,
     Kind.BALANCER_STATUS: 4,
     Kind.SNAPSHOTS: 4,
+    Kind.KEY_ROTATION: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})

@@ -1,4 +1,4 @@
-"""API keys of containers that ask for one.  They are derived from the cluster's signing key, and stored nowhere.
+"""API keys of containers that ask for one.  They are derived from the cluster's first key, and stored nowhere.
 
 A key names its container, and works as long as that is to run.  Pure.
 """

@@ -1,15 +1,60 @@
-"""Keys derived from the cluster's gossip keyring: one to sign tokens, one to encrypt secrets in the state.
+"""The keys that all hosts share: that of gossip, and those derived from it to sign tokens and to seal.
 
-Every member has the keyring, so every node can verify and decrypt.  New signatures and secrets use the primary key; all
-keys of the ring are accepted.
+A rotation draws one new gossip key.  The state has it sealed to each host, and the earlier keys that are still needed
+sealed with it.  New signatures use the newest key; earlier ones verify for one session's lifetime.  Pure.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass, field
+from random import Random
+from typing import Protocol
 
-from protocol.seal import Keyring, derive_key, open_kept, seal_kept
+import msgspec
+
+from node.auth.sessions import MAX_AHEAD_MS, SESSION_MS
+from node.model import KeyRotation, KeyStep
+from protocol.errors import AuthenticityError
+from protocol.ids import NodeId
+from protocol.seal import (
+    KEY_BYTES,
+    NONCE_BYTES,
+    Keyring,
+    derive_key,
+    new_private_key,
+    open_kept,
+    open_sealed,
+    seal_kept,
+    seal_to,
+)
 
 SIGNING = b"sign tokens"
 SEALING = b"seal secrets at rest"
+MAX_FADING = 32
+"""Earlier signing keys; after more rotations than this in a session's lifetime, the oldest sessions end early."""
+
+_CONTEXT = b"corral shared keys"
+
+
+class Signing(Protocol):
+    """Has the keys of sessions and tickets."""
+
+    @property
+    def signing(self) -> tuple[bytes, ...]:
+        """Sign with the first, verify with each."""
+
+
+class RingOwner(Protocol):
+    """A host's identity."""
+
+    @property
+    def node(self) -> NodeId: ...
+
+    @property
+    def seal_private(self) -> bytes: ...
+
+    @property
+    def gossip_key(self) -> bytes:
+        """The newest one when the host joined."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,3 +80,61 @@ def derive_keys(ring: Keyring) -> ClusterKeys:
         signing=tuple(derive_key(key, SIGNING) for key in ring.keys),
         sealing=tuple(derive_key(key, SEALING) for key in ring.keys),
     )
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Ring:
+    """The shared keys after one rotation."""
+
+    newest: bytes
+    previous: bytes
+    first: bytes
+    """The cluster's first key.  What running containers hold is derived from it, so it is never replaced for that."""
+    fading: tuple[tuple[bytes, int], ...] = ()
+    """Earlier signing keys, the latest first, each with the time at which it ends."""
+
+    def gossip(self, step: KeyStep) -> Keyring:
+        """Return the keys of gossip at a step of the rotation."""
+        if step == "install":
+            return Keyring(self.previous, (self.newest,))
+        return Keyring(self.newest, (self.previous,) if step == "use" else ())
+
+    def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool) -> "Ring":
+        """Return the next ring; `rng` must be the system's."""
+        latest = (derive_key(self.newest, SIGNING), now_ms + SESSION_MS + MAX_AHEAD_MS)
+        fading = () if ends_sessions else (latest, *(each for each in self.fading if now_ms < each[1]))
+        return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_FADING])
+
+    def seal_box(self, rng: Random) -> bytes:
+        """Return the whole ring, for those who have the newest key."""
+        key, nonce = derive_key(self.newest, SEALING), rng.randbytes(NONCE_BYTES)
+        return seal_kept(key, msgspec.msgpack.encode(self), nonce=nonce, context=_CONTEXT)
+
+    def seal_copy(self, seal_key: bytes, rng: Random) -> bytes:
+        """Return the newest key for one host; nothing if that has no valid key of its own."""
+        ephemeral, nonce = new_private_key(rng.randbytes(KEY_BYTES)), rng.randbytes(NONCE_BYTES)
+        try:
+            return seal_to(seal_key, self.newest, ephemeral_private=ephemeral, nonce=nonce, context=_CONTEXT)
+        except ValueError:
+            return b""
+
+
+def open_ring(owner: RingOwner, rotation: KeyRotation | None) -> Ring | None:
+    """Return the ring of a rotation, with the host's copy or the key that it joined with; None if neither opens it."""
+    if rotation is None or not rotation.number:
+        return None
+    key = owner.gossip_key
+    with suppress(AuthenticityError):
+        key = open_sealed(owner.seal_private, rotation.copies.get(owner.node, b""), context=_CONTEXT)
+    try:
+        opened = open_kept((derive_key(key, SEALING),), rotation.box, context=_CONTEXT)
+        ring = msgspec.msgpack.decode(opened, type=Ring)
+        ring.gossip("use")  # Checks the keys.
+    except (AuthenticityError, msgspec.MsgspecError, ValueError):
+        return None
+    return ring
+
+
+def ring_of(owner: RingOwner, rotation: KeyRotation | None) -> Ring:
+    """Return the ring of a rotation; before the first, and for those from before the host joined, its own key."""
+    return open_ring(owner, rotation) or Ring(owner.gossip_key, owner.gossip_key, owner.gossip_key)

@@ -25,18 +25,18 @@ class Session(msgspec.Struct, frozen=True):
 
     account_id: int
     sessions: int
-    """The account's session counter when the token was issued."""
+    """The account's session counter plus that of the cluster, when the token was issued."""
     session_id: str
     ends: int
 
 
 def issue_session(
-    keys: Sequence[bytes], account: Account, *, cluster_id: str, session_id: str, now_ms: int
+    keys: Sequence[bytes], account: Account, *, cluster_id: str, session_id: str, now_ms: int, ended: int = 0
 ) -> tuple[str, Session]:
-    """Return a token for an account, and its contents."""
+    """Return a token for an account, and its contents; `ended` is what `times_ended` returns."""
     import jwt  # Imported on the first login: most nodes never have one.
 
-    session = Session(account.id, account.sessions, session_id, now_ms + SESSION_MS)
+    session = Session(account.id, account.sessions + ended, session_id, now_ms + SESSION_MS)
     claims = {
         "aud": _AUDIENCE,
         "iss": cluster_id,
@@ -84,9 +84,14 @@ def _session_of(claims: dict[str, object], now_ms: int) -> Session | None:
     return None
 
 
+def times_ended(state: State) -> int:
+    """Return the cluster's session counter.  It also ends open websockets, whose signatures are not checked again."""
+    return 0 if state.cluster.key_rotation is None else state.cluster.key_rotation.sessions
+
+
 def account_of(session: Session, state: State) -> Account | None:
     """Return the session's account; None after a logout, a change of the password, or the removal of the account."""
     account = find_account(state, session.account_id)
-    if account is None or account.state != "active" or account.sessions != session.sessions:
+    if account is None or account.state != "active" or account.sessions + times_ended(state) != session.sessions:
         return None
     return None if session.session_id in state.ended_sessions else account

@@ -26,7 +26,7 @@ ENTRIES = {
     "join": _entry("join", "Join this host to a cluster, and start its node."),
     "leave": _entry("leave", "Remove this host from its cluster."),
     "status": _entry("status", "Show this node, its cluster and the cluster's members."),
-    "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters."),
+    "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
     "doctor": _entry("doctor", "Check this node and its connections to the other hosts."),
     "token": _entry("tokens", "Create, list and rotate join tokens."),
     "env": _entry("envs", "List, create, choose and remove environments, and manage their members."),

@@ -19,6 +19,7 @@ from node.commands.containers import *
 from node.commands.domain_certificates import *
 from node.commands.environments import *
 from node.commands.hosts import *
+from node.commands.key_rotations import *
 from node.commands.pull_tasks import *
 from node.commands.secrets import *
 from node.commands.services import *

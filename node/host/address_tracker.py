@@ -12,10 +12,9 @@ import trio
 from node.consensus.driver import Consensus
 from node.host.local_identity import LocalIdentity
 from node.ports import MemberView, Unavailable
-from node.store.identity import Identity
+from node.store.identity import MAX_SEEDS, Identity
 
 SEEDS_EVERY = 30.0
-MAX_SEEDS = 32
 ADDRESS_EVERY = 5.0
 
 log = logging.getLogger("corral.addresses")
@@ -31,6 +30,7 @@ class AddressTracker:
     """Returns the address this host has now; None while that is unclear."""
     on_address: Callable[[], None] = lambda: None
     """Called after this host's address has changed."""
+    join_gossip: Callable[[], None] = lambda: None
 
     async def track_own(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Follow changes of this host's own address until cancelled."""
@@ -53,10 +53,16 @@ class AddressTracker:
         self.on_address()
 
     async def track_others(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Save the addresses of the hosts that are alive, until cancelled."""
+        """Save the addresses of the hosts that are alive, until cancelled.
+
+        Without a leader these may be an island: then the saved addresses stay, and are contacted again.
+        """
         task_status.started()
         while True:
             await trio.sleep(SEEDS_EVERY)
+            if self.consensus.stale_since is not None:
+                self.join_gossip()
+                continue
             me = self.identity.current.node
             seeds = _seeds_of([member for member in self.consensus.members.values() if member.node != me])
             if seeds and seeds != self.identity.current.seeds:

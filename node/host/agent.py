@@ -96,7 +96,7 @@ class Agent:
         host_search: Callable[[], tuple[str, ...]] = tuple,
         is_refused: Callable[[], bool] = lambda: False,
         balancers: Balancers | None = None,
-        signing_key: bytes = b"",
+        signing_key: Callable[[], bytes] = bytes,
         on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
@@ -348,7 +348,7 @@ class Agent:
         """Return a step with the secret key of its new container, if that asks for one."""
         if not isinstance(action, Create) or not asks_for_key((launch := action.spec.launch).labels):
             return action
-        variables = launch.environment | {"CATTLE_SECRET_KEY": container_secret(self._signing_key, action.key)}
+        variables = launch.environment | {"CATTLE_SECRET_KEY": container_secret(self._signing_key(), action.key)}
         return dataclasses.replace(action, spec=replace(action.spec, launch=replace(launch, environment=variables)))
 
     async def _report(self, observations: tuple[Observation, ...]) -> None:

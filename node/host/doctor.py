@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import msgspec
 import trio
 
+from node.auth.ring import ring_of
 from node.consensus.driver import Consensus, Transport
 from node.host import container_path
 from node.host.container_path import ContainerPath
@@ -268,7 +269,7 @@ class Doctor:
         return ProbeTarget(host.name, address, port, overlay_port)
 
     def _key(self, nonce: bytes) -> bytes:
-        return derive_probe_key(self.identity().gossip_key, nonce)
+        return derive_probe_key(ring_of(self.identity(), self.consensus.state.cluster.key_rotation).first, nonce)
 
 
 def _named(host: Host, findings: tuple[Finding, ...]) -> tuple[Finding, ...]:

@@ -81,7 +81,7 @@ class MetadataServer:
     """The part that serves containers; `api` makes the route for `/v1` when it is first needed."""
 
     def __init__(
-        self, me: NodeId, replica: Replica, guard: AddressGuard, key: bytes, api: Callable[[], PathRoute]
+        self, me: NodeId, replica: Replica, guard: AddressGuard, key: Callable[[], bytes], api: Callable[[], PathRoute]
     ) -> None:
         self._me, self._replica, self._guard, self._key = me, replica, guard, key
         self._routes = cache(lambda: Routes(api()))
@@ -190,7 +190,7 @@ class MetadataServer:
         if path[1:] == ["version"]:
             return self._version
         tree = MetadataTree(self._inventory, path[0])
-        root = tree.root(row, self._version, lambda service: derive_secret(self._key, "token", service.uuid))
+        root = tree.root(row, self._version, lambda service: derive_secret(self._key(), "token", service.uuid))
         return metadata.walk(root, path[1:])
 
     async def _wait(self, asker: _Share, find: Callable[[], Any], known: str, seconds: float) -> None:

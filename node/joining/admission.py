@@ -12,6 +12,7 @@ from random import Random, SystemRandom
 import msgspec
 import trio
 
+from node.auth.ring import ring_of
 from node.commands import AdmitHost, SealCaKey
 from node.config import VERSION
 from node.consensus.driver import Consensus, Transport
@@ -243,10 +244,12 @@ class Admission:
         done = await self.consensus.submit(command)
         log.info("admitted %s (%s) to %s", request.facts.name, node[:8], environment.name)
         self.audit(join_entry(state, request.token, request.facts.advertise, done.id, round(self.now() * 1000)))
+        # After the admission: each later rotation has a copy for the new host.
+        ring = ring_of(self.identity, self.consensus.state.cluster.key_rotation)
         return JoinReply(
             certificate=certificate_to_der(certificate),
             ca=state.cluster.ca,
-            gossip_keys=(GossipKey(self.identity.gossip_key),),
+            gossip_keys=(GossipKey(ring.newest),),
             cluster_id=state.cluster.id,
             environment_id=f"1a{environment.id}",
             environment_name=environment.name,

@@ -12,6 +12,7 @@ from node.model.environments import *
 from node.model.health import *
 from node.model.history import *
 from node.model.hosts import *
+from node.model.key_rotations import *
 from node.model.launch import *
 from node.model.pull_tasks import *
 from node.model.results import *

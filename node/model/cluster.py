@@ -6,6 +6,7 @@ import msgspec
 
 from node.model.cluster_upgrades import ClusterUpgrade
 from node.model.features import Since
+from node.model.key_rotations import KeyRotation
 from protocol.ids import NodeId
 
 OverlayMode = Literal["wireguard", "vxlan"]
@@ -39,6 +40,7 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     """True while access control was turned off with `--access-control none`."""
     upgrade: Annotated[ClusterUpgrade | None, Since(4)] = None
     recovery: Annotated[ClusterRecovery | None, Since(4)] = None
+    key_rotation: Annotated[KeyRotation | None, Since(4)] = None
 
     @property
     def is_level_held(self) -> bool:

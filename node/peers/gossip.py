@@ -52,7 +52,7 @@ class Gossip:
         self,
         me: NodeId,
         meta: Meta,
-        keyring: Keyring,
+        keyring: Callable[[], Keyring],
         *,
         probe_keys: ProbeKeys,
         incarnation: Incarnation,
@@ -136,7 +136,7 @@ class Gossip:
             for event in output.events:
                 self._notify(event)
             for datagram in output.send:
-                await sock.send(seal_datagram(self._keyring, datagram.data, os.urandom(NONCE_BYTES)), datagram.to)
+                await sock.send(seal_datagram(self._keyring(), datagram.data, os.urandom(NONCE_BYTES)), datagram.to)
             waiting.deadline = output.wake_at
             with waiting:
                 await sock.wait()
@@ -175,7 +175,7 @@ class Gossip:
                 if (answer := self._probe_keys.answer(data, now)) is not None:
                     await sock.send(answer, source)
                 return
-            self._swim.handle_datagram(open_datagram(self._keyring, data), source, now)
+            self._swim.handle_datagram(open_datagram(self._keyring(), data), source, now)
         except ProtocolError as error:
             self._invalid_inputs.note(InvalidInput.DATAGRAM, source.ip, str(error), now)
         except Exception as error:

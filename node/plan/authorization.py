@@ -104,6 +104,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.ReportContainers: _of_its_containers,
     c.ReportHealth: _of_itself,
     c.ReportHostUpgrade: _of_itself,
+    c.ConfirmKeyStep: _of_itself,
     c.ReportPull: _of_its_pulls,
     c.AddEnvironmentKey: _key_holder_makes,
     c.ShareEnvironmentKey: _key_holder_shares,

@@ -34,6 +34,7 @@ from node.state.tables import (  # Each registers its handlers.
     environments as environments,
     health as health,
     hosts as hosts,
+    key_rotations as key_rotations,
     keys as keys,
     members as members,
     pull_tasks as pull_tasks,

@@ -7,7 +7,9 @@ copies for the TLS library are next to it.  All files are 0600 in a 0700 folder.
 import fcntl
 import os
 import shutil
+from collections.abc import Sequence
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
 
 import msgspec
@@ -19,6 +21,7 @@ from node.store.files import CorruptFileError, read_checked, write_checked, writ
 from protocol.ids import NodeId
 
 IDENTITY_VERSION = 1
+MAX_SEEDS = 32
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -33,7 +36,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     certificate_pem: str
     key_pem: str
     gossip_key: bytes
-    """AEAD key of the cluster's gossip."""
+    """The newest key of gossip when this host joined; node.auth.ring opens later ones."""
     overlay_private: bytes
     """WireGuard (X25519) private key."""
     seal_private: bytes
@@ -51,6 +54,24 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     api_tls: ApiTls = ApiTls()
     seeds: tuple[tuple[str, int], ...] = ()
     """Gossip addresses of other nodes, as last seen: where to find the cluster after a restart."""
+
+
+def seeds_with(identity: Identity, addresses: Sequence[str]) -> tuple[tuple[str, int], ...]:
+    """Return the seeds with these addresses first; ValueError, with advice, for one that is none."""
+    if len(addresses) > MAX_SEEDS:
+        raise ValueError(f"name at most {MAX_SEEDS} addresses at a time")
+    given = (_parse_seed(text, identity.peer_port) for text in addresses)
+    return tuple(dict.fromkeys((*given, *identity.seeds)))[:MAX_SEEDS]
+
+
+def _parse_seed(text: str, usual_port: int) -> tuple[str, int]:
+    with suppress(ValueError):
+        return str(ip_address(text)), usual_port
+    address, _, port = text.rpartition(":")
+    with suppress(ValueError):
+        if 1 <= int(port) <= 65535:
+            return str(ip_address(address.strip("[]"))), int(port)
+    raise ValueError(f"{text[:60]!a} is no address: write 192.0.2.1, 192.0.2.1:8090 or [2001:db8::1]:8090")
 
 
 class FolderInUseError(Exception):
@@ -91,6 +112,11 @@ class DataFolder:
     def starts_file(self) -> Path:
         """The place of this folder, and its latest starts."""
         return self.path / "starts"
+
+    @property
+    def rotation_file(self) -> Path:
+        """The latest rotation of the shared keys, sealed: gossip needs it before the log is read."""
+        return self.path / "key-rotation"
 
     @property
     def zone_file(self) -> Path:

@@ -74,7 +74,7 @@ class MetadataHost:
         self.guard.note(())
         feed, streams = Feed(replica.now_ms, lambda: replica.applied_index), Streams(me, replica, self.engine, NoLink())
         self.server = MetadataServer(
-            me, replica, self.guard, SIGNING_KEY, lambda: container_route(context_of(replica), feed, streams)
+            me, replica, self.guard, lambda: SIGNING_KEY, lambda: container_route(context_of(replica), feed, streams)
         )
         replica.listeners.append(self._wake)
 

@@ -21,7 +21,7 @@ from dns.control import ServerOptions
 from node import daemon
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
-from node.commands import CreateEnvironment, CreateService, CreateStack, UpdateService
+from node.commands import CreateEnvironment, CreateService, CreateStack, RotateKeys, UpdateService
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
@@ -34,9 +34,11 @@ from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.host.image_puller import ImagePuller
+from node.host.key_rotator import KeyRotator
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
 from node.host.secret_keys import KeyDistributor
+from node.host.shared_keys import SharedKeys
 from node.host.volumes import Volumes
 from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
@@ -599,6 +601,18 @@ async def start_is_recorded(folder: Path) -> None:
             await until(lambda: consensus.state.hosts[1].start == claims.start)
 
 
+async def keys_are_rotated(folder: Path) -> None:
+    fault = Fault()
+    async with leading_alone() as consensus:
+        identity = host_parts.HostParts(folder, NOW.timestamp(), consensus).local_identity
+        keys = SharedKeys(identity.current, identity.folder.rotation_file, lambda: consensus, now_ms)
+        rotator = KeyRotator(identity, keys, fault.within(consensus, "leads_currently"), cast("Any", None), Random(1))
+        async with supervised("key rotation", rotator.run):
+            await consensus.submit(RotateKeys(cause="gossip"))
+            await strike(fault, rotator.wakeup)
+            await until(lambda: (keys.applied.number, keys.applied.step) == (1, "done"))
+
+
 async def idle(*, task_status: trio.TaskStatus[None]) -> None:
     task_status.started()
 
@@ -636,6 +650,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "load balancers": balancer_gets_its_files_and_loses_them,
     "gossip": members_hear_each_other,
     "probes": port_of_the_overlay_is_watched,
+    "key rotation": keys_are_rotated,
     "claim": start_is_recorded,
 }
 

@@ -64,6 +64,21 @@ BUGS: tuple[Bug, ...] = (
         "if False:",
         SELF_UPGRADE,
     ),
+    # The keys of gossip and sessions.
+    Bug(
+        "a removed host keeps the gossip key",
+        "node.state.tables.hosts",
+        'make_keys_due(txn, "removal")',
+        "pass",
+        CLUSTER,
+    ),
+    Bug(
+        "a new gossip key is used before all hosts have it",
+        "node.plan.leader.key_rotations",
+        "awaited_hosts(state) and waited < PATIENCE",
+        "False",
+        CLUSTER,
+    ),
     # Stable addresses.
     Bug(
         "two services get one stable address",

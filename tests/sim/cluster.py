@@ -14,6 +14,7 @@ from random import Random
 from typing import Any, Literal
 
 import trio
+from msgspec.structs import replace
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
@@ -26,7 +27,7 @@ from node.engine.memory import MemoryEngine
 from node.model import State, host_of_node
 from node.ports import EngineContainer
 from node.store.errors import CorruptStoreError, StoreFailedError
-from node.store.identity import Identity
+from node.store.identity import DataFolder, Identity
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.core import Raft
 from protocol.raft.messages import Config, Entry, EntryKind, decode_message
@@ -233,6 +234,10 @@ class Cluster:
 
     def admission_of(self, host: SimHost) -> AdmitHost:
         return admission_of(host.identity)
+
+    def give_key(self, host: SimHost, gossip_key: bytes) -> None:
+        host.identity = replace(host.identity, gossip_key=gossip_key)
+        DataFolder(self._data_folder(host.name)).save(host.identity)
 
     def found(self) -> SimHost:
         """Write a one-host cluster as `node start` does, and start it."""

@@ -10,6 +10,7 @@ from random import Random
 
 import trio
 
+from node.auth.ring import ring_of
 from node.commands import (
     ActivateService,
     CreateService,
@@ -17,6 +18,7 @@ from node.commands import (
     DeactivateService,
     RemoveHost,
     RemoveStack,
+    RotateKeys,
     SetHostState,
     SingleCommand,
     UpdateService,
@@ -349,8 +351,18 @@ class Acts:
         rng = Random(f"{self.cluster.seed} {host.name}")
         while (await persist(self.cluster, rng, self.cluster.admission_of(host))).done is None:
             await trio.sleep(1.0)
+        while (key := self._newest_key(host)) is None:
+            await trio.sleep(0.1)
+        self.cluster.give_key(host, key)
         host.stage = "member"
         self.cluster.start(host)
+
+    def _newest_key(self, host: SimHost) -> bytes | None:
+        """Return the gossip key of a member that knows of the host's admission, as the reply to a join has it."""
+        for other in self.cluster.members():
+            if other.life is not None and other.life.consensus.is_host(host.node):
+                return ring_of(other.identity, other.life.consensus.state.cluster.key_rotation).newest
+        return None
 
     async def _remove_host(self, rng: Random) -> None:
         await self._remove(rng, self._any(rng, self.cluster.members()))
@@ -442,6 +454,10 @@ class Acts:
                 await consensus.transfer_leadership()
 
         self.people.start_soon(ask)
+
+    async def _rotate_keys(self, rng: Random) -> None:
+        self.tell("somebody rotates the keys")
+        self._ask(rng, RotateKeys(cause="sessions" if rng.random() < 0.3 else "gossip"))
 
     async def _deactivate_all(self, rng: Random) -> None:
         state = self._state(rng)

@@ -23,6 +23,7 @@ from protocol.raft.voters import wanted_voters
 from tests.fakes.invariants import check_invariants, newest_of_slots
 from tests.fakes.planning import plan
 from tests.sim.cluster import Cluster, Life, SimHost, Watcher
+from tests.sim.cluster_keys import KeyWatch, why_keys_differ
 from tests.sim.cluster_watch import RaftWatch
 from tests.sim.state_check import goes_on
 
@@ -75,6 +76,7 @@ class Checker(Watcher):
     states: int = 0
     raft_watch: RaftWatch | None = None
     digests: Digests = field(default_factory=Digests)
+    keys: KeyWatch = field(default_factory=KeyWatch)
     _last_at: dict[Life, int] = field(default_factory=dict)
     _digests: dict[str, str] = field(default_factory=dict)
     _by_index: dict[Index, str] = field(default_factory=dict)
@@ -95,6 +97,7 @@ class Checker(Watcher):
 
     def saw_state(self, host: SimHost, state: State) -> None:
         self.states += 1
+        self.keys.saw_state(host, state)
         if host.life is not None:
             before = self._last_at.get(host.life, 0)
             self.require(goes_on(before, state.last_at), f"time runs backwards on {host.name}")
@@ -174,6 +177,7 @@ class Checker(Watcher):
 
     def why_not_settled(self, cluster: Cluster) -> str | None:
         """Return what the cluster still lacks, None if it is as it should be."""
+        self.require(not self.keys.broken, self.keys.broken)
         leader = cluster.leader()
         if leader is None or leader.life is None or not leader.life.consensus.leads_currently:
             return "nobody leads"
@@ -198,6 +202,7 @@ class Checker(Watcher):
         if commands:
             return f"still planned: {commands[:3]}"
         differing = self._why_engines_differ(cluster, state) or self._why_names_differ(members, state)
+        differing = differing or why_keys_differ(members, state)
         return differing or _why_copies_differ(state, raft.config.voters) or _why_hosts_lag(members, state)
 
     def _why_engines_differ(self, cluster: Cluster, state: State) -> str | None:

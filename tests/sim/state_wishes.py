@@ -121,9 +121,10 @@ PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecr
 ELSEWHERE = tuple(
     kind
     for kind in get_args(SingleCommand)
-    if kind.__module__ in ("node.commands.cluster_upgrades", "node.commands.domain_certificates")
+    if kind.__module__
+    in ("node.commands.cluster_upgrades", "node.commands.domain_certificates", "node.commands.key_rotations")
 )
-"""Played in the scene `self-upgrade`, and in tests/node/host/test_domain_certificates.py."""
+"""Played in the scenes `self-upgrade` and `cluster`, and in tests/node/host/test_domain_certificates.py."""
 
 
 def deep() -> dict[str, Any]:

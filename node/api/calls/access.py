@@ -16,7 +16,7 @@ from node.api.http_server.errors import ApiError
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.password_rule import why_weak
 from node.auth.passwords import MAX_PASSWORD_CHARS, Lane, Passwords, TooManyWaiting
-from node.auth.sessions import Session, issue_session
+from node.auth.sessions import Session, issue_session, times_ended
 from node.auth.throttle import LoginAttempt, Throttle
 from node.commands import CreateOwnEnvironment, EndSession, SetPassword
 from node.model import Account, Password, RefusedError, SealedSecret, State
@@ -49,19 +49,24 @@ class Access:
     def __init__(
         self,
         replica: Replica,
-        keys: Sequence[bytes],
+        keys: Callable[[], Sequence[bytes]],
         *,
         now_ms: Callable[[], int],
         clock: Callable[[], float],
         rng: Random,
     ) -> None:
-        self.keys = tuple(keys)
+        self._keys = keys
         self._replica = replica
         self._now_ms = now_ms
         self._clock = clock
         self._rng = rng
         self._passwords = Passwords()
         self._throttle = Throttle(rng.randbytes(32))
+
+    @property
+    def keys(self) -> Sequence[bytes]:
+        """The signing keys as they are now."""
+        return self._keys()
 
     async def hash(self, login: str, password: str, field: str) -> str:
         """Return the hash of a new password, for the state; ApiError if it is too weak.  All new ones pass here."""
@@ -124,6 +129,7 @@ class Access:
             cluster_id=state.cluster.id,
             session_id=f"{self._rng.getrandbits(128):032x}",
             now_ms=self._now_ms(),
+            ended=times_ended(self._replica.state),
         )
         device = device or Device(account.id, f"{self._rng.getrandbits(NONCE_BITS):016x}")
         return NewSession(token, account, sign_device(self.keys, device))

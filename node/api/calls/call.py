@@ -13,7 +13,7 @@ from node.api.calls.access import Access
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
-from node.auth.ring import ClusterKeys
+from node.auth.ring import Signing
 from node.config import PlainHttp
 from node.model import AuditEntry, Container, Host, JoinToken, SealedSecret, Secret, State, Wheel
 from node.plan.host.balancer_status import BalancerStatus
@@ -36,6 +36,9 @@ class Operations(Protocol):
 
     async def transfer(self, host_id: int | None) -> None:
         """Transfer leadership to a host, or to any other; return when that is done.  Raises ApiError or Unavailable."""
+
+    async def contact(self, addresses: Sequence[str]) -> None:
+        """Look for other hosts at these addresses, also after a restart.  Raises ApiError or Unavailable."""
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Start to leave the cluster.  Raises ApiError if that is not possible, RefusedError if data would be lost."""
@@ -141,7 +144,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     now_ms: Callable[[], int]
     rng: Random
     access: Access
-    keys: ClusterKeys
+    keys: Signing
     """The keys that sign tickets."""
     join_info: Callable[[], bytes]
     """Returns the body of `GET /v1/join`."""
@@ -209,7 +212,7 @@ class Call:
         return self.node.rng
 
     @property
-    def keys(self) -> ClusterKeys:
+    def keys(self) -> Signing:
         return self.node.keys
 
     def owns(self, environment_id: int | None) -> bool:

@@ -9,7 +9,14 @@ from node.api.definitions.backup_repositories import BACKUP_REPOSITORIES
 from node.api.definitions.balancers import LOAD_BALANCER_SERVICE, PORT_RULE
 from node.api.definitions.balances import BALANCE
 from node.api.definitions.certificates import CERTIFICATE
-from node.api.definitions.cluster import CLUSTER, CLUSTER_MEMBER, DOCTOR_REPORT, LEAVE_INPUT, TRANSFER_LEADER_INPUT
+from node.api.definitions.cluster import (
+    CLUSTER,
+    CLUSTER_MEMBER,
+    CONTACT_INPUT,
+    DOCTOR_REPORT,
+    LEAVE_INPUT,
+    TRANSFER_LEADER_INPUT,
+)
 from node.api.definitions.cluster_upgrades import CLUSTER_UPGRADES
 from node.api.definitions.composing import COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT
 from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
@@ -20,6 +27,7 @@ from node.api.definitions.expose_maps import SERVICE_EXPOSE_MAP
 from node.api.definitions.external_services import EXTERNAL_SERVICE
 from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST, HOST_DATA
+from node.api.definitions.key_rotations import KEY_ROTATION
 from node.api.definitions.keys import API_KEY, REGISTRATION_TOKEN
 from node.api.definitions.launch import LAUNCH_CONFIG, LOG_CONFIG, RESTART_POLICY, ULIMIT, VOLUME_OPTIONS
 from node.api.definitions.links import SERVICE_CONSUME_MAP
@@ -79,7 +87,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
-    *SECRETS, *CLUSTER_UPGRADES, EXTERNAL_SERVICE,
+    *SECRETS, *CLUSTER_UPGRADES, KEY_ROTATION, CONTACT_INPUT, EXTERNAL_SERVICE,
 )  # fmt: skip
 
 SERVICE_KINDS: Mapping[ServiceKind, Definition] = {

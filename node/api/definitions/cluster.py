@@ -8,6 +8,7 @@ from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.model import Cluster, Host
 from node.plan.engine_health import describe_engine, hosts_without_engine
@@ -93,6 +94,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "created": row.created,
         "featureLevel": call.state.feature_level,
         "isolatedSince": isolated_since(call),
+        "keyRotation": key_rotation_values(call),
         "kind": "cluster",
         "leader": view.leader,
         "learners": list(view.learners),
@@ -127,6 +129,11 @@ async def _transfer(operations: Operations, data: Input) -> Values:
     return {}
 
 
+async def _contact(operations: Operations, data: Input) -> Values:
+    await operations.contact(data["addresses"])
+    return {}
+
+
 async def _leave(operations: Operations, data: Input) -> Values:
     await operations.leave(force=bool(data.get("force")), lose_data=bool(data.get("loseData")))
     return {}
@@ -144,6 +151,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "featureLevel": define("int", description="the feature level that all hosts support"),
     "id": define("string"),
     "isolatedSince": define("date", "N", description="since when the answering node hears too few voters for a leader"),
+    "keyRotation": define("keyRotation", "N", description="of gossip and sessions; for administrators"),
     "kind": define("string", "N"),
     "leader": define("string", "N", description="the leader's node id, as the answering node knows it"),
     "learners": define(_NODES),
@@ -177,6 +185,8 @@ CLUSTER = Definition(
         Action("doctor", _ACTIVE, output="doctorReport", operate=_doctor),
         Action("transferleader", _ACTIVE, input="transferLeaderInput", output="cluster", operate=_transfer),
         Action("leave", _ACTIVE, input="leaveInput", output="cluster", operate=_leave, local_only=True),
+        Action("contact", _ACTIVE, input="contactInput", output="cluster", operate=_contact),
+        *KEY_ROTATION_ACTIONS,
         *UPGRADE_ACTIONS,
     ),
     acl={"admin": "r", "project": "r"},
@@ -203,6 +213,13 @@ CLUSTER_MEMBER = Definition(
         "version": define("string", "N"),
     },
     acl={"admin": "", "project": ""},
+)
+CONTACT_INPUT = Definition(
+    id="contactInput",
+    plural="contactInputs",
+    fields={"addresses": define("array[string]", "cR", description="of other hosts, each with its peer port or none")},
+    acl={"admin": "c"},
+    is_admins=True,
 )
 LEAVE_INPUT = Definition(
     id="leaveInput",

@@ -37,7 +37,8 @@ def describe_isolation(call: Call) -> str | None:
     names = ", ".join(sorted(host.name for host in call.state.hosts.values() if host.node in silent))
     return (
         f"isolated since {format_time(since)}: no answer from {names or 'the voters'}; containers here go on, "
-        "changes must wait, and the others may start the same containers elsewhere"
+        "changes must wait, and the others may start the same containers elsewhere; if addresses have changed, "
+        "`node cluster contact ADDRESS` names a new one"
     )
 
 

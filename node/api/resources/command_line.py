@@ -13,7 +13,7 @@ from node.api.http_server.messages import Response
 from node.api.resources.output import Json
 from node.api.resources.parse import ResourcePath
 from node.auth import tickets
-from node.auth.ring import ClusterKeys
+from node.auth.ring import Signing
 from node.config import VERSION
 from node.installation import wheels
 
@@ -48,7 +48,7 @@ def _describe(call: Call, digest: str) -> Json:
     }
 
 
-def has_ticket(audited: AuditedRequest, keys: ClusterKeys, now: int) -> bool:
+def has_ticket(audited: AuditedRequest, keys: Signing, now: int) -> bool:
     """Whether a request reads the package with a ticket for it."""
     token = dict(audited.params).get("token")
     if token is None or (audited.method, audited.path.id, audited.path.link) != ("GET", wheels.NAME, None):

@@ -18,7 +18,7 @@ from node.api.sockets.http_heads import PATH, AnswerHead, InvalidAnswer, render_
 from node.api.sockets.merged_logs import Opens, Watched
 from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
-from node.auth.ring import ClusterKeys
+from node.auth.ring import Signing
 from node.error_groups import first_error
 from node.model import Container
 from node.peers.stream_ends import StreamClosed, StreamEnd
@@ -36,7 +36,7 @@ class Proxying(msgspec.Struct, frozen=True):
 
     streams: Opens
     replica: Watched
-    keys: ClusterKeys
+    keys: Signing
     now_ms: Callable[[], int]
 
     def __call__(self, request: Request) -> Response | Tunnel:

@@ -4,8 +4,9 @@ from typing import Any
 
 import click
 
-from node.cli.commands import rotations
+from node.cli.commands import key_rotations as key_rotations, rotations  # The first adds commands to the second.
 from node.cli.completing import complete_names
+from node.cli.errors import typed
 from node.cli.lazy import CliGroup
 from node.cli.options import one_options, reach_options
 from node.cli.output import Column, clean, paint, render_table
@@ -18,7 +19,7 @@ Json = dict[str, Any]
 
 @click.group("cluster", cls=CliGroup, examples=("node cluster status", "node cluster transfer-leader h2"))
 def command() -> None:
-    """Show leader and voters, transfer leadership, choose voters."""
+    """Show leader and voters, transfer leadership, choose voters, rotate keys."""
 
 
 @command.command("status", examples=("node cluster status", "node cluster status --json"))
@@ -69,6 +70,21 @@ def demote(session: ApiSession, host: str) -> None:
     `node host label HOST corral.vote-` lets the cluster choose again.
     """
     _set_vote(session, host, "no", "does not vote once another host can")
+
+
+@command.command("contact", examples=("node cluster contact 192.0.2.1", "node cluster contact 192.0.2.2:9000"))
+@click.argument("addresses", metavar="ADDRESS[:PORT]...", nargs=-1, required=True)
+@reach_options()
+@pass_session
+def contact(session: ApiSession, addresses: tuple[str, ...]) -> None:
+    """Tell this node where other hosts are, after all addresses have changed.
+
+    It needs no leader.  One address is enough: hosts pass on what they know.  PORT is the peer port; default: that of
+    this host.
+    """
+    session.client.tells_stale = False
+    session.client.post(f"{CLUSTER}/?action=contact", {"addresses": list(addresses)})
+    click.echo(typed("this node looks for its cluster there; `node status` shows whom it hears"))
 
 
 command.add_command(rotations.command)

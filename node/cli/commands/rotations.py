@@ -1,6 +1,6 @@
 """`cluster rotate`: replaces a key of the cluster, and follows how far the hosts are.
 
-The cluster does the work, so these commands may end at any time.  Run again, they follow the rotation that is under way.
+The cluster does the work, so these commands may end at any time.  Run again, they follow the same rotation.
 """
 
 import sys

@@ -58,6 +58,13 @@ OVERLAY_SUBNET_BITS = 24
 )
 @host_options()
 @click.option(
+    "--peer",
+    "peers",
+    multiple=True,
+    metavar="ADDRESS[:PORT]",
+    help="Member of a cluster: where another host is, after all addresses have changed.",
+)
+@click.option(
     "--overlay",
     type=click.Choice(["wireguard", "vxlan"]),
     help="New cluster: kind of overlay network; default: wireguard.",
@@ -76,6 +83,7 @@ def command(
     overlay_network: str | None,
     overlay_subnet_bits: int | None,
     access_control: str | None,
+    peers: tuple[str, ...],
     **flags: Any,
 ) -> None:
     """Start this host's node; on a new host, create a cluster first.
@@ -97,7 +105,9 @@ def command(
     if identity is not None:
         # Docker repeats the command of the first start.
         given = () if IS_IMAGE else tuple(name for name, value in creating.items() if value is not None)
-        restart(place, host, identity, given)
+        restart(place, host, identity, given, peers)
+    if peers:
+        raise CliError("this host belongs to no cluster", "--peer is for members", "`node join URL --token TOKEN`")
     bits = overlay_subnet_bits or OVERLAY_SUBNET_BITS
     network = _check_network(overlay_network or OVERLAY_NETWORK, bits)
     settings = _plan(host, overlay or "wireguard", network, bits, is_open=access_control == "none")
@@ -145,17 +155,25 @@ def _check_network(text: str, bits: int) -> str:
     return str(network)
 
 
-def restart(place: DaemonSettings, host: HostFlags, identity: "Identity", creating: tuple[str, ...]) -> None:
+def restart(
+    place: DaemonSettings, host: HostFlags, identity: "Identity", creating: tuple[str, ...], peers: tuple[str, ...] = ()
+) -> None:
     """Become the daemon of an identity; a later start may change its address, and how its API is spoken to."""
     from msgspec.structs import replace
 
+    from node.store.identity import seeds_with
+
+    try:
+        seeds = seeds_with(identity, peers) if peers else identity.seeds
+    except ValueError as error:
+        raise click.UsageError(f"--peer: {error}") from None
     member = f"{identity.name} of cluster {identity.cluster_id[:12]}"
     if creating:
         why = f"{', '.join(creating)} can only be set when a cluster is created"
         raise CliError(f"this host is {member} already", why, "leave them out, or run `node leave` first to start over")
     _refuse_contradictions(host, identity, member)
     with held_folder(place) as folder:
-        wanted = replace(identity, api_tls=choose_api_tls(host, identity.api_tls))
+        wanted = replace(identity, api_tls=choose_api_tls(host, identity.api_tls), seeds=seeds)
         if host.advertise is not None:
             wanted = replace(wanted, address=choose_address(host.advertise, identity.overlay_network).address)
         if wanted != identity:

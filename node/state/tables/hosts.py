@@ -25,6 +25,7 @@ from node.state.resources.volumes import data_on_host, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
 from node.state.tables.environments import live_environment
+from node.state.tables.key_rotations import make_keys_due
 from node.state.txn import Txn
 from protocol.admission import NEW_TOKEN
 from protocol.ids import NodeId
@@ -249,6 +250,8 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
     _return_use(txn, row)
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
+    if txn.feature_level >= 4:
+        make_keys_due(txn, "removal")
     drop_lost(txn)
     return Done("host", row.id)
 

@@ -11,6 +11,7 @@ DIFFERENCES = (
         "Corral's own: what its nodes think of each other",
     ),
     ("type (clusterUpgrade|clusterUpgradeInput|hostUpgrade|wheelPart)", "Corral's own: the upgrade of Corral itself"),
+    ("type (keyRotation|contactInput)", "Corral's own: new keys for gossip and sessions, and new addresses of hosts"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),
     (r"type changeMemberInput|project actions extra changemember", "changes one member; setmembers replaces them all"),
     (r"\w+ field missing (data|removeTime)", "internals of Rancher's database"),

@@ -289,6 +289,9 @@ class FakeOperations:
         self.left: list[bool] = []
         self.transferred: list[int | None] = []
 
+    async def contact(self, addresses: Sequence[str]) -> None:
+        """There are no other hosts."""
+
     async def transfer(self, host_id: int | None) -> None:
         self.transferred.append(host_id)
 

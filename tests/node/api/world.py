@@ -41,6 +41,9 @@ class QuietOperations:
     async def doctor(self) -> Sequence[Mapping[str, Any]]:
         return []
 
+    async def contact(self, addresses: Sequence[str]) -> None:
+        """There are no other hosts."""
+
     async def transfer(self, host_id: int | None) -> None:
         pass
 

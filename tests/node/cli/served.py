@@ -4,7 +4,7 @@ The server runs in a thread of its own, as the CLI blocks.
 """
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -144,6 +144,9 @@ class Chores:
     async def doctor(self) -> list[dict[str, Any]]:
         """Return the findings that a test set."""
         return self.findings
+
+    async def contact(self, addresses: Sequence[str]) -> None:
+        """There are no other hosts."""
 
     async def transfer(self, host_id: int | None) -> None:
         """Note whom leadership was to go to."""

@@ -55,7 +55,7 @@ async def make_speaker(node: NodeId, keyring: Keyring = KEYRING) -> Speaker:
     sock, keys = socket.socket(socket.AF_INET, socket.SOCK_DGRAM), ProbeKeys()
     sock.bind(("127.0.0.1", 0))
     meta = Meta(f"h-{node[0]}", "127.0.0.1", sock.getsockname()[1], 8080, version="1.0")
-    gossip = Gossip(node, meta, keyring, probe_keys=keys, incarnation=Incarnation(1), rng=Random(node))
+    gossip = Gossip(node, meta, lambda: keyring, probe_keys=keys, incarnation=Incarnation(1), rng=Random(node))
     speaker = Speaker(gossip, sock, keys, meta)
     gossip.listen(speaker.events.append)
     return speaker

@@ -366,6 +366,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.GiveUpPull: _reserved(_pull_seen),
     **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_whole)),
     c.SealCaKey: _reserved(_whole),
+    **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_whole)),
     c.CreateRegistryCredential: _login,
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),
     c.ShareEnvironmentKey: _reserved(_key_copies),

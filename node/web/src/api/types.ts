@@ -179,6 +179,7 @@ export interface Cluster extends Resource {
   readonly featureLevel: number;
   readonly isolatedSince: string | null;
   readonly isolatedSinceTS: number | null;
+  readonly keyRotation: KeyRotation | null;
   readonly kind: string | null;
   readonly leader: string | null;
   readonly learners: readonly string[];
@@ -287,6 +288,10 @@ export interface ComposeService extends Resource {
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
   readonly vip: string | null;
+}
+
+export interface ContactInput extends Resource {
+  readonly addresses: readonly string[];
 }
 
 export interface Container extends Resource {
@@ -856,6 +861,15 @@ export interface IpAddress extends Resource {
 
 export interface IpAddressAssociateInput extends Resource {
   readonly ipAddressId: string;
+}
+
+export interface KeyRotation extends Resource {
+  readonly cause: "removal" | "gossip" | "sessions" | null;
+  readonly down: readonly string[];
+  readonly due: "removal" | "gossip" | "sessions" | null;
+  readonly number: number;
+  readonly step: "install" | "use" | "done";
+  readonly waitingFor: readonly string[];
 }
 
 export interface KubernetesService extends Resource {

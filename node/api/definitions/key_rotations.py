@@ -1,0 +1,46 @@
+"""The rotation of the keys of gossip and sessions: actions and a field of `cluster`, for administrators."""
+
+from typing import get_args
+
+from node.api.calls.call import Call
+from node.api.definitions.definition import Action, Definition, Values, define
+from node.commands import RotateKeys
+from node.model import KeyCause, KeyRotation, KeyStep
+from node.plan.leader.key_rotations import awaited_hosts
+
+
+def key_rotation_values(call: Call) -> Values | None:
+    """Return how far the latest rotation is, if the caller is an administrator."""
+    if call.caller.kind != "admin":
+        return None
+    rotation = call.state.cluster.key_rotation or KeyRotation()
+    return {
+        "type": "keyRotation",
+        "cause": rotation.cause or None,
+        "down": [host.name for host in call.state.hosts.values() if host.removed is None and not host.up],
+        "due": rotation.due or None,
+        "number": rotation.number,
+        "step": rotation.step,
+        "waitingFor": [host.name for host in awaited_hosts(call.state)],
+    }
+
+
+_ACTIVE = frozenset({"active"})
+_CAUSES = get_args(KeyCause)[1:]
+KEY_ROTATION_ACTIONS = (
+    Action("rotategossip", _ACTIVE, output="cluster", command=lambda call, row, data: RotateKeys(cause="gossip")),
+    Action("rotatesessions", _ACTIVE, output="cluster", command=lambda call, row, data: RotateKeys(cause="sessions")),
+)
+KEY_ROTATION = Definition(
+    id="keyRotation",
+    plural="keyRotations",
+    fields={
+        "cause": define("enum", "N", options=_CAUSES),
+        "down": define("array[string]", description="names of the hosts that get the keys when they are back"),
+        "due": define("enum", "N", options=_CAUSES, description="why another rotation follows"),
+        "number": define("int", description="how many rotations have begun"),
+        "step": define("enum", options=get_args(KeyStep)),
+        "waitingFor": define("array[string]", description="names of the hosts that have yet to take this step"),
+    },
+    acl={"admin": "", "project": ""},
+)

@@ -1,0 +1,78 @@
+"""`cluster rotate gossip` and `cluster rotate sessions`: one rotation, after which old sessions go on or end."""
+
+from typing import Any
+
+from node.cli.commands.rotations import agree, command, follow_rotation, read_cluster, rotation_options
+from node.cli.output import clean
+from node.cli.session import CLUSTER, ApiSession, pass_session
+
+Json = dict[str, Any]
+
+FIELD = "keyRotation"
+MAX_NAMED = 8
+_STEPS = {"install": "step 1 of 2, hosts install the new key", "use": "step 2 of 2, hosts use the new key"}
+_SESSIONS = {
+    "gossip": "Sessions go on: the key that signed them is accepted for 16 more hours.",
+    "sessions": "All sessions end at once: everybody has to log in again.",
+}
+
+
+@command.command("gossip", examples=("node cluster rotate gossip", "node cluster rotate gossip --yes --json"))
+@rotation_options
+@pass_session
+def gossip(session: ApiSession, yes: bool, dry_run: bool) -> None:
+    """Replace the keys of gossip and sessions; people stay logged in.
+
+    The cluster does this by itself after a host was removed.  Hosts that are off get the new keys when they are back.
+    """
+    _rotate(session, "gossip", yes=yes, dry_run=dry_run)
+
+
+@command.command("sessions", examples=("node cluster rotate sessions", "node cluster rotate sessions --dry-run"))
+@rotation_options
+@pass_session
+def sessions(session: ApiSession, yes: bool, dry_run: bool) -> None:
+    """Replace the keys of gossip and sessions, and log everybody out.
+
+    Do this after you have removed a host that you do not trust.  API keys go on, also those of containers.
+    """
+    _rotate(session, "sessions", yes=yes, dry_run=dry_run)
+
+
+def _rotate(session: ApiSession, cause: str, *, yes: bool, dry_run: bool) -> None:
+    cluster = read_cluster(session, FIELD)
+    before = cluster[FIELD]
+    is_begun = before["due"] == cause or (before["cause"] == cause and before["step"] != "done")
+    effects = [
+        "This rotation is under way already." if is_begun else "All hosts get new keys for gossip and sessions.",
+        _SESSIONS[cause],
+        "API keys, the keys of containers and secrets stay as they are.",
+        *_name_down(before),
+    ]
+    if not agree(session, effects, yes=yes or is_begun, dry_run=dry_run):
+        return
+    if not is_begun:
+        cluster = session.client.post(f"{CLUSTER}/?action=rotate{cause}")
+    number = cluster[FIELD]["number"] + (cluster[FIELD]["due"] in (cause, "sessions"))
+    after = follow_rotation(session, cluster, lambda each: _describe(each[FIELD], number))[FIELD]
+    said = "the rotation has begun" if _describe(after, number) else "the old gossip key is retired"
+    session.printer.one({"id": number, **after}, clean(said))
+
+
+def _describe(rotation: Json, number: int) -> list[str]:
+    """Return what the rotation with this number waits for; nothing once it is done."""
+    if rotation["number"] < number:
+        return ["waiting for the leader" if rotation["step"] == "done" else "waiting for an earlier rotation"]
+    if rotation["number"] > number or rotation["step"] == "done":
+        return []
+    return [f"{_STEPS[rotation['step']]}: waiting for {_join(rotation['waitingFor']) or 'the leader'}"]
+
+
+def _name_down(rotation: Json) -> list[str]:
+    return (
+        [f"These hosts are down, and follow when they are back: {_join(down)}."] if (down := rotation["down"]) else []
+    )
+
+
+def _join(names: list[str]) -> str:
+    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")

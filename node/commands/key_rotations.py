@@ -1,0 +1,51 @@
+"""Commands that replace the keys of gossip and sessions."""
+
+from typing import Literal
+
+from node.commands.command import Command
+from node.model import KeyCause, KeyStep
+from protocol.ids import NodeId
+
+
+class RotateKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Ask for new keys; with `sessions`, all sessions end."""
+
+    BY = "people"
+    SINCE = 4
+
+    cause: Literal["gossip", "sessions"]
+
+
+class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: begin the rotation that is due; refused unless the copies are for exactly the present hosts."""
+
+    BY = "leader"
+    SINCE = 4
+
+    node: NodeId
+    """The leader, which has drawn the keys."""
+    number: int
+    cause: KeyCause
+    copies: dict[NodeId, bytes]
+    box: bytes
+
+
+class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host has taken a step of a rotation."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    number: int
+    step: KeyStep
+
+
+class EndKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Planner: no host is waited for any more, so the next step begins."""
+
+    BY = "leader"
+    SINCE = 4
+
+    number: int
+    step: KeyStep

@@ -1,0 +1,84 @@
+"""The keys of gossip and sessions that this host uses at this moment: those of the rotation in its state.
+
+Until the host follows a leader, gossip takes a later rotation if one was saved or shown by another host.  Signing keys
+come from the state alone.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import get_args
+
+import msgspec
+
+from node.auth.ring import SIGNING, Ring, RingOwner, open_ring, ring_of
+from node.consensus.local_replica import LocalReplica
+from node.model import KeyRotation, KeyStep
+from node.store.files import CorruptFileError, read_checked
+from protocol.seal import Keyring, derive_key
+
+NO_ROTATION = KeyRotation()
+_STEPS = get_args(KeyStep)
+
+
+def progress_of_rotation(rotation: KeyRotation) -> tuple[int, int]:
+    """Return what orders rotations and their steps."""
+    return rotation.number, _STEPS.index(rotation.step)
+
+
+class SharedKeys:
+    """Opens each rotation once."""
+
+    def __init__(
+        self, owner: RingOwner, path: Path, replica: Callable[[], LocalReplica], now_ms: Callable[[], int]
+    ) -> None:
+        self._owner, self._replica, self._now_ms = owner, replica, now_ms
+        self._ahead = NO_ROTATION
+        self._gossip: tuple[KeyRotation, Keyring] | None = None
+        self._opened: tuple[bytes, Ring, bytes] | None = None
+        with suppress(OSError, CorruptFileError, msgspec.MsgspecError):  # The log has it too.
+            self.offer(msgspec.msgpack.decode(read_checked(path), type=KeyRotation))
+
+    @property
+    def applied(self) -> KeyRotation:
+        """The rotation in this host's state."""
+        replica = self._replica()
+        return (replica.state.cluster.key_rotation if replica.has_state else None) or NO_ROTATION
+
+    @property
+    def latest(self) -> KeyRotation:
+        """The rotation that gossip goes by."""
+        if self._ahead is NO_ROTATION:
+            return self.applied
+        if self._replica().is_current and self._replica().stale_since is None:
+            self._ahead = NO_ROTATION
+        return max(self.applied, self._ahead, key=progress_of_rotation)
+
+    def offer(self, rotation: KeyRotation) -> None:
+        """Note a rotation that the state may not have yet, if this host can open it."""
+        if progress_of_rotation(rotation) > progress_of_rotation(self._ahead) and open_ring(self._owner, rotation):
+            self._ahead = rotation
+
+    def gossip(self) -> Keyring:
+        """Return the keys of gossip."""
+        rotation = self.latest
+        if self._gossip is None or self._gossip[0] is not rotation:
+            self._gossip = rotation, ring_of(self._owner, rotation).gossip(rotation.step)
+        return self._gossip[1]
+
+    @property
+    def signing(self) -> tuple[bytes, ...]:
+        """Sign with the first, verify with each."""
+        (_, ring, newest), now = self._open(), self._now_ms()
+        return (newest, *(key for key, ends in ring.fading if now < ends))
+
+    def lasting(self) -> bytes:
+        """Return the key from which containers get their API keys, and services their tokens."""
+        return derive_key(self._open()[1].first, SIGNING)
+
+    def _open(self) -> tuple[bytes, Ring, bytes]:
+        rotation = self.applied
+        if self._opened is None or self._opened[0] != rotation.box:
+            ring = ring_of(self._owner, rotation)
+            self._opened = rotation.box, ring, derive_key(ring.newest, SIGNING)
+        return self._opened
