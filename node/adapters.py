@@ -35,6 +35,7 @@ from node.host.overlay_loop import BRIDGE
 from node.host.resolvers import HostResolvers
 from node.installation.layout import running_release
 from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
+from node.joining.host_io import THIS_HOST, Conversation
 from node.joining.preflight import FindFirewall, find_no_firewall
 from node.model import HealthCheck
 from node.overlay.docker_firewall import has_lost_rules
@@ -50,6 +51,7 @@ from node.store.lasting import open_lasting
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
 from node.tasks.supervisor import CannotRunError, Supervisor
+from protocol.join import Endpoint
 from protocol.raft.vocabulary import DEFAULT_LIMITS, Limits, Timing
 from protocol.swim.timing import SwimTiming
 
@@ -114,6 +116,8 @@ class Adapters:
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
     internet: Internet | None = None
     """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
+    connect_as_stranger: Callable[[Sequence[Endpoint], str], Awaitable[Conversation]] | None = None
+    """Connects to a member without a certificate; None where there is no TLS."""
     release: Path = field(default_factory=running_release)
     """The environment that this process runs from."""
     machine: Machine = field(default_factory=Machine)
@@ -140,6 +144,7 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
             storage=ThreadedStore(store),
             applying=open_lasting(folder.applying_file, RECORD_BYTES),
             place=find_place(folder.path),
+            connect_as_stranger=THIS_HOST.connect,
             peer_listeners=await _listen("peer port", options.bind, identity.peer_port),
             datagrams=_bind_udp(options.bind, identity.peer_port),
             open_api_listeners=partial(_listen_for_api, options, identity.api_port),

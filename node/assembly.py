@@ -28,6 +28,7 @@ from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
+from node.host.authority import CaRotator
 from node.host.balancers.counters import BalancerCounters
 from node.host.balancers.part import Balancers
 from node.host.certificate_renewal import CertificateRenewal
@@ -48,6 +49,7 @@ from node.host.metadata import MetadataServer
 from node.host.names import Names
 from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
+from node.host.readmission import Readmission, Rejoiner
 from node.host.repositories import Repositories
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
@@ -133,6 +135,9 @@ class Node:
             self._balancers.part,
             self.host_reporter.part,
             Part("host certificate", self._renewal.run),
+            CaRotator(consensus, self.link, self._admission, self._renewal, self._is_api_renewed).part,
+            Readmission(consensus, self.link, self._admission).part,
+            *([self._rejoiner.part] if self._rejoiner else []),
             Part("known hosts", addresses.track_others),
             Part("audit writer", self.audit_writer.run),
             KeyDistributor(me, identity.seal_private, consensus, rng).part,
@@ -253,21 +258,7 @@ class Node:
         """Create the loops that other parts use."""
         me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
         self.audit_writer = AuditWriter(me, consensus)
-        self._admission = Admission(
-            identity,
-            consensus,
-            link,
-            self._probes,
-            self._overlay_port,
-            now=lambda: consensus.time_ms() / 1000,
-            limit=trio.Semaphore(MAX_JOINS_AT_ONCE),
-            audit=self.audit_writer.note,
-            rng=adapters.rng,
-            describe_firewall=self._describe_firewall,
-        )
-        self._renewal = CertificateRenewal(
-            self.identity, consensus, link, self._admission, self._credentials, self._now
-        )
+        self._make_admission(identity)
         overlay_loop = self._overlay_loop = self._make_overlay_loop(identity)
         self._balancers = self._make_balancers(identity)
         network = adapters.metadata_network
@@ -307,6 +298,31 @@ class Node:
         start = f"{adapters.rng.getrandbits(128):032x}"
         cut = overlay_loop.cut if overlay_loop else trio.lowlevel.checkpoint
         self.claims = Claims(self.identity, consensus, link, start, adapters.place, folder.starts_file, cut)
+
+    def _make_admission(self, identity: Identity) -> None:
+        """Create what signs certificates, and what asks for them."""
+        consensus, link, adapters = self.consensus, self.link, self._adapters
+        self._admission = Admission(
+            identity,
+            consensus,
+            link,
+            self._probes,
+            self._overlay_port,
+            now=lambda: consensus.time_ms() / 1000,
+            limit=trio.Semaphore(MAX_JOINS_AT_ONCE),
+            audit=self.audit_writer.note,
+            rng=adapters.rng,
+            describe_firewall=self._describe_firewall,
+        )
+        self._renewal = CertificateRenewal(
+            self.identity,
+            consensus,
+            link,
+            self._admission,
+            self._credentials,
+            self._now,
+            lambda: self.parts.wake("trust"),
+        )
 
     def _make_overlay_loop(self, identity: Identity) -> OverlayLoop | None:
         if self._adapters.overlay is None:
@@ -390,6 +406,8 @@ class Node:
             self._options.is_trial,
         )
         self._api_certificate = self._make_api_certificate(identity, folder)
+        connect = adapters.connect_as_stranger
+        self._rejoiner = None if connect is None else Rejoiner(consensus, self._renewal, connect)
         self._doctor = Doctor(
             lambda: self.identity.current,
             consensus,
@@ -436,12 +454,16 @@ class Node:
         return SignedByCluster(
             folder.api_tls_file,
             self.me,
-            identity.ca_pem,
+            lambda: self.identity.current.ca_pem,
             names=lambda: api_names(self.consensus.state, host) if (host := self._host_of(self.me)) else (),
             ask=self._renewal.ask_certificate,
             now=self._now,
             offload=self._adapters.offload,
+            cross=lambda: rotation.cross if (rotation := self.consensus.state.cluster.ca_rotation) else b"",
         )
+
+    def _is_api_renewed(self) -> bool:
+        return isinstance(self._api_certificate, OwnFiles) or not self._api_certificate.has_old_ca
 
     def _make_context(self, identity: Identity) -> NodeContext:
         consensus, now_ms, rng = self.consensus, self._adapters.now_ms, self._adapters.rng
@@ -467,6 +489,7 @@ class Node:
             repositories=self._repositories,
             balancers=self._counters,
             wheels=self._wheels,
+            rejoin=self._rejoiner.rejoin if self._rejoiner else None,
             lookups=self._lookups,
             join_secrets=self._join_secrets,
             comparer=self._comparer,

@@ -58,7 +58,8 @@ def check_served_ca(token: ParsedToken, served_digest: bytes, url: str) -> JoinR
         return None
     return JoinRefused(
         "wrong_cluster",
-        f"{url} shows a certificate authority that is not the one in the token: it is another cluster, or an attacker "
+        f"{url} shows a certificate authority that is not the one in the token: it is another cluster, its CA was "
+        "replaced since the token was made, or an attacker "
         f"is in between (token {token.ca_digest.hex()[:16]}…, served {served_digest.hex()[:16]}…)",
         "compare the URL with the output of `node token create` on the cluster you mean; the secret was not sent",
     )

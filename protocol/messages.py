@@ -68,6 +68,8 @@ class Kind(IntEnum):
     """Ask a host with an environment's key to look into a repository: node.host.repositories."""
     KEY_ROTATION = 39
     """A host without a leader and another one show each other the latest rotation of keys: node.host.key_rotator."""
+    READMIT = 35
+    """Also from strangers: a host without a valid certificate asks for one, protocol.readmission."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -78,9 +80,10 @@ SINCE: Mapping[Kind, int] = {
     Kind.BALANCER_STATUS: 4,
     Kind.SNAPSHOTS: 4,
     Kind.KEY_ROTATION: 4,
+    Kind.READMIT: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
-OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN})
+OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT})
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):

@@ -5,6 +5,7 @@ certificate takes only the public key from a request: the issuer decides identit
 Profile after RFC 5280; names under NODE_DOMAIN after RFC 6125 (a node is verified by identity, never by address).
 """
 
+import hashlib
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -68,6 +69,21 @@ def new_ca(cluster_id: str, key: PrivateKey, now: datetime, *, serial: int | Non
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
+    )
+
+
+def cross_sign(new: Certificate, old: Certificate, old_key: PrivateKey) -> Certificate:
+    """Return a certificate by which clients that trust `old` accept what `new` has signed.
+
+    Both CAs have one name, so it is self-issued and does not count towards the path length (RFC 5280, 4.2.1.9).
+    """
+    times = new.not_valid_before_utc, new.not_valid_after_utc
+    serial, extensions = x509.random_serial_number(), list(new.extensions)
+    identifier = old.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    return (
+        x509.CertificateBuilder(old.subject, new.subject, new.public_key(), serial, *times, extensions)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier), critical=False)
+        .sign(old_key, hashes.SHA256())
     )
 
 
@@ -279,6 +295,21 @@ def verify_issued_by(certificate: Certificate, ca: Certificate, now: datetime | 
         )
 
 
+def is_issued_by(certificate: Certificate, ca: Certificate, now: datetime | None = None) -> bool:
+    """Whether `verify_issued_by` accepts it."""
+    try:
+        verify_issued_by(certificate, ca, now)
+    except AuthenticityError:
+        return False
+    return True
+
+
+def key_digest(certificate: Certificate) -> bytes:
+    """Return the SHA-256 of the public key; a host keeps its key when it gets a new certificate."""
+    form = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
+    return hashlib.sha256(certificate.public_key().public_bytes(*form)).digest()
+
+
 def verify_key(certificate: Certificate, key: PrivateKey) -> None:
     """Raise AuthenticityError unless the certificate is for `key`; a joiner checks what it was handed."""
     if certificate.public_key() != key.public_key():
@@ -327,6 +358,14 @@ def certificate_from_pem(pem: bytes) -> Certificate:
         return x509.load_pem_x509_certificate(pem)
     except _PARSE_ERRORS as error:
         raise DecodeError(f"expected a certificate in PEM: {error}") from error
+
+
+def certificates_from_pem(pem: str) -> list[Certificate]:
+    """Return all certificates of a PEM text, or raise DecodeError."""
+    try:
+        return x509.load_pem_x509_certificates(pem.encode())
+    except _PARSE_ERRORS as error:
+        raise DecodeError(f"expected certificates in PEM: {error}") from error
 
 
 def certificate_to_der(certificate: Certificate) -> bytes:

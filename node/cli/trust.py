@@ -65,6 +65,12 @@ def trusting(authority: str | None) -> ssl.SSLContext:
         raise CliError("the authority's certificate cannot be read", str(error), _WHERE) from None
 
 
+def has_same_name(one: str, other: str) -> bool:
+    """Whether two texts in PEM have authorities of the same names, as the CAs of one cluster do."""
+    names = [{each["subject"] for each in trusting(pem).get_ca_certs()} for pem in (one, other)]
+    return names[0] == names[1]
+
+
 def explain(error: ssl.SSLCertVerificationError, base: str) -> CliError:
     """Explain why a server's certificate was refused, and what would help."""
     if error.verify_code in _STRANGE_NAME:
@@ -76,4 +82,5 @@ def explain(error: ssl.SSLCertVerificationError, base: str) -> CliError:
         advice = "check the clocks of both machines; `node doctor` on that host says why it was not renewed"
     else:
         advice = "name the authority: --ca FILE, or --ca sha256:… as `node status` shows it on a host of the cluster"
+        advice += "; it changes when the CA is rotated"
     return CliError(f"{base} cannot be trusted", f"its certificate is refused: {error.verify_message}", advice)

@@ -29,6 +29,8 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     """The feature level of its release; refused if the cluster uses a higher one."""
     counted_token: Annotated[int | None, Since(4)] = None
     """The join token of which a new host takes a use; refused if it has none left."""
+    ca_step: Annotated[int, Since(4)] = 0
+    """`Cluster.ca_step` when its certificate was signed."""
 
 
 class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

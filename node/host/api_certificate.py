@@ -29,6 +29,8 @@ from protocol.pki import (
     certificate_from_der,
     certificate_from_pem,
     certificate_to_pem,
+    certificates_from_pem,
+    is_issued_by,
     key_to_pem,
     names_of,
     new_csr,
@@ -122,19 +124,22 @@ class SignedByCluster:
 
     file: Path
     node: NodeId
-    ca_pem: str
+    ca_pem: Callable[[], str]
+    """Returns the CAs that this host trusts, first the one that signs."""
     names: Callable[[], tuple[str, ...]]
     """Returns the names that the state has for this host; none after its removal."""
     ask: Callable[[Renewal], Awaitable[bytes]]
     """Has the leader sign a certificate."""
     now: Callable[[], float]
     offload: Offload = trio.to_thread.run_sync
+    cross: Callable[[], bytes] = bytes
+    """Returns the certificate by which the previous CA vouches for the one that signs, if there is one."""
     shown: Shown = field(default_factory=Shown)
     wakeup: Wakeup = field(default_factory=Wakeup)
 
     @property
     def part(self) -> Part:
-        return Part("API certificate", self.run, wakes_on=("hosts",), wake=self.wakeup.set)
+        return Part("API certificate", self.run, wakes_on=("hosts", "trust"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Use the certificate of the last run, and renew it when necessary, until cancelled."""
@@ -149,7 +154,13 @@ class SignedByCluster:
         names, have = self.names(), self.shown.certificate
         if not names:
             return False
-        return have is None or self.now() >= renew_at(have) or set(names_of(have)) != set(names)
+        return have is None or self.now() >= renew_at(have) or set(names_of(have)) != set(names) or self.has_old_ca
+
+    @property
+    def has_old_ca(self) -> bool:
+        """Whether the certificate is of a CA that signs no more."""
+        have = self.shown.certificate
+        return have is not None and not is_issued_by(have, certificate_from_pem(self.ca_pem().encode()))
 
     async def _keep_good(self) -> float:
         """Renew the certificate if necessary; return how long to wait for the next check."""
@@ -161,10 +172,10 @@ class SignedByCluster:
         except (LinkDownError, Unavailable) as error:
             self._note_problem(str(error))
             # A moment without a leader is normal; try again soon if there is no certificate at all.
-            return RETRY if self.shown.certificate else FIRST_RETRY
+            return RETRY if self.shown.certificate and not self.has_old_ca else FIRST_RETRY
         except (ProtocolError, RequestFailedError, OSError) as error:
             self._note_problem(str(error))
-        return RETRY if self.is_due else CHECK_EVERY
+        return FIRST_RETRY if self.has_old_ca else RETRY if self.is_due else CHECK_EVERY
 
     def _note_problem(self, why: str) -> None:
         """Log each problem once; do not warn while the first certificate is only delayed."""
@@ -175,9 +186,10 @@ class SignedByCluster:
     async def _renew(self) -> None:
         key = new_key()
         certificate = certificate_from_der(await self.ask(Renewal(new_csr(self.node, key), for_api=True)))
-        verify_issued_by(certificate, certificate_from_pem(self.ca_pem.encode()), utc(self.now()))
+        verify_issued_by(certificate, certificate_from_pem(self.ca_pem().encode()), utc(self.now()))
         verify_key(certificate, key)
-        await self.offload(write_private, self.file, key_to_pem(key) + certificate_to_pem(certificate))
+        chain = (certificate, certificate_from_der(cross)) if (cross := self.cross()) else (certificate,)
+        await self.offload(write_private, self.file, key_to_pem(key) + b"".join(map(certificate_to_pem, chain)))
         level = logging.DEBUG if self.shown.certificate is None else logging.INFO
         self._show(certificate)
         log.log(level, "the API has a new certificate, for %s", ", ".join(names_of(certificate)[1:]))
@@ -187,8 +199,8 @@ class SignedByCluster:
         try:
             pem = self.file.read_bytes()
             certificate = certificate_from_pem(pem[pem.index(BEGIN) :])
-            verify_issued_by(certificate, certificate_from_pem(self.ca_pem.encode()))
-            self._show(certificate)
+            if any(is_issued_by(certificate, ca) for ca in certificates_from_pem(self.ca_pem())):
+                self._show(certificate)
         except (OSError, ValueError, ProtocolError) as error:
             log.debug("no saved certificate of the API: %s", error)
 

@@ -28,6 +28,13 @@ class LocalIdentity:
                 raise Unavailable(f"{self.folder.identity_file}: {error.strerror or error}") from error
             self.current = identity
 
+    async def note_former_ca(self, digest: bytes) -> None:
+        """Remember a CA that is replaced; Unavailable if the disk fails."""
+        try:
+            await self.offload(self.folder.note_former_ca, digest)
+        except OSError as error:
+            raise Unavailable(f"{self.folder.former_cas_file}: {error.strerror or error}") from error
+
     def set_unsaved(self, **changes: object) -> None:
         """Change fields in memory only, where the disk has failed."""
         self.current = msgspec.structs.replace(self.current, **changes)

@@ -19,7 +19,7 @@ from node.consensus.driver import Consensus, Transport
 from node.joining.preflight import PairReport, ProbeTarget, no_firewall, probe_pair, target_of
 from node.joining.probes import ProbeService
 from node.logs import describe_error
-from node.model import AuditEntry, HostFacts, JoinToken, RefusedError, State, host_of_node
+from node.model import AuditEntry, HostFacts, JoinToken, NextCa, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.api_names import api_names
@@ -52,9 +52,14 @@ from protocol.pki import (
     PrivateKey,
     certificate_from_der,
     certificate_to_der,
+    certificate_to_pem,
+    cross_sign,
     issue,
     issue_api,
     key_from_pem,
+    key_to_pem,
+    new_ca,
+    new_key,
     utc,
 )
 from protocol.probe import derive_probe_key
@@ -144,7 +149,7 @@ class Admission:
         others = [m for m in alive if m.node != self.identity.node]
         info = JoinInfo(
             cluster_id=state.cluster.id,
-            ca=self.identity.ca_pem,
+            ca=certificate_to_pem(certificate_from_der(state.cluster.ca)).decode(),
             peers=tuple(Endpoint(m.address, m.peer_port) for m in (*mine, *others)[:MAX_ENDPOINTS]),
             version=VERSION,
             feature_level=state.feature_level,
@@ -224,12 +229,25 @@ class Admission:
         """Return commands that seal the CA key to each voter, or remove the copies of hosts that no longer vote."""
         voters = self.consensus.raft.config.voters
         plan = seals.plan_seals(state, voters, self.identity.node, leads=self.consensus.is_leader)
+        step = state.cluster.ca_step
         if plan.take_back:
-            return tuple(SealCaKey(node=node, sealed=None) for node in plan.take_back)
+            return tuple(SealCaKey(node=node, sealed=None, ca_step=step) for node in plan.take_back)
         if not plan.give:
             return ()
         key = self._ca_key_pem(state)
-        return tuple(SealCaKey(node=host.node, sealed=seal_ca_key(key, host.seal_key, self.rng)) for host in plan.give)
+        sealed = {host.node: seal_ca_key(key, host.seal_key, self.rng) for host in plan.give}
+        return tuple(SealCaKey(node=node, sealed=copy, ca_step=step) for node, copy in sealed.items())
+
+    def draw_ca(self, state: State, *, has_key: bool) -> NextCa:
+        """Return a new CA whose key is sealed to the voters; with `has_key` the present CA signs it, too."""
+        key, voters = new_key(), self.consensus.raft.config.voters
+        ca = new_ca(state.cluster.id, key, utc(self.now()))
+        hosts = [host for host in state.hosts.values() if host.removed is None and host.node in voters]
+        return NextCa(
+            certificate=certificate_to_der(ca),
+            cross=certificate_to_der(cross_sign(ca, *self._authority(state))) if has_key else b"",
+            sealed_keys={host.node: seal_ca_key(key_to_pem(key), host.seal_key, self.rng) for host in hosts},
+        )
 
     async def _admit(self, request: JoinRequest) -> JoinReply | JoinRefused:
         state = self.consensus.state
@@ -240,7 +258,7 @@ class Admission:
         node = parse_node_id(request.facts.node_id)
         environment = state.environments[int(request.token.environment_id.removeprefix("1a"))]
         certificate = self._sign(request.csr, node, environment.id)
-        command = _admit_command(request, node, token_of(state, request.token), state.feature_level)
+        command = _admit_command(request, node, token_of(state, request.token), state)
         done = await self.consensus.submit(command)
         log.info("admitted %s (%s) to %s", request.facts.name, node[:8], environment.name)
         self.audit(join_entry(state, request.token, request.facts.advertise, done.id, round(self.now() * 1000)))
@@ -287,8 +305,8 @@ def _no_leader(why: str) -> JoinRefused:
     return JoinRefused("no_leader", why, "see `node status` on a member; a majority of the voters must be up")
 
 
-def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, level: int) -> AdmitHost:
-    """Return the command that admits a host; `level` is the cluster's feature level, which the host supports."""
+def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, state: State) -> AdmitHost:
+    """Return the command that admits a host, which supports the feature level of `state`."""
     facts = request.facts
     return AdmitHost(
         uuid=f"{node[:8]}-{node[8:12]}-{node[12:16]}-{node[16:20]}-{node[20:]}",
@@ -303,6 +321,7 @@ def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, level: 
         seal_key=request.seal_key,
         labels=dict(request.labels),
         facts=HostFacts(docker_version=facts.docker_version, docker_api=facts.docker_api, node_version=facts.version),
-        feature_level=level,
+        feature_level=state.feature_level,
+        ca_step=state.cluster.ca_step,
         counted_token=None if token.uses_left is None else token.id,
     )

@@ -13,7 +13,7 @@ import trio
 from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, check_local, probe_pair
 from node.joining.probes import ProbeListener
 from node.overlay.firewall import find_firewall
-from node.peers.credentials import stranger_context
+from node.peers.credentials import is_of_other_ca, stranger_context
 from node.peers.outbox import NETWORK_ERRORS
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
@@ -28,6 +28,10 @@ CONNECT_TIMEOUT = 5.0
 REPLY_TIMEOUT = 30.0
 
 
+class OtherCaError(DecodeError):
+    """What answered last has a certificate of a CA that is not trusted."""
+
+
 @dataclass(slots=True)
 class Conversation:
     """A TLS connection to a member's peer port, for one request at a time."""
@@ -39,8 +43,12 @@ class Conversation:
     _number: int = 0
 
     async def ask(self, kind: Kind, message: JoinMessage) -> JoinMessage:
+        return decode_join(await self.exchange(kind, encode_join(message)))
+
+    async def exchange(self, kind: Kind, payload: bytes) -> bytes:
+        """Send a request and return the reply; DecodeError if it is refused."""
         self._number += 1
-        await self.stream.send_all(encode_frame(Frame(kind, self._number, encode_join(message))))
+        await self.stream.send_all(encode_frame(Frame(kind, self._number, payload)))
         with trio.fail_after(REPLY_TIMEOUT):
             while True:
                 data = await self.stream.receive_some(65536)
@@ -49,7 +57,7 @@ class Conversation:
                 for frame in self._reader.feed(bytes(data)):
                     if frame.kind == Kind.FAILED:
                         raise DecodeError(frame.payload.decode("utf-8", "replace"))
-                    return decode_join(frame.payload)
+                    return frame.payload
 
 
 class Listener(Protocol):
@@ -93,7 +101,7 @@ def write_membership(folder: DataFolder, identity: Identity) -> None:
 
 async def _connect(peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
     context = stranger_context(ca_pem)
-    why = "the cluster names no member"
+    why, failure = "the cluster names no member", DecodeError
     for endpoint in peers:
         where = f"{endpoint.address}:{endpoint.port}"
         stream = None
@@ -105,6 +113,7 @@ async def _connect(peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
             return Conversation(stream, endpoint.address, endpoint.port)
         except (trio.TooSlowError, ProtocolError, *NETWORK_ERRORS) as error:
             why = f"no member's peer port answers; the last tried was {where}: {error or 'no answer'}"
+            failure = OtherCaError if is_of_other_ca(error) else DecodeError
             if stream is not None:
                 await trio.aclose_forcefully(stream)
-    raise DecodeError(why)
+    raise failure(why)

@@ -202,7 +202,7 @@ def check_certificate(certificate: "Certificate", now: float) -> Finding:
     if days > 0:
         advice = "see why it cannot be renewed in this node's log; a leader and the way to it are needed"
         return Finding("certificate", "warn", f"it ends on {until}, in {days:.0f} days, and is not renewed", advice)
-    advice = "see that the clock is right; if it is, `node leave --force` here, then join again"
+    advice = "see that the clock is right; if it is, `node host readmit` on another host lets this one return"
     return Finding("certificate", "fail", f"it ended on {until}: no member talks to this host", advice)
 
 

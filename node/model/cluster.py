@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.authority import CaRotation
 from node.model.cluster_upgrades import ClusterUpgrade
 from node.model.features import Since
 from node.model.key_rotations import KeyRotation
@@ -41,6 +42,14 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     upgrade: Annotated[ClusterUpgrade | None, Since(4)] = None
     recovery: Annotated[ClusterRecovery | None, Since(4)] = None
     key_rotation: Annotated[KeyRotation | None, Since(4)] = None
+    ca_rotation: Annotated[CaRotation | None, Since(4)] = None
+    former_ca_holders: Annotated[tuple[NodeId, ...], Since(4)] = ()
+    """Hosts whose copy of this CA's key was dropped, and one such node that is no host any more: they may know it."""
+
+    @property
+    def ca_step(self) -> int:
+        """How far rotations of the CA are; 0 before the first."""
+        return 0 if self.ca_rotation is None else self.ca_rotation.step
 
     @property
     def is_level_held(self) -> bool:

@@ -97,6 +97,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Where that was."""
     counted_token: Annotated[int | None, Since(4)] = None
     """The join token of which it has taken a use, if that has a limit."""
+    readmitted: Annotated[int | None, Since(4)] = None
+    """When an administrator last let it return without a valid certificate."""
     drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
     volumes: tuple[tuple[str, int], ...] = ()

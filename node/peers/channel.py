@@ -5,7 +5,9 @@ Allows one reader and one writer at a time.
 """
 
 import os
+import socket
 import ssl
+from contextlib import suppress
 
 import trio
 
@@ -37,6 +39,7 @@ class Channel:
             self._incoming, self._outgoing, server_side=server_side, server_hostname=server_hostname
         )
         self._read_bytes = read_bytes
+        self._is_cut = False
         self._unsent = b""
         """Encrypted data that the kernel has not taken yet."""
 
@@ -74,6 +77,8 @@ class Channel:
         if not (self._incoming.pending or self._tls.pending()):
             await self._fill()  # Calling `read` without input would only raise SSLWantReadError.
         while True:
+            if self._is_cut:
+                raise trio.BrokenResourceError
             try:
                 return self._tls.read(size)
             except ssl.SSLWantReadError:
@@ -120,6 +125,12 @@ class Channel:
     async def close(self) -> None:
         """Close the connection without a close_notify."""
         await trio.aclose_forcefully(self._tcp)
+
+    def cut(self) -> None:
+        """End the connection for the tasks that use it, as a broken network does; what has arrived is not read."""
+        self._is_cut = True
+        with suppress(OSError):
+            self._tcp.socket.shutdown(socket.SHUT_RDWR)
 
     async def _send_handshake(self) -> None:
         self._unsent += self._outgoing.read()

@@ -9,6 +9,15 @@ from pathlib import Path
 
 from protocol.ids import NODE_DOMAIN, NodeId
 
+_WRONG_TIME_OR_NAME = (9, 10, 62)
+"""X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED and X509_V_ERR_HOSTNAME_MISMATCH."""
+
+
+def is_of_other_ca(error: BaseException) -> bool:
+    """Whether a handshake has failed because no trusted CA has signed the other side's certificate."""
+    cause = error.__cause__
+    return isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code not in _WRONG_TIME_OR_NAME
+
 
 def server_name(node: NodeId) -> str:
     """Return the DNS name in a node's certificate."""
@@ -20,10 +29,15 @@ class TlsContexts:
 
     def __init__(self, *, key_and_certificate: Path, ca_pem: str) -> None:
         self._file = key_and_certificate
-        self.server = _context(ssl.PROTOCOL_TLS_SERVER, ca_pem)
-        self.server.verify_mode = ssl.CERT_OPTIONAL
-        self.client = _context(ssl.PROTOCOL_TLS_CLIENT, ca_pem)
-        self.reload()
+        self.trust(ca_pem)
+
+    def trust(self, ca_pem: str) -> None:
+        """Trust exactly these CAs in new connections.  A context cannot forget a CA, so both are replaced."""
+        server, client = _context(ssl.PROTOCOL_TLS_SERVER, ca_pem), _context(ssl.PROTOCOL_TLS_CLIENT, ca_pem)
+        server.verify_mode = ssl.CERT_OPTIONAL
+        for context in (server, client):
+            context.load_cert_chain(self._file)
+        self.server, self.client = server, client
 
     def reload(self) -> None:
         """Read key and certificate again for new connections; open connections keep the old ones."""

@@ -13,12 +13,13 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
+from weakref import WeakKeyDictionary
 
 import trio
 
 from node.error_groups import first_error, flatten
 from node.peers.channel import Channel
-from node.peers.credentials import TlsContexts, server_name
+from node.peers.credentials import TlsContexts, is_of_other_ca, server_name
 from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
 from node.peers.outbox import NETWORK_ERRORS, Outbox
 from node.ports import Unavailable
@@ -163,8 +164,12 @@ class Link:
         self._strangers = Counter[str]()
         self._incoming: dict[NodeId, set[trio.CancelScope]] = {}
         self._refused: set[NodeId] = set()
+        self._certificates: WeakKeyDictionary[Channel, bytes] = WeakKeyDictionary()
+        self._is_accepted: Callable[[bytes], bool] = lambda certificate: True
         self.refused_by: set[NodeId] = set()
         """Peers that refuse this node because they do not know it as a member."""
+        self.with_other_ca: set[NodeId] = set()
+        """Peers at whose address the last attempt to connect met a certificate of an unknown CA."""
 
     async def run(
         self, listeners: list[trio.SocketListener], *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -268,6 +273,21 @@ class Link:
                 for scope in scopes:
                     scope.cancel()
 
+    def accept_only(self, is_accepted: Callable[[bytes], bool]) -> None:
+        """Cut the connections whose certificates are not accepted, also those whose handshake has only begun."""
+        self._is_accepted = is_accepted
+        for channel, certificate in list(self._certificates.items()):
+            if not is_accepted(certificate):
+                channel.cut()
+
+    def _watch(self, channel: Channel) -> Channel:
+        """Remember the other side's certificate: TLS does not tell it any more once a connection has failed."""
+        if certificate := channel.certificate():
+            self._certificates[channel] = certificate
+            if not self._is_accepted(certificate):
+                channel.cut()
+        return channel
+
     def _peer(self, node: NodeId) -> _Peer:
         peer = self._peers.get(node)
         if peer is None:
@@ -311,8 +331,10 @@ class Link:
                 _bound_silence(tcp)
                 channel = Channel(tcp, self._credentials.client, server_hostname=server_name(node))
                 await channel.do_handshake()
-                return channel
+                self.with_other_ca.discard(node)
+                return self._watch(channel)
             except (ValueError, *NETWORK_ERRORS) as error:  # ValueError: an invalid address.
+                (self.with_other_ca.add if is_of_other_ca(error) else self.with_other_ca.discard)(node)
                 self._invalid_inputs.note_error(error, f"node {node[:8]} at {where[0]}", trio.current_time())
                 log.debug("cannot reach %s at %s:%s: %s", node[:8], *where, error)
         if tcp is not None:
@@ -386,7 +408,7 @@ class Link:
                 await self._turns.take()
                 channel = Channel(tcp, self._credentials.server, server_side=True, begun=begun)
                 await channel.do_handshake(self._turns)
-                return channel
+                return self._watch(channel)
         except (trio.TooSlowError, *NETWORK_ERRORS) as error:
             if not isinstance(error.__cause__, ssl.SSLError):  # TLS has failed in a turn already.
                 await self._turns.take()

@@ -99,6 +99,7 @@ def _of_its_domains(command: Any, sender: Host, state: State) -> str | None:
 
 HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.SealCaKey: _holder_gives,
+    c.ReportCaStep: _of_itself,
     c.RecordAudit: _of_itself,
     c.ReportHost: _of_itself,
     c.ReportContainers: _of_its_containers,

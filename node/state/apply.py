@@ -24,6 +24,7 @@ from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
 from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
     audit as audit,
+    authority as authority,
     backup_repositories as backup_repositories,
     cluster_upgrades as cluster_upgrades,
     containers as containers,

@@ -17,6 +17,7 @@ from node.state.codec import encode_state
 from node.state.resources.volumes import data_on_host
 from node.state.secrets import drop_lost
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
+from node.state.tables.keys import note_former_holder
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import SnapshotMeta, make_config
@@ -58,6 +59,8 @@ def recovered_state(
             txn.put(_placeholder(host, rng))
     for node in sorted(lost):
         txn.note_removed_node(node, REMEMBER_REMOVED_MS)
+        if node in txn.sealed:
+            note_former_holder(txn, node)
         txn.set_sealed(node, None)
     drop_lost(txn)
     names = {host.node: host.name for host in hosts}

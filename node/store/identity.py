@@ -33,6 +33,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     cluster_id: str
     environment_id: int
     ca_pem: str
+    """The CAs that it trusts, first the one that signs; there are several during a rotation."""
     certificate_pem: str
     key_pem: str
     gossip_key: bytes
@@ -117,6 +118,23 @@ class DataFolder:
     def rotation_file(self) -> Path:
         """The latest rotation of the shared keys, sealed: gossip needs it before the log is read."""
         return self.path / "key-rotation"
+
+    @property
+    def former_cas_file(self) -> Path:
+        """The digests of CAs that were replaced, by which this host recognises the token that it has joined with."""
+        return self.path / "former-cas"
+
+    def former_cas(self) -> list[bytes]:
+        """Return what that file says; a missing or damaged one says nothing."""
+        try:
+            return [bytes.fromhex(each) for each in self.former_cas_file.read_text().split()]
+        except (OSError, ValueError):
+            return []
+
+    def note_former_ca(self, digest: bytes) -> None:
+        """Add a digest to that file."""
+        digests = dict.fromkeys((*self.former_cas(), digest))
+        write_private(self.former_cas_file, "".join(f"{each.hex()}\n" for each in digests).encode())
 
     @property
     def zone_file(self) -> Path:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -21,7 +22,7 @@ from dns.control import ServerOptions
 from node import daemon
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
-from node.commands import CreateEnvironment, CreateService, CreateStack, RotateKeys, UpdateService
+from node.commands import CreateEnvironment, CreateService, CreateStack, RotateCa, RotateKeys, UpdateService
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
@@ -29,6 +30,7 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles
 from node.host.audit_writer import AuditWriter
+from node.host.authority import CaRotator
 from node.host.balancers.part import Balancers
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
@@ -37,11 +39,13 @@ from node.host.image_puller import ImagePuller
 from node.host.key_rotator import KeyRotator
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
+from node.host.readmission import Rejoiner
 from node.host.secret_keys import KeyDistributor
 from node.host.shared_keys import SharedKeys
 from node.host.volumes import Volumes
+from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
-from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
+from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck, NextCa
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError
 from node.peers.streams import Streams
@@ -342,6 +346,32 @@ async def host_certificate_is_renewed(folder: Path) -> None:
         fault.is_armed = True
         async with supervised("host certificate", host.renewal.run):
             await until(lambda: host.credentials.reloads == 1)
+
+
+async def step_of_a_ca_rotation_is_planned(folder: Path) -> None:
+    fault, new = Fault(), NextCa(certificate=b"new", sealed_keys={ME: b"key"})
+    async with leading_alone() as consensus:
+        host = host_parts.HostParts(folder, NOW.timestamp(), consensus)
+        admission = SimpleNamespace(draw_ca=fault.before(lambda state, has_key: new))
+        rotator = CaRotator(consensus, cast(Any, None), cast(Any, admission), host.renewal)
+        await consensus.submit(RotateCa())
+        fault.is_armed = True
+        async with supervised("CA rotation", rotator.run):
+            await until(lambda: consensus.state.cluster.ca_step == 2)
+
+
+async def locked_out_host_says_why(folder: Path) -> None:
+    async def connect(peers: object, ca_pem: str) -> Any:
+        raise OtherCaError
+
+    fault = Fault()
+    async with running(make_consensus(two_voters())) as consensus:
+        host = host_parts.HostParts(folder, NOW.timestamp(), consensus)
+        seat = SimpleNamespace(raft=consensus.raft, state=grown(2))
+        rejoiner = Rejoiner(cast(Any, seat), host.renewal, fault.before(connect))
+        fault.is_armed = True
+        async with supervised("rejoining", rejoiner.run):
+            await until(lambda: bool(rejoiner.alarms))
 
 
 async def others_are_remembered(folder: Path) -> None:
@@ -651,6 +681,8 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "gossip": members_hear_each_other,
     "probes": port_of_the_overlay_is_watched,
     "key rotation": keys_are_rotated,
+    "CA rotation": step_of_a_ca_rotation_is_planned,
+    "rejoining": locked_out_host_says_why,
     "claim": start_is_recorded,
 }
 

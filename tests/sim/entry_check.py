@@ -1,5 +1,6 @@
 """What must hold whoever wants to come in, and however: looked at with each handshake, change and word said openly."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
 
@@ -58,7 +59,8 @@ class EntryChecker:
         self.ended: dict[object, float] = {}
         """Environments that are not active and accounts that administer nothing, since when."""
         self.ca: Certificate | None = None
-        self._ca_key = b""
+        self.on_ca_step: Callable[[State, State], None] = lambda before, after: None
+        self.ca_key = b""
         self._secrets: dict[bytes, str] = {}
         self._seal_keys: dict[NodeId, bytes] = {}
         self._knocks: dict[frozenset[str], list[float]] = {}
@@ -90,9 +92,9 @@ class EntryChecker:
 
     def keep_ca(self, ca: Certificate, identity: Identity, state: State) -> None:
         self.ca = ca
-        self._ca_key = open_sealed(identity.seal_private, state.sealed_ca_keys[identity.node], context=CA_CONTEXT)
-        scalar = key_from_pem(self._ca_key).private_numbers().private_value.to_bytes(32, "big")
-        self._secrets |= {self._ca_key.splitlines()[1]: "the CA's key", scalar: "the CA's key"}
+        self.ca_key = open_sealed(identity.seal_private, state.sealed_ca_keys[identity.node], context=CA_CONTEXT)
+        scalar = key_from_pem(self.ca_key).private_numbers().private_value.to_bytes(32, "big")
+        self._secrets |= {self.ca_key.splitlines()[1]: "the CA's key", scalar: "the CA's key"}
 
     def is_good(self, issued: IssuedToken, now: float) -> bool:
         """Whether a token lets hosts in at that time."""
@@ -127,6 +129,8 @@ class EntryChecker:
         for single, result in zip(singles, results, strict=True):
             if isinstance(result, Done):
                 self._done(single, before, now)
+        if after.cluster.ca_step != before.cluster.ca_step:
+            self.on_ca_step(before, after)
 
     def _done(self, command: SingleCommand, before: State, now: float) -> None:
         match command:
@@ -138,7 +142,7 @@ class EntryChecker:
                     opened = open_sealed(self._seal_keys[node], sealed, context=CA_CONTEXT)
                 except AuthenticityError:
                     opened = b""
-                self.require(opened == self._ca_key, "a host was given a copy of the CA's key that it cannot open")
+                self.require(opened == self.ca_key, "a host was given a copy of the CA's key that it cannot open")
 
     def _admitted(self, command: AdmitHost, before: State, now: float) -> None:
         attempt = self.attempts[command.name]

@@ -10,8 +10,10 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
+from node.host.authority import CaRotator
 from node.host.certificate_renewal import RENEW_RETRY, CertificateRenewal
 from node.host.local_identity import LocalIdentity
+from node.host.readmission import Readmission
 from node.joining.admission import Admission
 from node.joining.host_io import Conversation, JoinHostIO, Listener, write_membership
 from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
@@ -25,8 +27,8 @@ from protocol.join import Endpoint, Finding, JoinFacts
 from protocol.messages import Kind, encode_index
 from protocol.pki import (
     Certificate,
-    certificate_from_pem,
     certificate_to_pem,
+    certificates_from_pem,
     issue,
     key_to_pem,
     new_ca,
@@ -62,6 +64,8 @@ class World:
     """Address → the keys for which probes are answered there."""
     asked: set[bytes] = field(default_factory=set)
     """What was proven of each probe."""
+    is_rotating: trio.Event = field(default_factory=trio.Event)
+    """Set for the last act, in which the CA is replaced."""
 
 
 class Host:
@@ -87,14 +91,20 @@ class Host:
     def now(self) -> float:
         return self.world.wall() + self.skew
 
+    @property
+    def saved(self) -> Identity:
+        """Its identity as its disk has it now."""
+        identity = self.folder.load()
+        assert identity is not None
+        return identity
+
     def _papers(self) -> Papers:
-        return Papers(self.folder.tls_file.read_bytes, self.identity.ca_pem, self.now)
+        return Papers(self.folder.tls_file.read_bytes, self.saved.ca_pem, self.now)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run a daemon until it is switched off."""
         world, me = self.world, self.node
-        identity = self.folder.load()
-        assert identity is not None
+        identity = self.saved
         consensus, papers = cast(Consensus, self.seat), self._papers()
         self.link = EntryLink(cast(TlsContexts, papers), self._hooks())
         self.link.wires, self.link.papers, self.link.name = world.wires, papers, identity.address
@@ -117,6 +127,8 @@ class Host:
             cast(TlsContexts, papers),
             now=self.now,
         )
+        self.rotator = CaRotator(consensus, self.link, self.admission, self.renewal)
+        self.readmission = Readmission(consensus, self.link, self.admission)
         leader_loop = LeaderLoop(
             me,
             consensus,
@@ -133,7 +145,17 @@ class Host:
                 world.probed[identity.address] = probes.keys
                 world.council.note(me, is_up=True)
                 nursery.start_soon(leader_loop.run)
+                nursery.start_soon(self._rotate)
                 task_status.started()
+
+    async def _rotate(self) -> None:
+        """Run the part for rotations of the CA; it is woken all the time, since the council tells nobody of news."""
+        await self.world.is_rotating.wait()
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.rotator.run)
+            while True:
+                await trio.sleep(0.5)
+                self.rotator.wakeup.set()
 
     def _hooks(self) -> LinkHooks:
         async def tell_index(caller: PeerCaller, payload: bytes) -> bytes:
@@ -142,6 +164,7 @@ class Host:
         def handler_of(kind: int) -> Handler | None:
             handlers: dict[int, Handler] = {Kind.READ_INDEX: tell_index}
             handlers.update(self.admission.part.handlers.items())
+            handlers.update(self.readmission.part.handlers.items())
             return handlers.get(kind)
 
         return LinkHooks(
@@ -223,7 +246,7 @@ class Newcomer(JoinHostIO):
 
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
         wires = self.world.wires
-        me = Trust(certificate_from_pem(ca_pem.encode()), self.now)
+        me = Trust(certificates_from_pem(ca_pem), self.now)
         for peer in peers:
             await trio.sleep(wires.latency())
             there = wires.door_at(peer.address)

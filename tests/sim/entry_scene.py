@@ -46,6 +46,7 @@ from protocol.seal import NONCE_BYTES, Keyring, open_datagram, seal_datagram
 from protocol.tokens import new_join_token, parse_token, token_secret_hash
 from tests.sim.cluster import run_seeded
 from tests.sim.entry_api import ApiUsers
+from tests.sim.entry_authority import CaStory
 from tests.sim.entry_check import EntryChecker
 from tests.sim.entry_council import Council
 from tests.sim.entry_hosts import Host, Impostor, World
@@ -112,6 +113,8 @@ class EntryStory:
                 await self.rng.choices(list(acts), list(acts.values()))[0]()
                 self.check.look()
             await self._settle()
+            self.check.look()
+            await CaStory(self).live()
             self.check.look()
             self.lived = trio.current_time() - start
             nursery.cancel_scope.cancel()

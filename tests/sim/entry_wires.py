@@ -21,6 +21,8 @@ from protocol.pki import (
     Certificate,
     certificate_from_pem,
     certificate_to_der,
+    certificates_from_pem,
+    is_issued_by,
     key_from_pem,
     node_dns_name,
     node_id_of,
@@ -39,7 +41,7 @@ OLD = 200
 class Trust:
     """What somebody judges others by."""
 
-    ca: Certificate
+    cas: list[Certificate]
     now: Callable[[], float]
 
 
@@ -56,8 +58,12 @@ class Papers(Trust):
     """In place of TLS contexts: the key and certificate that a daemon has read, and the CA that it trusts."""
 
     def __init__(self, read: Callable[[], bytes], ca_pem: str, now: Callable[[], float]) -> None:
-        super().__init__(certificate_from_pem(ca_pem.encode()), now)
+        super().__init__(certificates_from_pem(ca_pem), now)
         self._read = read
+        self.reload()
+
+    def trust(self, ca_pem: str) -> None:
+        self.cas = certificates_from_pem(ca_pem)
         self.reload()
 
     def reload(self) -> None:
@@ -206,7 +212,8 @@ class Wires:
         return ours
 
     def _judge(self, certificate: Certificate, judge: Trust) -> None:
-        verify_issued_by(certificate, judge.ca, utc(judge.now()))
+        ca = next((each for each in judge.cas[1:] if is_issued_by(certificate, each)), judge.cas[0])
+        verify_issued_by(certificate, ca, utc(judge.now()))
         self.check.trusted(certificate, judge.now())
 
     def break_some(self, concerns: Callable[[frozenset[str]], bool]) -> None:

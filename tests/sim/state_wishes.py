@@ -121,10 +121,10 @@ PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecr
 ELSEWHERE = tuple(
     kind
     for kind in get_args(SingleCommand)
-    if kind.__module__
-    in ("node.commands.cluster_upgrades", "node.commands.domain_certificates", "node.commands.key_rotations")
+    if kind.__module__.removeprefix("node.commands.")
+    in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations")
 )
-"""Played in the scenes `self-upgrade` and `cluster`, and in tests/node/host/test_domain_certificates.py."""
+"""Played in the scenes `entry`, `self-upgrade` and `cluster`, and in tests/node/host/test_domain_certificates.py."""
 
 
 def deep() -> dict[str, Any]:
@@ -223,7 +223,8 @@ _SIMPLE: dict[Any, Callable[[Random], Any]] = {
 
 @cache
 def _fields(kind: Any) -> tuple[Any, ...]:
-    return msgspec.structs.fields(kind)
+    """The CA is never rotated here, so its step keeps the default."""
+    return tuple(field for field in msgspec.structs.fields(kind) if field.name != "ca_step")
 
 
 @cache

@@ -23,6 +23,7 @@ from node.plan.host.snapshots import VolumeSnapshot
 from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import ConsensusView, EngineVolume, MemberView, Offload, Replica
 from protocol.ids import NodeId
+from protocol.join import Endpoint
 
 SHOW_REMOVED_MS = 300_000
 """How long removed rows stay in lists (api.show.removed.for.seconds)."""
@@ -172,6 +173,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     repositories: ReadsRepositories | None = None
     wheels: KeepsWheels | None = None
     balancers: CountsTraffic | None = None
+    rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
+    """Root's word on a host that is locked out: node.host.readmission."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from typing import Any
 
 from node.api.definitions.accounts import ACCOUNT, CHANGE_SECRET_INPUT, IDENTITY, LOCAL_AUTH_CONFIG, PASSWORD
 from node.api.definitions.audit import AUDIT_LOG
+from node.api.definitions.authority import AUTHORITY
 from node.api.definitions.backup_repositories import BACKUP_REPOSITORIES
 from node.api.definitions.balancers import LOAD_BALANCER_SERVICE, PORT_RULE
 from node.api.definitions.balances import BALANCE
@@ -87,7 +88,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
-    *SECRETS, *CLUSTER_UPGRADES, KEY_ROTATION, CONTACT_INPUT, EXTERNAL_SERVICE,
+    *SECRETS, *CLUSTER_UPGRADES, *AUTHORITY, KEY_ROTATION, CONTACT_INPUT, EXTERNAL_SERVICE,
 )  # fmt: skip
 
 SERVICE_KINDS: Mapping[ServiceKind, Definition] = {

@@ -6,6 +6,7 @@ from typing import Any
 
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
+from node.api.definitions.authority import AUTHORITY_ACTIONS, authority_values
 from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
@@ -89,6 +90,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "accessControl": "open" if row.open_access else "closed",
         "alarms": _alarms(call),
         "appliedIndex": view.applied_index,
+        "authority": authority_values(call),
         "caDigest": f"sha256:{hashlib.sha256(row.ca).hexdigest()}",
         "commitIndex": view.commit_index,
         "created": row.created,
@@ -145,6 +147,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "accessControl": define("enum", options=("open", "closed"), description="open: all callers are administrators"),
     "alarms": define("array[string]", description="problems of this node and of hosts that report some, with advice"),
     "appliedIndex": define("int", description="the last log entry that the answering node has applied"),
+    "authority": define("clusterAuthority", "N", description="the CA and its rotation; for administrators"),
     "caDigest": define("string", description="digest of the cluster's CA, to verify the https of all nodes"),
     "commitIndex": define("int"),
     "created": define("date", "N"),
@@ -188,6 +191,7 @@ CLUSTER = Definition(
         Action("contact", _ACTIVE, input="contactInput", output="cluster", operate=_contact),
         *KEY_ROTATION_ACTIONS,
         *UPGRADE_ACTIONS,
+        *AUTHORITY_ACTIONS,
     ),
     acl={"admin": "r", "project": "r"},
     rows=lambda call: [call.state.cluster],

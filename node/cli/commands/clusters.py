@@ -5,6 +5,7 @@ from typing import Any
 import click
 
 from node.cli.commands import key_rotations as key_rotations, rotations  # The first adds commands to the second.
+from node.cli.commands.authority import rejoin, rotate_ca
 from node.cli.completing import complete_names
 from node.cli.errors import typed
 from node.cli.lazy import CliGroup
@@ -87,7 +88,9 @@ def contact(session: ApiSession, addresses: tuple[str, ...]) -> None:
     click.echo(typed("this node looks for its cluster there; `node status` shows whom it hears"))
 
 
+rotations.command.add_command(rotate_ca)
 command.add_command(rotations.command)
+command.add_command(rejoin)
 
 
 def _set_vote(session: ApiSession, host: str, vote: str, done: str) -> None:

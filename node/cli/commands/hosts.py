@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.authority import readmit
 from node.cli.commands.drains import drain
 from node.cli.completing import complete_names
 from node.cli.confirming import lose_data_option, name_lost_data
@@ -224,6 +225,7 @@ def deactivate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 
 
 command.add_command(drain)
+command.add_command(readmit)
 
 
 @command.command("activate", examples=("node host activate h2", "node host activate h2 h3"))

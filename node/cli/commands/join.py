@@ -66,7 +66,7 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
     place, host = split_flags(flags)
     member = load_identity(place)
     # Docker repeats this command at each restart, and people do for each newer image.
-    if IS_IMAGE and member and (read_membership() or _is_token_of(member, read_token(token, token_file))):
+    if IS_IMAGE and member and (read_membership() or _is_token_of(member, read_token(token, token_file), place)):
         restart(place, host, member, ())
     _refuse_members(place, member)
     base = parse_url(url).base
@@ -84,8 +84,9 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
     become_daemon(place, welcome)
 
 
-def _is_token_of(identity: "Identity", text: str) -> bool:
+def _is_token_of(identity: "Identity", text: str, place: DaemonSettings) -> bool:
     """Whether a token was made for this host's cluster and environment, however long ago."""
+    from node.store.identity import DataFolder
     from protocol.errors import ProtocolError
     from protocol.pki import ca_digest, certificate_from_pem
     from protocol.tokens import parse_token
@@ -94,8 +95,8 @@ def _is_token_of(identity: "Identity", text: str) -> bool:
         token = parse_token(text)
     except ProtocolError:
         return False
-    digest = ca_digest(certificate_from_pem(identity.ca_pem.encode()))
-    return token.matches_ca(digest) and token.environment_id == f"1a{identity.environment_id}"
+    digests = ca_digest(certificate_from_pem(identity.ca_pem.encode())), *DataFolder(place.folders.data).former_cas()
+    return any(map(token.matches_ca, digests)) and token.environment_id == f"1a{identity.environment_id}"
 
 
 def _start_line(place: DaemonSettings) -> str:

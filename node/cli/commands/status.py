@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.authority import follow_ca
 from node.cli.errors import CliError, NoNode
 from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
@@ -27,6 +28,7 @@ def command(session: ApiSession, data_dir: Path) -> None:
         cluster = session.client.get(CLUSTER)
     except NoNode:
         raise _not_running(data_dir, str(session.target.socket)) from None
+    follow_ca(session, cluster)
     own = own_member(cluster)
     host = session.client.get(f"/v1/hosts/{own['hostId']}") if own.get("hostId") else {}
     environment = session.client.get(f"/v1/projects/{host['accountId']}") if host.get("accountId") else {}
@@ -117,6 +119,7 @@ def render_status(
     lines = [f"{name:<12} {clean(value)}" for name, value in named.items()]
     alarms = [str(text) for text in cluster.get("alarms") or ()]
     alarms += open_alarms(cluster)
+    alarms += (cluster.get("authority") or {}).get("advice") or ()
     if cluster.get("staleSince") and not cluster.get("isolatedSince"):
         alarms.append(f"NO LEADER since {cluster['staleSince']}: this is what was known then, and changes must wait")
     lines += [paint(clean(text), "alarm") if colour else f"!! {clean(text)}" for text in alarms]

@@ -9,9 +9,10 @@ from node.model import Change, State, Table, host_of_node
 from node.plan.host.agent import concerns_host
 from protocol.ids import NodeId
 
-Topic = Table | Literal["any row", "own containers", "cluster", "gossip", "group", "own address", "overlay"]
+Topic = Table | Literal["any row", "own containers", "cluster", "gossip", "group", "own address", "overlay", "trust"]
 """A table or any row of the state; what this host's containers depend on; the cluster's own record; a member in
-gossip; the leader or members of the Raft group; this host's address; the kind or MTU of its tunnel."""
+gossip; the leader or members of the Raft group; this host's address; the kind or MTU of its tunnel; the CAs that
+it trusts."""
 
 WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own containers", "cluster"))
 

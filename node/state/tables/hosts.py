@@ -52,6 +52,12 @@ def host_by_node(txn: Txn, node: NodeId) -> Host:
     return host
 
 
+def check_ca_step(txn: Txn, step: int) -> None:
+    """Refuse a command that was made in another phase of the CA's rotation: it may be for another CA."""
+    if step != txn.cluster.ca_step:
+        raise RefusedError("Conflict", "the rotation of the cluster's CA has gone on meanwhile: try again")
+
+
 def _find(txn: Txn, node: NodeId) -> Host | None:
     return next((host for host in txn.table(Host).values() if host.node == node and host.removed is None), None)
 
@@ -83,6 +89,7 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         message = f"its release has feature level {command.feature_level}, the cluster uses {txn.feature_level}"
         raise RefusedError("Conflict", f"{message}: install the release of the other hosts on it")
     live_environment(txn, command.environment_id)
+    check_ca_step(txn, command.ca_step)
     old = _find(txn, command.node)
     if old is not None and old.environment_id != command.environment_id:
         message = f"{old.name} is a host of another environment: have it leave first with `node leave`"

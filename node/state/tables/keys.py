@@ -7,8 +7,10 @@ from node.model import ApiKey, Done, Host, RefusedError
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
 from node.state.tables.environments import live_environment
+from node.state.tables.hosts import check_ca_step
 from node.state.tables.members import live_account
 from node.state.txn import Txn
+from protocol.ids import NodeId
 
 
 @handles(CreateApiKey)
@@ -48,11 +50,22 @@ def update_api_key(txn: Txn, command: UpdateApiKey) -> Done:
 @handles(SealCaKey)
 def seal_ca_key(txn: Txn, command: SealCaKey) -> Done:
     """Store the copy only for a member of the cluster: no one else can open it."""
+    check_ca_step(txn, command.ca_step)
     if command.sealed is not None and not any(
         host.node == command.node and host.removed is None for host in txn.table(Host).values()
     ):
         raise RefusedError("InvalidReference", f"node {command.node} is no member of the cluster", "node")
     if command.sealed is None and not txn.sealed.keys() - {command.node}:
         raise RefusedError("Conflict", "this is the last copy of the CA key; seal one to another host first", "node")
+    if command.sealed is None and command.node in txn.sealed and txn.feature_level >= 4:
+        note_former_holder(txn, command.node)
     txn.set_sealed(command.node, command.sealed)
     return Done("cluster", 0)
+
+
+def note_former_holder(txn: Txn, node: NodeId) -> None:
+    """Remember a node that has had the CA key; of those that are no hosts any more, one is enough."""
+    living = {host.node for host in txn.table(Host).values() if host.removed is None}
+    known = {*txn.cluster.former_ca_holders, node}
+    kept = (*sorted(known & living), *sorted(known - living)[:1])
+    txn.set_cluster(msgspec.structs.replace(txn.cluster, former_ca_holders=kept))

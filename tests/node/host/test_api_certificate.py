@@ -58,7 +58,7 @@ class Leader:
 
 
 def make(folder: Path, leader: Leader) -> SignedByCluster:
-    return SignedByCluster(folder / "api.pem", ME, ca_pem(), lambda: leader.names, leader.ask, leader.now)
+    return SignedByCluster(folder / "api.pem", ME, ca_pem, lambda: leader.names, leader.ask, leader.now)
 
 
 @asynccontextmanager

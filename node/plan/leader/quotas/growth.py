@@ -367,6 +367,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_whole)),
     c.SealCaKey: _reserved(_whole),
     **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_whole)),
+    **dict.fromkeys((c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_whole)),
     c.CreateRegistryCredential: _login,
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),
     c.ShareEnvironmentKey: _reserved(_key_copies),

@@ -172,6 +172,7 @@ export interface Cluster extends Resource {
   readonly accessControl: "open" | "closed";
   readonly alarms: readonly string[];
   readonly appliedIndex: number;
+  readonly authority: ClusterAuthority | null;
   readonly caDigest: string;
   readonly commitIndex: number;
   readonly created: string | null;
@@ -203,6 +204,15 @@ export interface Cluster extends Resource {
   readonly upgrade: ClusterUpgrade | null;
   readonly uuid: string | null;
   readonly voters: readonly string[];
+}
+
+export interface ClusterAuthority extends Resource {
+  readonly advice: readonly string[];
+  readonly certificate: string;
+  readonly memberUrl: string;
+  readonly phase: "asked" | "trust" | "issue" | "drop" | "done";
+  readonly progress: string | null;
+  readonly without: readonly string[];
 }
 
 export interface ClusterMember extends Resource {
@@ -1329,6 +1339,10 @@ export interface PullTask extends Resource {
   readonly uuid: string | null;
 }
 
+export interface ReadmitInput extends Resource {
+  readonly hostId: string;
+}
+
 export interface RecreateOnQuorumStrategyConfig extends Resource {
   readonly quorum: number | null;
 }
@@ -1414,6 +1428,10 @@ export interface RegistryCredential extends Resource {
   readonly uuid: string | null;
 }
 
+export interface RejoinInput extends Resource {
+  readonly joinInfo: string | null;
+}
+
 export interface RestartPolicy extends Resource {
   readonly maximumRetryCount: number;
   readonly name: string;
@@ -1422,6 +1440,10 @@ export interface RestartPolicy extends Resource {
 export interface RollingRestartStrategy extends Resource {
   readonly batchSize: number | null;
   readonly intervalMillis: number | null;
+}
+
+export interface RotateCaInput extends Resource {
+  readonly without: readonly string[] | null;
 }
 
 export interface Schema extends Resource {

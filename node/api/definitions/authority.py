@@ -1,0 +1,90 @@
+"""The cluster's CA in the API: its rotation, and the return of hosts that have no valid certificate."""
+
+import ssl
+from typing import get_args
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.keys import url_for_hosts
+from node.api.http_server.errors import ApiError
+from node.commands import ReadmitHost, RotateCa
+from node.model import CaPhase, Cluster
+from node.plan.authority import advise_on_ca, describe_progress
+from protocol.errors import ProtocolError
+from protocol.join import decode_join_info
+
+MAX_JOIN_INFO = 64 * 1024
+MAX_HOSTS = 1000
+
+
+def authority_values(call: Call) -> Values | None:
+    """Return the CA and how far its rotation is, if the caller is an administrator."""
+    if call.caller.kind != "admin":
+        return None
+    state, rotation = call.state, call.state.cluster.ca_rotation
+    return {
+        "type": "clusterAuthority",
+        "advice": advise_on_ca(state, call.now),
+        "certificate": ssl.DER_cert_to_PEM_cert(state.cluster.ca),
+        "memberUrl": url_for_hosts(call),
+        "phase": "done" if rotation is None else rotation.phase,
+        "progress": describe_progress(state),
+        "without": [format_id("host", each) for each in (() if rotation is None else rotation.without)],
+    }
+
+
+async def _rejoin(call: Call, row: Cluster, data: Input) -> Cluster:
+    if call.node.rejoin is None:
+        raise ApiError("ActionNotAvailable", "this node cannot rejoin while it runs like this")
+    try:
+        info = decode_join_info(data["joinInfo"].encode()) if data.get("joinInfo") else None
+        await (call.node.rejoin(None, ()) if info is None else call.node.rejoin(info.ca, info.peers))
+    except ProtocolError as error:
+        raise ApiError("InvalidFormat", str(error), field="joinInfo") from None
+    return row
+
+
+_ACTIVE = frozenset({"active"})
+
+AUTHORITY_ACTIONS = (
+    Action(
+        "rotateca",
+        _ACTIVE,
+        "rotateCaInput",
+        "cluster",
+        command=lambda call, row, data: RotateCa(without=tuple(data.get("without") or ())),
+    ),
+    Action("readmit", _ACTIVE, "readmitInput", "cluster", lambda call, row, data: ReadmitHost(id=data["hostId"])),
+    Action("rejoin", _ACTIVE, "rejoinInput", "cluster", answer=_rejoin, local_only=True),
+)
+_INPUTS = {
+    "rotateCaInput": {
+        "without": define("array[reference[host]]", "Nc", max_items=MAX_HOSTS, description="hosts not to wait for")
+    },
+    "readmitInput": {"hostId": define("reference[host]", "cR", description="it may get a certificate for an hour")},
+    "rejoinInput": {
+        "joinInfo": define(
+            "string", "Nc", max_length=MAX_JOIN_INFO, description="a member's `GET /v1/join`, whose CA is believed"
+        )
+    },
+}
+AUTHORITY = (
+    *(
+        Definition(id=name, plural=f"{name}s", fields=fields, acl={"admin": "c"}, is_admins=True)
+        for name, fields in _INPUTS.items()
+    ),
+    Definition(
+        id="clusterAuthority",
+        plural="clusterAuthorities",
+        fields={
+            "advice": define("array[string]", description="what an administrator has to know of the CA"),
+            "certificate": define("string", description="of the CA that signs, in PEM"),
+            "memberUrl": define("string", description="where a host that returns finds the cluster"),
+            "phase": define("enum", options=get_args(CaPhase), description="of the latest rotation"),
+            "progress": define("string", "N", description="while a rotation is under way"),
+            "without": define("array[reference[host]]", description="hosts that were left out, and are not back"),
+        },
+        acl={"admin": "", "project": ""},
+    ),
+)

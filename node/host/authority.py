@@ -1,0 +1,114 @@
+"""Carries out a rotation of the cluster's CA: each host does what the phase asks and reports it; the leader moves on.
+
+node.plan.authority and node.state.tables.authority decide.  A host reports only what is on its disk.
+"""
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import trio
+
+from node.commands import AnnounceCa, FinishCaStep, ReportCaStep
+from node.consensus.driver import Consensus
+from node.host.certificate_renewal import CertificateRenewal
+from node.joining.admission import Admission
+from node.model import CaRotation, RefusedError, State, host_of_node
+from node.parts import Part
+from node.peers.link import Link, LinkDownError, RequestFailedError
+from node.plan.authority import plan_ca, trusted_cas
+from node.ports import Unavailable
+from node.tasks.wakeup import Wakeup
+from protocol.errors import ProtocolError
+from protocol.pki import certificate_from_der, certificate_to_pem, is_issued_by, key_digest
+
+SETTLE = 0.05
+RETRY = 1.0
+AT_REST = 3600.0
+
+log = logging.getLogger("corral.certificate")
+
+
+@dataclass(slots=True, eq=False)
+class CaRotator:
+    """This host's part in rotations of the CA, and the leader's."""
+
+    consensus: Consensus
+    link: Link
+    admission: Admission
+    renewal: CertificateRenewal
+    is_api_renewed: Callable[[], bool] = lambda: True
+    """Whether the API needs no certificate of the CA that signs."""
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    _problem: str = ""
+    _closed_for: str = ""
+    """The CA for which connections of all others were closed."""
+
+    @property
+    def part(self) -> Part:
+        return Part("CA rotation", self.run, wakes_on=("cluster", "hosts", "group"), wake=self.wakeup.set)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Follow the state until cancelled."""
+        task_status.started()
+        while True:
+            is_done = False
+            try:
+                if self._is_state_recent:
+                    await self._lead(self.consensus.state)
+                    is_done = await self._follow(self.consensus.state)
+            except (ProtocolError, LinkDownError, RequestFailedError, RefusedError, Unavailable) as error:
+                level = logging.DEBUG if str(error) == self._problem else logging.INFO
+                log.log(level, "a step in the rotation of the CA is tried again: %s", error)
+                self._problem = str(error)
+            await self.wakeup.wait(at_most=AT_REST if is_done else RETRY, settle=SETTLE)
+
+    @property
+    def _is_state_recent(self) -> bool:
+        """Whether the state may be followed: an old one would bring back the trust in an old CA."""
+        consensus = self.consensus
+        is_in_touch = consensus.is_current and consensus.raft.leader is not None
+        return is_in_touch and consensus.state.cluster.ca_step >= self.renewal.known_step
+
+    async def _lead(self, state: State) -> None:
+        consensus, step = self.consensus, state.cluster.ca_step
+        if not consensus.is_leader:
+            return
+        planned = plan_ca(state, consensus.raft.config, self.renewal.identity.current.node)
+        if planned == "finish":
+            await consensus.submit(FinishCaStep(step=step))
+        elif planned is not None:
+            new = self.admission.draw_ca(state, has_key=planned == "announce")
+            await consensus.submit(AnnounceCa(step=step, next=new))
+            if not new.cross:
+                log.warning("no host has the key of the CA: the cluster gets a new CA, and needs new join tokens")
+
+    async def _follow(self, state: State) -> bool:
+        """Do what the phase asks of this host; return whether nothing is left to do."""
+        rotation, renewal = state.cluster.ca_rotation, self.renewal
+        if rotation is None or (host := host_of_node(state, renewal.identity.current.node)) is None:
+            return True
+        trusted = [certificate_from_der(each) for each in trusted_cas(state.cluster)]
+        ca_pem = b"".join(map(certificate_to_pem, trusted)).decode()
+        if ca_pem != renewal.identity.current.ca_pem:
+            await renewal.trust(ca_pem)
+        if len(trusted) == 1 and self._closed_for != ca_pem:
+            self._close_old_connections(rotation)
+            self._closed_for = ca_pem
+        if rotation.phase != "trust" and not is_issued_by(renewal.certificate, trusted[0]):
+            await renewal.renew()
+        if rotation.phase == "issue" and not self.is_api_renewed():
+            return False
+        if host.id in rotation.without or (rotation.phase not in ("asked", "done") and host.id not in rotation.ready):
+            key = key_digest(renewal.certificate)
+            await self.consensus.submit(ReportCaStep(node=host.node, step=rotation.step, key=key))
+        return True
+
+    def _close_old_connections(self, rotation: CaRotation) -> None:
+        """Close what was opened with a certificate of the old CA, unless a host has one of the new CA for that key."""
+
+        def is_accepted(der: bytes) -> bool:
+            certificate = certificate_from_der(der)
+            return key_digest(certificate) in rotation.host_keys or self.renewal.is_trusted(certificate)
+
+        self.link.accept_only(is_accepted)

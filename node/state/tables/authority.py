@@ -1,0 +1,117 @@
+"""What commands mean for the rotation of the cluster's CA, and for hosts that an administrator readmits.
+
+A phase ends only when every host has done its part, so any two hosts trust each other's certificates at all times.
+"""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from node.commands import AnnounceCa, FinishCaStep, ReadmitHost, ReportCaStep, RotateCa
+from node.model import CaRotation, Done, Host, JoinToken, RefusedError
+from node.state.handlers import handles
+from node.state.tables.hosts import check_ca_step, host_by_node, live_host
+from node.state.tables.keys import note_former_holder
+from node.state.txn import Txn
+
+DIGEST_BYTES = 32
+MAX_PREVIOUS = 4
+
+
+def waiting_for(rotation: CaRotation, hosts: Iterable[Host]) -> list[Host]:
+    """Return the hosts that keep the phase from ending.  One that is down drops the old CA when it is back."""
+    if rotation.phase in ("asked", "done"):
+        return []
+    late = (host for host in hosts if host.id not in rotation.ready and host.id not in rotation.without)
+    # A row without an address only stands for the data of a host that a recovery has given up.
+    return [host for host in late if host.removed is None and (host.up or (host.address and rotation.phase != "drop"))]
+
+
+@handles(RotateCa)
+def rotate_ca(txn: Txn, command: RotateCa) -> Done:
+    rotation = _latest(txn)
+    without = {live_host(txn, each).id for each in command.without}
+    without.update(host.id for host in txn.table(Host).values() if host.removed is None and host.id in rotation.without)
+    rotation = replace(rotation, without=tuple(sorted(without)))
+    if rotation.phase == "done":
+        return _begin(txn, replace(rotation, phase="asked", is_key_lost=False))
+    return _put(txn, rotation)
+
+
+@handles(AnnounceCa)
+def announce_ca(txn: Txn, command: AnnounceCa) -> Done:
+    check_ca_step(txn, command.step)
+    if not command.next.sealed_keys:
+        raise RefusedError("MissingRequired", "a CA needs a host that holds its key")
+    return _begin(txn, replace(_latest(txn), phase="trust", next=command.next, is_key_lost=not command.next.cross))
+
+
+@handles(ReportCaStep)
+def report_ca_step(txn: Txn, command: ReportCaStep) -> Done:
+    host, rotation = host_by_node(txn, command.node), txn.cluster.ca_rotation
+    check_ca_step(txn, command.step)
+    if rotation is None:
+        raise RefusedError("Conflict", "the CA was never rotated")
+    if len(command.key) > DIGEST_BYTES:
+        raise RefusedError("MaxLengthExceeded", f"a digest has {DIGEST_BYTES} bytes", "key")
+    ready = {} if rotation.phase == "done" else {**rotation.ready, host.id: command.key}
+    return _put(txn, replace(rotation, ready=ready, without=tuple(id_ for id_ in rotation.without if id_ != host.id)))
+
+
+@handles(FinishCaStep)
+def finish_ca_step(txn: Txn, command: FinishCaStep) -> Done:
+    check_ca_step(txn, command.step)
+    rotation = _latest(txn)
+    if late := waiting_for(rotation, txn.table(Host).values()):
+        raise RefusedError("Conflict", f"the rotation of the CA waits for {late[0].name}")
+    match rotation.phase:
+        case "trust":
+            return _switch(txn, rotation)
+        case "issue":
+            keys = tuple(sorted(rotation.ready.values()))
+            return _begin(txn, replace(rotation, phase="drop", previous=(), host_keys=keys))
+        case "drop":
+            return _begin(txn, replace(rotation, phase="done", host_keys=()))
+        case _:
+            raise RefusedError("Conflict", "no host has a step of a rotation to do")
+
+
+@handles(ReadmitHost)
+def readmit_host(txn: Txn, command: ReadmitHost) -> Done:
+    txn.put(replace(live_host(txn, command.id), readmitted=txn.at))
+    return Done("cluster", 0)
+
+
+def _switch(txn: Txn, rotation: CaRotation) -> Done:
+    """Have the next CA sign.  Join tokens end: they name the old CA, and a removed host may know their secrets."""
+    new = rotation.next
+    assert new is not None
+    living = {host.node for host in txn.table(Host).values() if host.removed is None}
+    if living.isdisjoint(new.sealed_keys):
+        raise RefusedError("Conflict", "no host holds the key of the next CA")
+    previous = (txn.cluster.ca, *rotation.previous)[:MAX_PREVIOUS]
+    txn.set_cluster(replace(txn.cluster, ca=new.certificate, former_ca_holders=()))
+    for node in list(txn.sealed):
+        txn.set_sealed(node, None)
+    for node, sealed in sorted(new.sealed_keys.items()):
+        if node in living:
+            txn.set_sealed(node, sealed)
+        else:
+            note_former_holder(txn, node)
+    for token in list(txn.table(JoinToken).values()):
+        if token.state == "active":
+            txn.put(replace(token, state="inactive"))
+    return _begin(txn, replace(rotation, phase="issue", next=None, previous=previous, cross=new.cross))
+
+
+def _latest(txn: Txn) -> CaRotation:
+    return txn.cluster.ca_rotation or CaRotation(step=0, phase="done", since=0)
+
+
+def _begin(txn: Txn, rotation: CaRotation) -> Done:
+    return _put(txn, replace(rotation, step=rotation.step + 1, since=txn.at, ready={}))
+
+
+def _put(txn: Txn, rotation: CaRotation) -> Done:
+    txn.set_cluster(replace(txn.cluster, ca_rotation=rotation))
+    return Done("cluster", 0)
