@@ -50,6 +50,7 @@ from node.host.names import Names
 from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Readmission, Rejoiner
+from node.host.recovery import Recoverer
 from node.host.repositories import Repositories
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
@@ -74,6 +75,7 @@ from node.peers.reachability import HostReachability
 from node.peers.streams import Streams
 from node.plan.api_names import api_names
 from node.plan.host.problems import ProblemNotice
+from node.plan.host.recovery import explain_given_up, given_up_alarms
 from node.plan.host.waking import changed_topics
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
@@ -100,6 +102,7 @@ class Node:
         self._keys = SharedKeys(identity, folder.rotation_file, lambda: self.consensus, adapters.now_ms)
         self._make_base(identity, folder)
         self._make_host(identity, folder)
+        self._recoverer = self._make_recoverer()
         self._make_for_api(identity, folder)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
@@ -143,6 +146,7 @@ class Node:
             KeyDistributor(me, identity.seal_private, consensus, rng).part,
             DomainCertifier(me, identity.seal_private, consensus, adapters.internet, adapters.now_ms, rng).part,
             self.claims.part,
+            self._recoverer.part,
             self._doctor.part,
             self._usages.part,
             self._counters.part,
@@ -195,7 +199,7 @@ class Node:
         ]
 
     def _removal_alarms(self) -> tuple[str, ...]:
-        return removal_alarms(self.link.refused_by, self.consensus.consensus)
+        return given_up_alarms(self.link.refusals) or removal_alarms(self.link.refused_by, self.consensus.consensus)
 
     def _make_base(self, identity: Identity, folder: DataFolder) -> None:
         """Create what talks to other nodes."""
@@ -215,6 +219,7 @@ class Node:
             timing=adapters.gossip_timing,
             invalid_inputs=self._invalid_inputs,
             is_host=lambda node: not self.consensus.has_state or self.consensus.is_host(node),
+            is_refused=lambda node: self._why_given_up(node) is not None,
             watched=lambda: self.consensus.last_heard(),
             labels=lambda now: notice.labels(self.parts.problem(), now),
         )
@@ -252,7 +257,11 @@ class Node:
             environment_of=lambda node: f"1a{host.environment_id}" if (host := self._host_of(node)) else None,
             feature_level=lambda: self.consensus.state.feature_level if self.consensus.has_state else 1,
             is_leaving=lambda: self.operations.wants_to_leave,
+            why_given_up=self._why_given_up,
         )
+
+    def _why_given_up(self, node: NodeId) -> str | None:
+        return explain_given_up(self.consensus.state, node) if self.consensus.has_state else None
 
     def _make_host(self, identity: Identity, folder: DataFolder) -> None:
         """Create the loops that other parts use."""
@@ -323,6 +332,10 @@ class Node:
             self._now,
             lambda: self.parts.wake("trust"),
         )
+
+    def _make_recoverer(self) -> Recoverer:
+        now_ms, rng, offload = self._adapters.now_ms, self._adapters.rng, self._adapters.offload
+        return Recoverer(self.me, self.consensus, self.link, lambda: self.claims.takes_part, now_ms, rng, offload)
 
     def _make_overlay_loop(self, identity: Identity) -> OverlayLoop | None:
         if self._adapters.overlay is None:
@@ -431,6 +444,7 @@ class Node:
             examine=self._doctor.examine,
             api_certificate=self._api_certificate.shown,
             copies=lambda: self.claims.findings,
+            recoverer=self._recoverer,
             cleanups=(self._agent.remove_all, self._balancers.remove_all, *remove_overlay, self._names.stop_server),
             join_gossip=self._join_gossip,
             wake_leader=self._leader_loop.wakeup.set,

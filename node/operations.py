@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 import trio
 
 from node.api.http_server.errors import ApiError
@@ -17,6 +18,7 @@ from node.consensus.driver import Consensus
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
 from node.host.local_identity import LocalIdentity
+from node.host.recovery import Recoverer
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
 from node.ports import EngineError, Unavailable
@@ -50,6 +52,7 @@ class NodeOperations:
     api_certificate: Shown
     copies: Callable[[], Sequence[Finding]]
     """Returns findings on copies of this host."""
+    recoverer: Recoverer
     cleanups: Sequence[Callable[[], Awaitable[None]]]
     """Remove the traces of the cluster from this host, in this order; they raise EngineError."""
     wake_leader: Callable[[], None]
@@ -96,6 +99,15 @@ class NodeOperations:
         except ValueError as error:
             raise ApiError("InvalidFormat", str(error), field="addresses") from None
         self.join_gossip()
+
+    async def recover(self, founder: str | None, give_up: Sequence[str]) -> Mapping[str, Any]:
+        """Return the plan of a recovery as a JSON object; with its `founder`, carry it out."""
+        if founder is None:
+            plan = await self.recoverer.plan()
+        else:
+            plan = await self.recoverer.recover(NodeId(founder), [NodeId(node) for node in give_up])
+        shown: Mapping[str, Any] = msgspec.to_builtins(plan)
+        return shown
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends."""

@@ -64,6 +64,10 @@ class Kind(IntEnum):
     """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply: node.host.doctor."""
     BALANCER_STATUS = 24
     """Ask a host for the counters of a load balancer, by the id of its service: node.host.balancers.counters."""
+    SURVEY = 30
+    """Ask a host how complete its log is, and whether it hears a leader: node.host.recovery."""
+    RECOVER = 31
+    """Ask the host with the most complete log for the plan of a recovery, or to carry it out."""
     SNAPSHOTS = 46
     """Ask a host with an environment's key to look into a repository: node.host.repositories."""
     KEY_ROTATION = 39
@@ -78,6 +82,8 @@ SINCE: Mapping[Kind, int] = {
     Kind.WHEEL: 4,
     Kind.PROBE_BRIDGE: 4,
     Kind.BALANCER_STATUS: 4,
+    Kind.SURVEY: 4,
+    Kind.RECOVER: 4,
     Kind.SNAPSHOTS: 4,
     Kind.KEY_ROTATION: 4,
     Kind.READMIT: 4,

@@ -25,6 +25,7 @@ ENTRIES = {
     "start": _entry("start", "Start this host's node; on a new host, create a cluster."),
     "join": _entry("join", "Join this host to a cluster, and start its node."),
     "leave": _entry("leave", "Remove this host from its cluster."),
+    "recover": _entry("recover", "Go on with the hosts that are left after a majority is lost."),
     "status": _entry("status", "Show this node, its cluster and the cluster's members."),
     "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
     "doctor": _entry("doctor", "Check this node and its connections to the other hosts."),

@@ -109,8 +109,7 @@ class Consensus(LocalReplica):
         """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
         self._storage, self._transport, self._now_ms, self._rng = storage, transport, now_ms, rng
-        self._timing = timing or Timing()
-        self._limits = limits
+        self._timing, self._limits = timing or Timing(), limits
         self._offload, self._keep_old = offload, keep_old
         self.crash_loop = crash_loop or CrashLoopGuard()
         self._wake, self._alarm = trio.Event(), Alarm(self._wake_up)

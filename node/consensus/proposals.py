@@ -48,6 +48,8 @@ BLOCKED_RETRY = 5.0
 SUBMIT_TIMEOUT = 2.0
 """Seconds after which a request to the leader is repeated."""
 
+NO_LEADER = "no leader is known here; is a majority of the voters up? If it is lost for good, see `node recover`"
+
 UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 """The errors of decoding bytes that are no command, such as broken text or too deep nesting."""
 
@@ -328,7 +330,7 @@ class Proposals:
             waiting.is_out |= reply.accepted
             return reply
         if leader is None:
-            return SubmitReply(False, None, "no leader is known here; is a majority of the voters up?")
+            return SubmitReply(False, None, NO_LEADER)
         try:
             data = await self.transport.request(leader, Kind.SUBMIT, encode_record(submit), timeout=SUBMIT_TIMEOUT)
             reply = decode_submit_reply(data)

@@ -62,7 +62,7 @@ class ReadIndex:
             self._waiting -= 1
         raise Unavailable(
             f"no majority has confirmed within {timeout:g} s that this is the latest state; a read without "
-            "X-Corral-Read shows what this node knows"
+            "X-Corral-Read shows what this node knows; if the majority is lost for good, see `node recover`"
         )
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:

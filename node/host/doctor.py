@@ -193,7 +193,7 @@ class Doctor:
             "leader",
             "fail",
             "no leader is known: changes are refused, names and containers go on",
-            "bring back a majority of the voters: `node status` lists them",
+            "bring back a majority of the voters: `node status` lists them; if they are lost for good, `node recover`",
         )
 
     async def _examine_overlay(self, overlay_loop: OverlayLoop) -> list[Finding]:

@@ -60,6 +60,7 @@ class Gossip:
         timing: SwimTiming | None = None,
         invalid_inputs: InvalidInputLog | None = None,
         is_host: Callable[[NodeId], bool] = lambda node: True,
+        is_refused: Callable[[NodeId], bool] = lambda node: False,
         watched: Watched = dict,
         labels: Callable[[float], dict[str, str]] = lambda now: {},
     ) -> None:
@@ -71,6 +72,7 @@ class Gossip:
         self._rng = rng
         self._timing = timing or SwimTiming()
         self._is_host, self._watched, self._labels = is_host, watched, labels
+        self._is_refused = is_refused
         self._swim = self._make_core(meta, incarnation)
         self._listeners: list[Callable[[Event], None]] = []
         self._waiting = trio.CancelScope()
@@ -82,6 +84,7 @@ class Gossip:
         now = trio.current_time()
         swim = Swim(self._me, meta, timing=self._timing, rng=self._rng, now=now, incarnation=incarnation)
         swim.know_hosts(self._is_host)
+        swim.know_refused(self._is_refused)
         swim.know_watched(self._watched)
         return swim
 

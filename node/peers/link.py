@@ -129,6 +129,8 @@ class LinkHooks:
     feature_level: Callable[[], int] = lambda: 1
     is_leaving: Callable[[], bool] = lambda: False
     """Whether this node leaves on request: then refusals by peers are not logged as errors."""
+    why_given_up: Callable[[NodeId], str | None] = lambda node: None
+    """Returns what to tell a node that a recovery has given up."""
 
 
 @dataclass(slots=True, eq=False)
@@ -170,6 +172,8 @@ class Link:
         """Peers that refuse this node because they do not know it as a member."""
         self.with_other_ca: set[NodeId] = set()
         """Peers at whose address the last attempt to connect met a certificate of an unknown CA."""
+        self.refusals: dict[NodeId, str] = {}
+        """What they say."""
 
     async def run(
         self, listeners: list[trio.SocketListener], *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -365,12 +369,14 @@ class Link:
     def _take_reply(self, peer: _Peer, frame: Frame) -> None:
         if frame.kind != Kind.FAILED or frame.number != 0:
             self.refused_by.discard(peer.node)  # It had not heard of us yet, and has now.
-        elif peer.node not in self.refused_by:
+            self.refusals.pop(peer.node, None)
+        elif (why := frame.payload[:200].decode("utf-8", "replace")) != self.refusals.get(peer.node):
             self.refused_by.add(peer.node)
+            self.refusals[peer.node] = why
             if self._hooks.is_leaving():
                 log.info("node %s closed the connection: this node is leaving", peer.node[:8])
             else:
-                log.error("node %s refuses us: %s", peer.node[:8], frame.payload[:200].decode("utf-8", "replace"))
+                log.error("node %s refuses us: %s", peer.node[:8], why)
         waiting = peer.waiting.get(frame.number)
         if waiting and not waiting[1]:
             waiting[1].append(frame)
@@ -446,6 +452,8 @@ class Link:
 
     def _why_refused(self, caller: PeerCaller, node: NodeId) -> bytes | None:
         """Return the reply to a node whose messages are refused, or None if they are accepted."""
+        if (why := self._hooks.why_given_up(node)) is not None:
+            return why.encode()
         if not self._hooks.may_speak(node):
             return REFUSAL
         return None if self._hooks.environment_of(node) in (None, caller.environment_id) else ELSEWHERE

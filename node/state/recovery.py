@@ -17,6 +17,7 @@ from node.state.codec import encode_state
 from node.state.resources.volumes import data_on_host
 from node.state.secrets import drop_lost
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
+from node.state.tables.key_rotations import make_keys_due
 from node.state.tables.keys import note_former_holder
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
@@ -62,13 +63,12 @@ def recovered_state(
         if node in txn.sealed:
             note_former_holder(txn, node)
         txn.set_sealed(node, None)
+    if lost:
+        make_keys_due(txn, "removal")
     drop_lost(txn)
     names = {host.node: host.name for host in hosts}
-    known = [
-        *(before.given_up.items() if before else ()),
-        *((node, names.get(node, node[:8])) for node in sorted(lost)),
-    ]
-    given_up = dict(known[-MAX_GIVEN_UP:])
+    known = (before.given_up if before else {}) | {node: names.get(node, node[:8]) for node in sorted(lost)}
+    given_up = dict(list(known.items())[-MAX_GIVEN_UP:])
     record = ClusterRecovery(generation=generation, founder=founder, at=at, given_up=given_up)
     txn.set_cluster(replace(txn.cluster, recovery=record))
     return replace(txn.finish(), last_at=at)

@@ -87,6 +87,7 @@ class Swim:
         self._group = Membership(GossipMember(me, meta, MemberState.ALIVE, incarnation, now), timing, self._health)
         self._prober = Prober(self._group.table, timing, self._health, rng, now)
         self._joining: GossipJoin | None = None
+        self._is_refused: Callable[[NodeId], bool] = lambda node: False
         self._outbox: list[Datagram] = []
         self._events: list[Event] = []
         self._gossip_at = now
@@ -118,6 +119,10 @@ class Swim:
         """Set the check for known hosts; only a few other nodes are admitted as members."""
         self._group.is_host = is_host
 
+    def know_refused(self, is_refused: Callable[[NodeId], bool]) -> None:
+        """Set the check for nodes whose datagrams are dropped."""
+        self._is_refused = is_refused
+
     def know_watched(self, watched: Watched) -> None:
         """Set how to learn which members are heard anyway, and need few pings."""
         self._prober.watched = watched
@@ -136,7 +141,7 @@ class Swim:
     def handle_datagram(self, data: bytes, source: Address, now: float) -> None:
         """Handle one decrypted datagram; for junk raise DecodeError and change nothing."""
         packet = decode_packet(data)
-        if packet.sender == self.me:
+        if packet.sender == self.me or self._is_refused(packet.sender):
             return
         self._notice_stall(now)
         replies: list[Message] = []

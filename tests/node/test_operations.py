@@ -54,6 +54,7 @@ def on_stuck_host(consensus: object = None) -> NodeOperations:
         examine=trio.sleep_forever,
         api_certificate=Shown(),
         copies=tuple,
+        recoverer=cast(Any, None),
         cleanups=(remove_all,),
         wake_leader=lambda: None,
         now_ms=lambda: 1000,

@@ -32,9 +32,45 @@ DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
 SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
-SELF_UPGRADE = ("self-upgrade",)
+SELF_UPGRADE, LOST_MAJORITY = ("self-upgrade",), ("recovery",)
 
 BUGS: tuple[Bug, ...] = (
+    # Recovery of a lost majority.
+    Bug(
+        "a recovery starts from any log",
+        "node.plan.host.recovery",
+        "(survey[node].log_end, survey[node].is_fit,",
+        "(survey[node].is_fit,",
+        LOST_MAJORITY,
+    ),
+    Bug(
+        "a recovery drops entries that are not known to be committed",
+        "node.host.recovery",
+        "self.offload(_replay, consensus.state, entries)",
+        "self.offload(_replay, consensus.state, ())",
+        LOST_MAJORITY,
+    ),
+    Bug(
+        "the new group hears the old one",
+        "node.consensus.generations",
+        "if generation == self.current and",
+        "if generation <= self.current and",
+        LOST_MAJORITY,
+    ),
+    Bug(
+        "the new group's log begins right after the longest one that is known",
+        "node.state.recovery",
+        "max(highest_index + INDEX_GAP, now_ms * 1000) + rng.randrange(1000)",
+        "highest_index + 1",
+        LOST_MAJORITY,
+    ),
+    Bug(
+        "a host that was given up recovers the cluster, too",
+        "node.host.recovery",
+        "if why := why or why_no_recovery(",
+        "if why := why_no_recovery(",
+        LOST_MAJORITY,
+    ),
     # Upgrades of Corral itself.
     Bug(
         "the level rises before an upgrade is finished",

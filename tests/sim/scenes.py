@@ -9,7 +9,7 @@ from tests.sim.faults import Scenario
 
 SCENES = (
     *("cluster", "group", "gossip", "disk", "state", "services"),
-    *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade"),
+    *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade", "recovery"),
 )
 
 
@@ -40,6 +40,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "lies": _play_lies,
         "releases": _play_releases,
         "copies": _play_copies,
+        "recovery": _play_recovery,
         "self-upgrade": _play_self_upgrade,
     }
     with quiet("corral", "trio"):
@@ -161,6 +162,14 @@ def _play_copies(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.copies_scene import CopiesStory
 
     story = CopiesStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_recovery(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.recovery_scene import RecoveryStory
+
+    story = RecoveryStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

@@ -20,7 +20,7 @@ from protocol.raft.vocabulary import HardState, Output, SavedState, bootstrap
 from tests.sim import bugs, covered, planted, simulate
 from tests.sim.faults import PROFILES, RATES, Scenario
 from tests.sim.mangling import mangle
-from tests.sim.scenes import Outcome, play, quiet
+from tests.sim.scenes import SCENES, Outcome, play, quiet
 from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
 from tests.sim.state_scene import StateStory
@@ -104,9 +104,12 @@ def test_copied_host_is_one_host(seed: int) -> None:
     assert played(short(seed, scene="copies")).failure is None
 
 
-@pytest.mark.parametrize(
-    "scene", ["disk", "state", "services", "entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade"]
-)
+@pytest.mark.parametrize("seed", range(4))
+def test_hosts_that_are_left_become_one_group_whenever_the_old_majority_returns(seed: int) -> None:
+    assert played(short(seed, scene="recovery")).failure is None
+
+
+@pytest.mark.parametrize("scene", sorted({*SCENES} - {"cluster", "group", "gossip"}))
 def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
     assert played(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace
 

@@ -41,6 +41,9 @@ class Operations(Protocol):
     async def contact(self, addresses: Sequence[str]) -> None:
         """Look for other hosts at these addresses, also after a restart.  Raises ApiError or Unavailable."""
 
+    async def recover(self, founder: str | None, give_up: Sequence[str]) -> Mapping[str, Any]:
+        """Return the plan of a recovery; with its `founder`, carry it out.  Raises RefusedError or Unavailable."""
+
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Start to leave the cluster.  Raises ApiError if that is not possible, RefusedError if data would be lost."""
 

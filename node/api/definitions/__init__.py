@@ -42,6 +42,7 @@ from node.api.definitions.preferences import USER_PREFERENCE
 from node.api.definitions.process_instances import PROCESS_INSTANCE
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.pull_tasks import PULL_TASK
+from node.api.definitions.recovery import RECOVER_INPUT, RECOVERY_PLAN
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
 from node.api.definitions.secrets import SECRETS
 from node.api.definitions.services import DNS_SERVICE, SERVICE
@@ -80,6 +81,7 @@ SCHEMA = Definition(
 DEFINITIONS: tuple[Definition, ...] = (
     SCHEMA, LOG_CONFIG, RESTART_POLICY, PUBLIC_ENDPOINT, API_KEY, CONTAINER, INSTANCE_STOP, PROJECT, LAUNCH_CONFIG,
     STACK, HOST, INSTANCE, SERVICE, DNS_SERVICE, SERVICE_EXPOSE_MAP, REGISTRATION_TOKEN, CLUSTER, CLUSTER_MEMBER,
+    RECOVER_INPUT, RECOVERY_PLAN,
     LEAVE_INPUT, TRANSFER_LEADER_INPUT, CHANGE_MEMBER_INPUT, CONTAINER_PROXY,
     DOCTOR_REPORT, LAUNCH_VERSION, SERVICE_CONSUME_MAP, *STORAGE, *NETWORKING, *PAYLOADS,
     *BACKUP_REPOSITORIES,

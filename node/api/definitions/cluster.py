@@ -10,6 +10,7 @@ from node.api.definitions.authority import AUTHORITY_ACTIONS, authority_values
 from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
+from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.model import Cluster, Host
 from node.plan.engine_health import describe_engine, hosts_without_engine
@@ -190,6 +191,7 @@ CLUSTER = Definition(
         Action("leave", _ACTIVE, input="leaveInput", output="cluster", operate=_leave, local_only=True),
         Action("contact", _ACTIVE, input="contactInput", output="cluster", operate=_contact),
         *KEY_ROTATION_ACTIONS,
+        RECOVER_ACTION,
         *UPGRADE_ACTIONS,
         *AUTHORITY_ACTIONS,
     ),

@@ -38,7 +38,7 @@ def describe_isolation(call: Call) -> str | None:
     return (
         f"isolated since {format_time(since)}: no answer from {names or 'the voters'}; containers here go on, "
         "changes must wait, and the others may start the same containers elsewhere; if addresses have changed, "
-        "`node cluster contact ADDRESS` names a new one"
+        "`node cluster contact ADDRESS` names a new one; if those hosts are lost for good, run `node recover` here"
     )
 
 

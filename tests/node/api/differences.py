@@ -38,6 +38,7 @@ DIFFERENCES = (
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
+    ("type (recoverInput|recoveryPlan)", "a cluster without a central server can lose its majority"),
     (r"\w+Upgrade\w* field extra abandonData", "an upgrade leaves data behind only with a person's word"),
     (r"type portRule|loadBalancerService field extra portRules", "the rules of a balancer, as in Rancher 1.2"),
     (r"loadBalancerService field extra builtIn", "the balancer that serves domains"),

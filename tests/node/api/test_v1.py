@@ -9,7 +9,7 @@ import trio
 
 from node.api.http_server.errors import ApiError
 from node.commands import CreateStack, SetSetting, UpdateStack
-from node.model import Host
+from node.model import Host, RefusedError
 from node.plan.leader.quotas.limits import SETTING
 from node.ports import MemberView, Unavailable
 from protocol.ids import NodeId
@@ -297,6 +297,10 @@ class FakeOperations:
 
     async def doctor(self) -> Sequence[Mapping[str, Any]]:
         return [{"check": "clock", "ok": True}]
+
+    async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
+        """Refuse, as a node with a leader does."""
+        raise RefusedError("Conflict", "the cluster works")
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         if not force:

@@ -12,7 +12,7 @@ from node.api.definitions import DEFINITIONS
 from node.api.definitions.definition import Definition
 from node.auth.sessions import issue_session
 from node.commands import CreateAccount, CreateEnvironment, Member, RecordAudit, SetMembers
-from node.model import MemberRole
+from node.model import MemberRole, RefusedError
 from node.state.tables.members import find_account
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import give_key
@@ -46,6 +46,10 @@ class QuietOperations:
 
     async def transfer(self, host_id: int | None) -> None:
         pass
+
+    async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
+        """Refuse, as a node with a leader does."""
+        raise RefusedError("Conflict", "the cluster works")
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         pass

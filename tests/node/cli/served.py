@@ -26,7 +26,7 @@ from node.engine.memory import MemoryEngine, _Held
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
 from node.host.volumes import Volumes
-from node.model import Done, State
+from node.model import Done, RefusedError, State
 from node.peers.link import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.rounds import ClusterView
@@ -151,6 +151,10 @@ class Chores:
     async def transfer(self, host_id: int | None) -> None:
         """Note whom leadership was to go to."""
         self.transferred.append(host_id)
+
+    async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
+        """Refuse, as a node with a leader does."""
+        raise RefusedError("Conflict", "the cluster works")
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Note that the node was told to leave."""

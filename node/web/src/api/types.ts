@@ -1343,6 +1343,24 @@ export interface ReadmitInput extends Resource {
   readonly hostId: string;
 }
 
+export interface RecoverInput extends Resource {
+  readonly founder: string | null;
+  readonly giveUp: readonly string[] | null;
+}
+
+export interface RecoveryPlan extends Resource {
+  readonly absent: readonly string[];
+  readonly founder: string;
+  readonly founderName: string;
+  readonly giveUp: Readonly<Record<string, string>>;
+  readonly isCaKeyLost: boolean;
+  readonly isDone: boolean;
+  readonly lostSecrets: readonly string[];
+  readonly strandedData: Readonly<Record<string, string>>;
+  readonly survivors: Readonly<Record<string, number>>;
+  readonly uncommitted: number;
+}
+
 export interface RecreateOnQuorumStrategyConfig extends Resource {
   readonly quorum: number | null;
 }

@@ -1,0 +1,42 @@
+"""The action `recover` of the cluster, with its input and its plan."""
+
+from node.api.calls.call import Operations
+from node.api.definitions.definition import Action, Definition, Input, Values, define
+
+
+async def _recover(operations: Operations, data: Input) -> Values:
+    plan = await operations.recover(data.get("founder"), data.get("giveUp") or ())
+    return {"id": None, "type": "recoveryPlan", "links": {}, "actions": {}, **plan}
+
+
+RECOVER_ACTION = Action(
+    "recover", frozenset({"active"}), input="recoverInput", output="recoveryPlan", operate=_recover, local_only=True
+)
+RECOVER_INPUT = Definition(
+    id="recoverInput",
+    plural="recoverInputs",
+    fields={
+        "founder": define("string", "Nc", description="as in the plan, to carry that out; without it nothing changes"),
+        "giveUp": define("array[string]", "Nc", description="the node ids that the plan gives up"),
+    },
+    acl={"admin": "c"},
+    is_admins=True,
+)
+RECOVERY_PLAN = Definition(
+    id="recoveryPlan",
+    plural="recoveryPlans",
+    fields={
+        "absent": define("array[string]", description="hosts without a vote that did not answer; they stay members"),
+        "founder": define("string", description="the node with the most complete log, which forms the new group"),
+        "founderName": define("string"),
+        "giveUp": define("map[string]", description="the names of the voters that did not answer, by node id"),
+        "isCaKeyLost": define("boolean"),
+        "isDone": define("boolean"),
+        "lostSecrets": define("array[string]", description="what only hosts that are given up could read"),
+        "strandedData": define("map[string]", description="volumes and folders on those hosts, by host name"),
+        "survivors": define("map[int]", description="the last log entry of each host that answered, by its name"),
+        "uncommitted": define("int", description="entries that are kept though they are not known to be committed"),
+    },
+    acl={"admin": ""},
+    is_admins=True,
+)

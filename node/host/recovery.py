@@ -1,0 +1,260 @@
+"""`node recover` in the daemon: asks the survivors, and has the one with the most complete log form a new Raft group.
+
+Nothing changes before the founder's one write to its disk, and all that follows happens by itself.  So a recovery that
+is killed has happened or not.  node.plan.host.recovery has the rules, and "Recovering a lost majority" in
+docs/architecture.md the reasons.
+"""
+
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, Protocol
+
+import msgspec
+import trio
+
+from node.commands import decode_proposal
+from node.config import FEATURE_LEVEL
+from node.consensus.driver import Consensus
+from node.consensus.generations import generation_of
+from node.consensus.proposals import UNREADABLE
+from node.model import RefusedError, State
+from node.parts import Part
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.plan.host.recovery import (
+    LogReport,
+    RecoveryPlan,
+    Survey,
+    Voters,
+    describe_recovery,
+    given_up_alarms,
+    host_names,
+    lost_voters,
+    pick_founder,
+    why_no_recovery,
+)
+from node.ports import Offload, Unavailable
+from node.state import apply_proposals
+from node.state.recovery import RECOVERY_SINCE, first_snapshot, next_generation, recovered_state
+from protocol.errors import DecodeError
+from protocol.ids import Index, NodeId
+from protocol.messages import Kind
+from protocol.raft.core import Raft
+from protocol.raft.messages import Entry, EntryKind
+
+SILENT_AFTER, ALIVE_SILENT_AFTER = 0.8, 3.0
+"""Seconds that a host has for its report; longer while gossip counts it as alive."""
+ASK_AGAIN = 0.1
+FOUND_TIMEOUT = 120.0
+"""For the largest state on a slow disk."""
+FOLLOW_TIMEOUT, FOLLOW_POLL = 10.0, 0.02
+MAX_REFERRALS = 3
+CHANGED = "the hosts or their logs have changed meanwhile, and nothing was done: run `node recover` again"
+
+log = logging.getLogger("corral.recovery")
+
+
+class RecoveryOrder(msgspec.Struct, frozen=True):
+    """Asks a host for the plan of a recovery from its log, or has it carried out."""
+
+    give_up: Voters | None = None
+    """The voters that a person has agreed to give up; None: change nothing."""
+
+
+class RecoveryAnswer(msgspec.Struct, frozen=True):
+    """One of the three is set."""
+
+    plan: RecoveryPlan | None = None
+    ask: NodeId | None = None
+    """A host with a more complete log."""
+    refusal: str = ""
+
+
+class SurvivorLink(Protocol):
+    """The part of the peer link that a recovery needs."""
+
+    refusals: dict[NodeId, str]
+
+    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
+
+    def hint_changed(self, node: NodeId) -> None: ...
+
+
+@dataclass(slots=True, eq=False)
+class Recoverer:
+    """This host's part in recoveries: its own, and those that others have started."""
+
+    me: NodeId
+    consensus: Consensus
+    link: SurvivorLink
+    takes_part: Callable[[], bool]
+    """Whether this node's claim lets it be its host."""
+    now_ms: Callable[[], int]
+    rng: Random
+    offload: Offload
+    _founding: trio.Lock = field(default_factory=trio.Lock)
+
+    @property
+    def part(self) -> Part:
+        return Part("recovery", handlers={Kind.SURVEY: self.answer_survey, Kind.RECOVER: self.answer_order})
+
+    async def plan(self) -> RecoveryPlan:
+        """Return what a recovery would do now; RefusedError if there must be none."""
+        answer = RecoveryAnswer(ask=self.me)
+        for _ in range(MAX_REFERRALS):
+            if answer.ask is not None:
+                answer = await self._order(answer.ask, RecoveryOrder())
+        return _plan_in(answer)
+
+    async def recover(self, founder: NodeId, give_up: Sequence[NodeId]) -> RecoveryPlan:
+        """Carry out a plan, unless it is out of date; return once this host takes changes again, if that is soon."""
+        if founder not in {*host_names(self.consensus.state), *self.consensus.members}:
+            raise RefusedError("Conflict", CHANGED)
+        plan = _plan_in(await self._order(founder, RecoveryOrder(tuple(give_up))))
+        with trio.move_on_after(FOLLOW_TIMEOUT):
+            while generation_of(self.consensus.state).founder != founder or self.consensus.stale_since is not None:
+                await trio.sleep(FOLLOW_POLL)
+        return plan
+
+    async def answer_survey(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.SURVEY."""
+        await trio.lowlevel.checkpoint()
+        return msgspec.msgpack.encode(self._report(_decode(payload, Voters)))
+
+    async def answer_order(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.RECOVER; root on any host administers the cluster."""
+        return msgspec.msgpack.encode(await self._obey(_decode(payload, RecoveryOrder)))
+
+    async def _order(self, node: NodeId, order: RecoveryOrder) -> RecoveryAnswer:
+        if node == self.me:
+            return await self._obey(order)
+        try:
+            reply = await self.link.request(node, Kind.RECOVER, msgspec.msgpack.encode(order), timeout=FOUND_TIMEOUT)
+            answer: RecoveryAnswer = _decode(reply, RecoveryAnswer)
+        except (LinkDownError, RequestFailedError, DecodeError) as error:
+            why = f"the host with the most complete log did not finish: {error}"
+            raise Unavailable(f"{why}; see `node status`, and run `node recover` again if there is no leader") from None
+        return answer
+
+    async def _obey(self, order: RecoveryOrder) -> RecoveryAnswer:
+        try:
+            if order.give_up is None:
+                return await self._attempt(None)
+            # Reports show the lock from before the survey on: of two founders, at least one sees the other.
+            async with self._founding:
+                return await self._attempt(order.give_up)
+        except RefusedError as refusal:
+            return RecoveryAnswer(refusal=str(refusal))
+
+    async def _attempt(self, give_up: Sequence[NodeId] | None) -> RecoveryAnswer:
+        """Plan a recovery from this host's log, and carry it out if it gives up exactly `give_up`."""
+        consensus, survey = self.consensus, await self._survey()
+        if (founder := pick_founder(survey)) != self.me:
+            return RecoveryAnswer(ask=founder)
+        index, lost = consensus.applied_index, lost_voters(survey, self.me)
+        if index < consensus.raft.snapshot_index or (give_up is not None and set(give_up) != set(lost)):
+            raise RefusedError("Conflict", CHANGED)
+        entries = consensus.raft.saved_from(index).entries
+        before: State = await self.offload(_replay, consensus.state, entries)
+        if self.me not in host_names(before):
+            raise RefusedError("Conflict", "the most complete log is on a host that was removed: turn that one off")
+        now = self.now_ms()
+        generation = next_generation(max(each.highest_index for each in survey.values()), now, self.rng)
+        after: State = await self.offload(recovered_state, before, self.me, generation, lost, now, self.rng)
+        plan: RecoveryPlan = await self.offload(describe_recovery, before, after, survey, self.me, len(entries))
+        if give_up is None:
+            return RecoveryAnswer(plan)
+        await self._found(after, generation, survey)
+        log.warning("this host has recovered the cluster, and given up %s", ", ".join(plan.give_up.values()) or "none")
+        return RecoveryAnswer(msgspec.structs.replace(plan, is_done=True))
+
+    async def _found(self, state: State, generation: Index, survey: Survey) -> None:
+        consensus, own = self.consensus, survey[self.me]
+
+        def is_unchanged(raft: Raft) -> bool:
+            """The old majority may have come back since the survey."""
+            is_same = (raft.last_term, raft.last_index) == (own.last_term, own.last_index)
+            return is_same and raft.leader is None and not consensus.fence.is_moving
+
+        snapshot = await self.offload(first_snapshot, state, max(each.term for each in survey.values()))
+        await consensus.keep_old_data(generation)
+        with trio.move_on_after(FOUND_TIMEOUT):
+            await consensus.found_group(snapshot, is_unchanged)
+            if generation_of(consensus.state).number != generation:
+                raise RefusedError("Conflict", CHANGED)
+            return
+        raise Unavailable("the new group could not be saved on the host with the most complete log: see its log")
+
+    async def _survey(self) -> Survey:
+        """Ask all hosts for their reports; RefusedError if they speak against a recovery."""
+        consensus, state = self.consensus, self.consensus.state
+        if state.feature_level < RECOVERY_SINCE:
+            raise RefusedError("Conflict", f"this needs feature level {RECOVERY_SINCE}: bring back enough voters")
+        voters, survey = consensus.raft.config.voters, dict[NodeId, LogReport]()
+        known = {*host_names(state), *consensus.members} - state.removed_nodes.keys()
+        async with trio.open_nursery() as nursery:
+            for node in sorted({*known, *consensus.raft.config.members} - {self.me}):
+                nursery.start_soon(self._ask, node, voters, survey)
+        survey[self.me] = self._report(voters)
+        why = next(iter(given_up_alarms(self.link.refusals)), None)
+        if why := why or why_no_recovery(survey, self.me, host_names(state)):
+            raise RefusedError("Conflict", why)
+        return survey
+
+    async def _ask(self, node: NodeId, voters: Voters, survey: dict[NodeId, LogReport]) -> None:
+        with trio.move_on_after(ALIVE_SILENT_AFTER if self._is_alive(node) else SILENT_AFTER):
+            while node not in survey:
+                self.link.hint_changed(node)
+                with suppress(LinkDownError, RequestFailedError, DecodeError):
+                    question = msgspec.msgpack.encode(voters)
+                    reply = await self.link.request(node, Kind.SURVEY, question, timeout=ALIVE_SILENT_AFTER)
+                    survey[node] = _decode(reply, LogReport)
+                    return
+                await trio.sleep(ASK_AGAIN)
+
+    def _report(self, asked: Voters) -> LogReport:
+        consensus, raft = self.consensus, self.consensus.raft
+        return LogReport(
+            generation=generation_of(consensus.state).number,
+            highest_index=max(raft.last_index, consensus.fence.current.number),
+            term=raft.term,
+            last_term=raft.last_term,
+            last_index=raft.last_index,
+            voters=raft.config.voters,
+            leader=raft.leader,
+            is_fit=self.takes_part() and consensus.why_disk_fails is None and not consensus.crash_loop.bars(),
+            is_founding=self._founding.locked(),
+            alive=tuple(filter(self._is_alive, asked)),
+        )
+
+    def _is_alive(self, node: NodeId) -> bool:
+        member = self.consensus.members.get(node)
+        return member is not None and member.status == "alive"
+
+
+def _replay(state: State, entries: Sequence[Entry]) -> State:
+    """Return the state after the entries that are not known to be committed."""
+    advice = "the most complete log has entries of a later release: upgrade Corral on the hosts that are left"
+    try:
+        proposals = [decode_proposal(entry.data) for entry in entries if entry.kind is EntryKind.COMMAND]
+    except UNREADABLE:
+        raise RefusedError("Conflict", advice) from None
+    state = apply_proposals(state, proposals).state or state
+    if state.feature_level > FEATURE_LEVEL:
+        raise RefusedError("Conflict", advice)
+    return state
+
+
+def _plan_in(answer: RecoveryAnswer) -> RecoveryPlan:
+    if answer.plan is None:
+        raise RefusedError("Conflict", answer.refusal or CHANGED)
+    return answer.plan
+
+
+def _decode(payload: bytes, kind: Any) -> Any:
+    try:
+        return msgspec.msgpack.decode(payload, type=kind)
+    except UNREADABLE:
+        raise DecodeError("not a message of a recovery") from None

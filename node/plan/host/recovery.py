@@ -1,0 +1,172 @@
+"""Whether a cluster may be recovered, from which host's log, and what is lost by that.  Pure.
+
+All hosts that ask the same survivors choose the same log, and only the host with that log forms the new group.  So two
+recoveries at once meet on one host.  node.host.recovery asks and acts.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
+
+from node.model import Certificate, RegistryCredential, Secret, State
+from node.state.host_removal import summarize_data
+from protocol.ids import NodeId
+from protocol.raft.messages import LARGEST, MAX_VOTERS
+from protocol.raft.quorum import majority
+
+MAX_NAMED = 100
+_Number = Annotated[int, Meta(ge=0, le=LARGEST >> 1)]
+Voters = Annotated[tuple[NodeId, ...], Meta(max_length=MAX_VOTERS)]
+
+
+class LogReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What a survivor says about itself."""
+
+    generation: _Number
+    """Of its log: node.consensus.generations."""
+    highest_index: _Number
+    """The end of its log, or the beginning of a later group that it has heard."""
+    term: _Number
+    last_term: _Number
+    last_index: _Number
+    voters: Voters
+    """According to its log."""
+    leader: NodeId | None = None
+    is_fit: bool = True
+    """Whether it takes part in Raft; not with a failing disk, for instance."""
+    is_founding: bool = False
+    """Whether it is about to form a new group."""
+    alive: Voters = ()
+    """Those of the asker's voters that its gossip counts as alive."""
+
+    @property
+    def log_end(self) -> tuple[int, int, int]:
+        """Higher for a more complete log (3.6.1 of Ongaro's dissertation)."""
+        return self.generation, self.last_term, self.last_index
+
+
+Survey = Mapping[NodeId, LogReport]
+"""The hosts that have answered, the asker among them."""
+
+
+class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a recovery does, for the person who decides; hosts appear by their names."""
+
+    founder: NodeId
+    founder_name: str
+    survivors: dict[str, int]
+    """The last entry of each one's log."""
+    uncommitted: int
+    """Entries of the founder that are not known to be committed.  They are kept: they may have been acknowledged."""
+    give_up: dict[NodeId, str]
+    absent: tuple[str, ...]
+    """Hosts without a vote that did not answer; they stay members."""
+    stranded_data: dict[str, str]
+    lost_secrets: tuple[str, ...]
+    is_ca_key_lost: bool
+    is_done: bool = False
+
+
+def host_names(state: State) -> dict[NodeId, str]:
+    """Return the names of all hosts by their nodes."""
+    return {host.node: host.name for host in state.hosts.values() if host.removed is None}
+
+
+def pick_founder(survey: Survey) -> NodeId:
+    """Return the host with the most complete log; of equal ones a voter, which has the key of the authority."""
+    return max(survey, key=lambda node: (survey[node].log_end, survey[node].is_fit, node in survey[node].voters, node))
+
+
+def lost_voters(survey: Survey, founder: NodeId) -> tuple[NodeId, ...]:
+    """Return the nodes to give up.  Hosts without a vote cannot go on by themselves, so they may come back."""
+    return tuple(voter for voter in survey[founder].voters if voter not in survey)
+
+
+def why_no_recovery(survey: Survey, me: NodeId, names: Mapping[NodeId, str]) -> str | None:
+    """Return why `me` must not start a recovery now, with what to do; None if it may."""
+
+    def name(node: NodeId) -> str:
+        return names.get(node, node[:8])
+
+    for node, report in sorted(survey.items()):
+        if report.leader is not None:
+            return f"{name(node)} hears the leader {name(report.leader)}: the cluster works; see `node status` there"
+        if report.is_founding and node != me:
+            return f"a recovery is under way on {name(node)}: see `node status` in a few seconds"
+    if any(_can_be_elected(node, survey) for node in survey):
+        return "a majority of the voters is alive, and elects a leader by itself; if it does not, see `node doctor`"
+    founder = pick_founder(survey)
+    if not survey[founder].is_fit:
+        advice = "see its log and mend it; or turn it off, which gives up what only it has"
+        return f"{name(founder)} has the most complete log, but cannot take part: {advice}"
+    for node in lost_voters(survey, founder):
+        if any(node in report.alive for report in survey.values()):
+            advice = "try again in a few seconds; if that stays so, mend the network or turn it off"
+            return f"the voter {name(node)} does not answer, but gossip still counts it as alive: {advice}"
+    return None
+
+
+def _can_be_elected(candidate: NodeId, survey: Survey) -> bool:
+    """Each candidate counts by the configuration in its own log, which may be an older one."""
+    own = survey[candidate]
+    if own.generation < max(report.generation for report in survey.values()):
+        return False
+    fit = {node for node, report in survey.items() if report.is_fit and report.generation == own.generation}
+    votes = [node for node in own.voters if node in fit and survey[node].log_end <= own.log_end]
+    return candidate in votes and len(votes) >= majority(len(own.voters))
+
+
+def describe_recovery(before: State, after: State, survey: Survey, founder: NodeId, uncommitted: int) -> RecoveryPlan:
+    """Return what it means to go from the state at the end of the founder's log to `after`."""
+    names, lost = host_names(before), lost_voters(survey, founder)
+    hosts = [host for host in before.hosts.values() if host.removed is None]
+    data = {host.name: summarize_data(before, host.id) for host in hosts if host.node in lost}
+    return RecoveryPlan(
+        founder=founder,
+        founder_name=names[founder],
+        survivors=dict(sorted((names.get(node, node[:8]), report.last_index) for node, report in survey.items())),
+        uncommitted=uncommitted,
+        give_up={node: names.get(node, node[:8]) for node in lost},
+        absent=tuple(host.name for host in hosts if host.address and host.node not in (*survey, *lost)),
+        stranded_data={name: text for name, text in data.items() if text},
+        lost_secrets=_at_most(sorted(_readable(before) - _readable(after))),
+        is_ca_key_lost=not after.sealed_ca_keys.keys() & host_names(after).keys(),
+    )
+
+
+def _readable(state: State) -> set[str]:
+    """Return the secrets that people have entered; hosts make the others again by themselves."""
+    rows: list[tuple[str, Secret | Certificate | RegistryCredential]] = [
+        *((f"secret {row.name}", row) for row in state.secrets.values()),
+        *((f"certificate {row.name}", row) for row in state.certificates.values()),
+        *((f"registry login {row.username} (1c{row.id})", row) for row in state.registry_credentials.values()),
+    ]
+    kept = ((what, row) for what, row in rows if row.removed is None and row.secret is not None)
+    return {f"{what} of {state.environments[row.environment_id].name}" for what, row in kept}
+
+
+def _at_most(texts: Collection[str]) -> tuple[str, ...]:
+    more = (f"and {len(texts) - MAX_NAMED} more",) if len(texts) > MAX_NAMED else ()
+    return (*list(texts)[:MAX_NAMED], *more)
+
+
+GIVEN_UP = "was given up by `node recover`"
+
+
+def explain_given_up(state: State, node: NodeId) -> str | None:
+    """Return what a node is told if a recovery has given it up; None for all others."""
+    record = state.cluster.recovery
+    if record is None or node not in record.given_up:
+        return None
+    return f"{record.given_up[node]} {GIVEN_UP}, and the cluster goes on without it"
+
+
+def given_up_alarms(refusals: Mapping[NodeId, str]) -> tuple[str, ...]:
+    """Tell a host that was given up, even if it has a leader: that is the one of the old group."""
+    said = next((text for text in refusals.values() if GIVEN_UP in text), None)
+    if said is None:
+        return ()
+    advice = "copy what you need from its volumes, run `node leave --force` here, and join again"
+    return (f"THE OTHER HOSTS REFUSE THIS ONE: {said}; changes made here reach no other host; {advice}",)
