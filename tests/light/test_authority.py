@@ -25,14 +25,11 @@ from protocol.messages import Kind
 from protocol.raft.messages import EntryKind
 from protocol.seal import open_sealed
 from protocol.wire import Frame, encode_frame
-from scripts.lightlib.cluster import CLUSTER, LightCluster, LightNode, Ran, eventually, run_node
+from scripts.lightlib.cluster import CLUSTER, LightCluster, LightNode, eventually, run_node
 from tests.light.conftest import says
+from tests.light.test_recovery import on, recover
 
 STACKS = "/v1/projects/1a5/environments"
-
-
-def on(node: LightNode, *words: str) -> Ran:
-    return run_node(*words, "--socket", str(node.run / "api.sock"))
 
 
 def identity_of(node: LightNode) -> Identity:
@@ -223,3 +220,18 @@ def test_host_with_an_ended_certificate_waits_for_a_yes(light: LightCluster) -> 
     light.wait_active(second)
     assert second.ask("POST", STACKS, {"name": "back"}).status == 201
     assert first.ask("GET", CLUSTER).body["alarms"] == []
+
+
+def test_survivor_of_two_hosts_gets_a_new_ca_by_itself_and_hosts_join_again(light: LightCluster) -> None:
+    first, second = light.found(), light.join()
+    before = second.cluster()["caDigest"]
+    light.kill(first)
+    assert recover(second).code == 0
+    status_says(second, "the CA was replaced, because no host had its key")
+    assert second.cluster()["caDigest"] != before
+    third, token = light.host(), on(second, "token", "create", "--quiet").out.strip()
+    light.launch(third, ["join", second.url, "--token", token, *third.flags()])
+    light.wait_active(third)
+    light.start(first, wait=False)
+    status_says(first, "this host was given up")
+    assert second.ask("POST", STACKS, {"name": "after"}).status == 201

@@ -90,7 +90,7 @@ def test_second_of_two_hosts_goes_on_and_the_data_of_the_first_is_not_given_up(l
     plan = json.loads(eventually(lambda: on(second, "recover", "--dry-run", "--json").out, "there is a plan"))
     assert (plan["isDone"], plan["isCaKeyLost"], plan["strandedData"]) == (False, True, {"h1": "rows (db)"})
     ran = recover(second)
-    assert "node cluster rotate ca`" in ran.out
+    assert "makes a new CA" in ran.out
     assert "node host rm h1 --lose-data`" in ran.out
     write(second, "after")
     says(on(second, "host", "rm", "h1", "--force", "--yes"), 1, "holds data")

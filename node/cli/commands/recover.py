@@ -108,7 +108,7 @@ def next_steps(plan: Json) -> list[str]:
     if plan["lostSecrets"]:
         steps.append("Enter the lost secrets again.")
     if plan["isCaKeyLost"]:
-        steps.append("No host can join or renew its certificate until you run `node cluster rotate ca`.")
+        steps.append("The cluster makes a new CA. When `node status` says that it is replaced: `node token create`.")
     elif plan["giveUp"]:
         steps.append("The lost voters had the CA key: if their disks may be in other hands, `node cluster rotate ca`.")
     return steps
