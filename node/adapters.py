@@ -45,7 +45,7 @@ from node.peers.datagrams import Datagrams, UdpDatagrams
 from node.peers.invalid_input import InvalidInputLog
 from node.peers.link import Link, LinkHooks
 from node.peers.reachability import answers
-from node.ports import Offload, StreamingEngine
+from node.ports import Offload, StreamingEngine, VolumeFiles
 from node.store.identity import DataFolder, Identity
 from node.store.lasting import open_lasting
 from node.store.log import LogStore
@@ -111,6 +111,7 @@ class Adapters:
     """Acts as a container on the overlay's bridge."""
     balancers: Path | None = None
     """Where load balancers get their files; None if containers run nothing."""
+    volume_files: VolumeFiles | None = None
     metadata_network: MetadataNetwork | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
@@ -153,7 +154,13 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
             limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
             snapshot_every=snapshot_every,
         )
-        yield adapters if options.engine == "memory" else _with_overlay(adapters)
+        yield adapters if options.engine == "memory" else _with_overlay(_with_files(adapters, identity))
+
+
+def _with_files(adapters: Adapters, identity: Identity) -> Adapters:
+    from node.engine.volume_files import DockerVolumeFiles
+
+    return replace(adapters, volume_files=DockerVolumeFiles(identity.cluster_id))
 
 
 def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:

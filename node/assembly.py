@@ -58,6 +58,8 @@ from node.host.shared_keys import SharedKeys
 from node.host.tunnel_health import TunnelHealth
 from node.host.upgrader import Upgrader
 from node.host.usage import Usages
+from node.host.volume_backups.part import VolumeBackups
+from node.host.volume_backups.quiescing import Quiescer
 from node.host.volumes import Volumes
 from node.host.wheel_store import WheelStore
 from node.installation.container import launcher
@@ -152,6 +154,7 @@ class Node:
             self._counters.part,
             self._volumes.part,
             self._repositories.part,
+            self._make_volume_backups(identity).part,
             self._lookups.part,
             self._join_secrets.part,
             self._comparer.part,
@@ -272,6 +275,7 @@ class Node:
         self._balancers = self._make_balancers(identity)
         network = adapters.metadata_network
         self._guard = None if network is None else AddressGuard(me, consensus, adapters.engine, network)
+        self._quiescer = self._make_quiescer(folder)
         self._agent: Agent = Agent(
             me,
             consensus,
@@ -282,6 +286,7 @@ class Node:
             host_search=lambda: adapters.resolvers.current().search,
             is_refused=lambda: bool(link.refused_by),
             balancers=self._balancers,
+            quiesced=self._quiescer.held if self._quiescer else tuple,
             signing_key=self._keys.lasting,
             on_list=self._guard.note if self._guard else lambda containers: None,
         )
@@ -360,6 +365,29 @@ class Node:
             lost=lambda: self._names.lost,
             on_problem=lambda: self.parts.wake("own containers"),
             seal_private=identity.seal_private,
+            offload=self._adapters.offload,
+        )
+
+    def _make_quiescer(self, folder: DataFolder) -> Quiescer | None:
+        adapters, wake = self._adapters, lambda: self.parts.wake("own containers")
+        if adapters.volume_files is None:
+            return None
+        file = folder.path / "quiesced"
+        return Quiescer(
+            lambda: self.consensus.state, adapters.engine, adapters.volume_files, file, adapters.offload, wake
+        )
+
+    def _make_volume_backups(self, identity: Identity) -> VolumeBackups:
+        return VolumeBackups(
+            self.me,
+            self.consensus,
+            self._adapters.engine,
+            self._quiescer,
+            identity.seal_private,
+            self._repositories.cache,
+            is_current=lambda: self.consensus.is_current,
+            now_ms=self.consensus.time_ms,
+            rng=self._adapters.rng,
             offload=self._adapters.offload,
         )
 

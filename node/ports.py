@@ -6,6 +6,7 @@ Each has an in-memory implementation, and one contract test that runs on both.
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -355,6 +356,29 @@ class StreamingEngine(Engine, Protocol):
 
     def reach(self, address: str, port: int) -> AbstractAsyncContextManager[Connection]:
         """Connect to a port of a container of this host, by its overlay address."""
+
+
+class MountingContainer(msgspec.Struct, frozen=True):
+    """A container that runs with some volume; it need not be the cluster's."""
+
+    external_id: str
+    name: str
+    writes: bool
+    is_paused: bool
+
+
+class VolumeFiles(Protocol):
+    """Gets at the files of volumes.  Each call blocks, and may raise EngineError."""
+
+    def locate(self, name: str, *, create: bool = False) -> Path:
+        """Return where this process finds a volume or a folder of the host; `create` makes a missing volume."""
+
+    def containers_with(self, names: Collection[str]) -> list[MountingContainer]: ...
+
+    def pause(self, external_id: str) -> None: ...
+
+    def unpause(self, external_id: str) -> None:
+        """It is no error if the container is not paused, or gone."""
 
 
 class FollowerView(msgspec.Struct, frozen=True, kw_only=True):

@@ -46,6 +46,7 @@ PLURALS = {
     "secret": "secrets",
     "volume": "volumes",
     "repository": "backuprepositories",
+    "task": "volumetasks",
 }
 """Our names, and the names in the API."""
 NAMED = ("service", "stack", "container", "host")

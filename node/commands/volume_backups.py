@@ -1,7 +1,10 @@
-"""Commands for the repository of an environment."""
+"""Commands for the repository of an environment, and for backups and restores of volumes."""
+
+from typing import Literal
 
 from node.commands.command import Command
-from node.model import SealedSecret
+from node.model import SealedSecret, VolumeTaskConfig
+from protocol.ids import NodeId
 
 
 class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -24,3 +27,36 @@ class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_
     SINCE = 4
 
     id: int
+
+
+class CreateVolumeTask(Command, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Have a host back up or restore volumes; hosts send it too, for their schedules."""
+
+    BY = "people"
+    SINCE = 4
+    MAKES = "volume_tasks"
+
+    uuid: str
+    lose_data: bool = False
+    """Whether the dead host may have data that is not restored."""
+
+
+class CancelVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """End a backup or a restore that is not finished."""
+
+    BY = "people"
+    SINCE = 4
+
+    id: int
+
+
+class ReportVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host says how far it is with a backup or a restore."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    id: int
+    state: Literal["running", "done", "failed"]
+    message: str = ""

@@ -20,6 +20,7 @@ from node.model import HealthCheck, Quorum, ServiceKind, Ulimit
 from node.model.launch import CAPABILITIES
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.backups import BACKUP_LABEL, read_schedule
 from node.state.rules.configs import MAX_SCALE
 from node.state.rules.options import is_alias
 
@@ -256,6 +257,13 @@ def _read_labels(entry: ServiceEntry) -> None:
         entry.labels |= each.read_variables()
     if "labels" in entry.said:
         entry.labels |= values.mapping(entry.said["labels"])
+    if (backup := known(entry.said.get("x-corral"), "service.x-corral").get("backup")) is not None:
+        for key, each in known(backup, "service.x-corral.backup").items():
+            entry.labels[BACKUP_LABEL if key == "every" else f"{BACKUP_LABEL}.{key}"] = each.text()
+    try:
+        read_schedule(entry.labels)
+    except ValueError as error:
+        raise (backup or entry.said.get("labels", entry.value)).error(str(error)) from None
 
 
 def _read_selectors(entry: ServiceEntry) -> None:

@@ -91,7 +91,11 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     },
     "include": _honoured("path project_directory env_file"),
     "service": _SERVICE,
-    "service.x-corral": _honoured("domains", "each `NAME[:PORT][/PATH]`"),
+    "service.x-corral": {
+        **_honoured("domains", "each `NAME[:PORT][/PATH]`"),
+        **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
+    },
+    "service.x-corral.backup": _honoured("every keep mode command", "become labels `corral.backup…`"),
     "service.extends": _honoured("service file"),
     "service.env_file": _honoured("path required format"),
     "service.depends_on": {

@@ -6,7 +6,7 @@ different containers run in parallel; node.plan.host.agent decides which and in 
 
 import dataclasses
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -98,10 +98,12 @@ class Agent:
         balancers: Balancers | None = None,
         signing_key: Callable[[], bytes] = bytes,
         on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
+        quiesced: Callable[[], Collection[str]] = tuple,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
         domains; `is_refused` tells whether another host says that this one is no member; `signing_key` makes
-        the API keys of containers; `on_list` gets each list of the engine's containers."""
+        the API keys of containers; `on_list` gets each list of the engine's containers; `quiesced` returns the
+        uuids of those that a backup or a restore needs as they are."""
         self._me = me
         self._consensus = consensus
         self._engine = engine
@@ -113,6 +115,7 @@ class Agent:
         self._balancers = balancers
         self._signing_key = signing_key
         self._on_list = on_list
+        self._quiesced = quiesced
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
         self._reporting = trio.Lock()
@@ -271,7 +274,8 @@ class Agent:
         if plan.observations:
             self._memory = note_reported(self._memory, plan.observations)
             nursery.start_soon(self._report, plan.observations)
-        for action in () if self._is_leaving else plan.actions:
+        quiesced = self._quiesced() if plan.actions else ()
+        for action in () if self._is_leaving else (each for each in plan.actions if each.key not in quiesced):
             log.info("%s: %s", type(action).__name__.lower(), action.why)
             self._memory = note_begun(self._memory, action)
             nursery.start_soon(self._act, action)

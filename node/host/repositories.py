@@ -74,7 +74,7 @@ class Repositories:
     ) -> Sequence[VolumeSnapshot]:
         """Return the snapshots; RefusedError if restic fails, Unavailable if no host can be asked."""
         question, state = RepositoryQuestion(location, secret, may_create, volume), self.state()
-        key, host = secret and state.environment_keys.get(secret.key_id), host_of_node(state, self.me)
+        key, host = state.environment_keys.get(secret.key_id if secret else 0), host_of_node(state, self.me)
         is_here = key is None or (host is not None and host.seal_name in key.copies)
         answer = await (self._look_here(question) if is_here else self._ask_others(question))
         if answer.problem:

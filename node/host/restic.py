@@ -36,6 +36,10 @@ _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_
 class ResticError(Exception):
     """Restic has failed or cannot run; the text is for people."""
 
+    def __init__(self, message: str, status: int | None = None) -> None:
+        super().__init__(message)
+        self.status = status
+
 
 class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The secret of a BackupRepository, which has it as JSON."""
@@ -104,7 +108,9 @@ class Restic:
         if out.is_too_long:
             raise ResticError(f"restic's answer has more than {out.most_bytes} bytes")
         if process.returncode != 0:
-            raise ResticError(f"restic: {_reason(bytes(out.errors)) or f'exit status {process.returncode}'}")
+            raise ResticError(
+                f"restic: {_reason(bytes(out.errors)) or f'exit status {process.returncode}'}", process.returncode
+            )
         return bytes(out.kept)
 
     def _variables(self, cwd: Path | None) -> dict[str, str]:

@@ -22,6 +22,8 @@ _HARDENING = """\
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
 CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH
 CapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE
+# Restored volumes have all their modes and special files; so there is no RestrictSUIDSGID.
+CapabilityBoundingSet=CAP_FSETID CAP_MKNOD CAP_SETFCAP
 NoNewPrivileges=yes
 # /run, /var and /opt stay the host's own: Docker mounts files from there, and upgrades write there.
 ProtectSystem=full
@@ -37,7 +39,6 @@ DeviceAllow=/dev/net/tun rw
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
 RestrictNamespaces=net
 RestrictRealtime=yes
-RestrictSUIDSGID=yes
 LockPersonality=yes
 SystemCallArchitectures=native
 SystemCallFilter=@system-service

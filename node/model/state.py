@@ -24,7 +24,7 @@ from node.model.results import Result
 from node.model.row import Row
 from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential, Secret
 from node.model.services import Service, Stack
-from node.model.volume_backups import BackupRepository
+from node.model.volume_backups import BackupRepository, VolumeTask
 from protocol.ids import NodeId
 
 AnyRow = Row | AuditRow | History
@@ -60,6 +60,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     domain_issuers: Annotated[dict[int, DomainIssuer], Since(4)] = {}
     domain_certificates: Annotated[dict[int, DomainCertificate], Since(4)] = {}
     backup_repositories: Annotated[dict[int, BackupRepository], Since(4)] = {}
+    volume_tasks: Annotated[dict[int, VolumeTask], Since(4)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -107,6 +108,7 @@ Table = Literal[
     "domain_issuers",
     "domain_certificates",
     "backup_repositories",
+    "volume_tasks",
 ]
 
 

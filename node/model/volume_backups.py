@@ -1,6 +1,8 @@
-"""Rows of backups: the repository of an environment."""
+"""Rows of backups: the repository of an environment, and what its hosts copy to and from it."""
 
 from typing import Literal
+
+import msgspec
 
 from node.model.row import Row
 from node.model.secrets import SealedSecret
@@ -15,3 +17,50 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret: SealedSecret | None = None
     """Its password and credentials, as JSON; None: the last host that could read them has left."""
     state: Literal["active", "removed"] = "active"
+
+
+BackupMode = Literal["live", "paused", "stopped"]
+"""How the containers that write to a volume are while it is read."""
+
+
+class TaskVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A volume or a folder of a host, as backups know it."""
+
+    title: str
+    """What snapshots and people call it: its name, or `STACK/SERVICE/SLOT:/PATH` if it is anonymous."""
+    name: str
+    """Its name in Docker, or its path on the host."""
+    service_id: int = 0
+    path: str = ""
+    """This and the next two are as in SlotVolume, if it is anonymous."""
+    number: int = 0
+    sidekick: str = ""
+    snapshot: str = ""
+    """The one to restore."""
+
+
+class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The fields of a backup or a restore that its command sets: the row and the command have them."""
+
+    environment_id: int
+    host_id: int
+    operation: Literal["backup", "restore"]
+    volumes: tuple[TaskVolume, ...]
+    mode: BackupMode = "live"
+    command: str = ""
+    """Runs first, with `sh -c` in the container `container_id`."""
+    container_id: int = 0
+    keep: dict[str, int] = {}
+    """Of a scheduled backup, how many snapshots stay: `last`, `daily` and so on, as in `restic forget`."""
+    dead_host_id: int = 0
+    """The host that has had these volumes.  It is removed once they are restored."""
+
+
+class VolumeTask(Row, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A backup or a restore on one host.  The last ones stay, as the record by which schedules go."""
+
+    started: int | None = None
+    finished: int | None = None
+    has_failed: bool = False
+    message: str = ""
+    """How far it is; in the end what it has done, or why it has failed."""

@@ -107,6 +107,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.ReportHostUpgrade: _of_itself,
     c.ConfirmKeyStep: _of_itself,
     c.ReportPull: _of_its_pulls,
+    c.ReportVolumeTask: _of_itself,
     c.AddEnvironmentKey: _key_holder_makes,
     c.ShareEnvironmentKey: _key_holder_shares,
     c.ResealSecrets: _key_holder_reseals,

@@ -16,6 +16,7 @@ import msgspec
 from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
+from node.state.rules.backups import BACKUP_LABEL, backup_labels
 from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.rules.published import wanted_ports
 from node.state.traffic.balancers import certificate_ids
@@ -228,6 +229,7 @@ class Protection(msgspec.Struct, frozen=True):
                 raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
         self._check_selected(state, written)
         self._check_ports(written)
+        _check_backup_labels(written)
 
     def _check_ports(self, written: Iterable[tuple[Any, Any]]) -> None:
         """Refuse to wait for a port of the built-in balancer; who has one already may give it up."""
@@ -248,6 +250,20 @@ class Protection(msgspec.Struct, frozen=True):
                 if is_found and not matches(selector, before):
                     detail = f"{_title(state, self.reasons[asset])} sends traffic to services with {selector[:60]}"
                     raise RefusedError("Forbidden", f"{detail}: use another label, or {ASK}", "labels")
+
+
+def _check_backup_labels(written: Iterable[tuple[Any, Any]]) -> None:
+    """Refuse to set, change or end a schedule: it fills the environment's repository, and deletes snapshots there."""
+    for old, new in written:
+        is_asked_for = isinstance(new, Service) or (isinstance(new, Container) and new.service_id is None)
+        if is_asked_for and _schedules_of(new) != (_schedules_of(old) if old else []):
+            detail = f"your role restricted cannot change the labels {BACKUP_LABEL}: {ASK}"
+            raise RefusedError("Forbidden", detail, "labels")
+
+
+def _schedules_of(row: Service | Container) -> list[dict[str, str]]:
+    launches = launches_of(row.launch, row.sidekicks) if isinstance(row, Service) else (row.launch,)
+    return [found for each in launches if (found := backup_labels(each.labels))]
 
 
 def _is_harmless(old: Any, new: Any) -> bool:

@@ -5,10 +5,20 @@ from graphlib import TopologicalSorter
 from operator import attrgetter
 from typing import get_type_hints
 
-from node.model import TABLES, AuditRow, DomainCertificate, DomainIssuer, EnvironmentKey, History, State, Table
+from node.model import (
+    TABLES,
+    AuditRow,
+    DomainCertificate,
+    DomainIssuer,
+    EnvironmentKey,
+    History,
+    State,
+    Table,
+    VolumeTask,
+)
 from node.state.txn import Txn
 
-_KEPT = (AuditRow, DomainCertificate, DomainIssuer, EnvironmentKey, History)
+_KEPT = (AuditRow, DomainCertificate, DomainIssuer, EnvironmentKey, History, VolumeTask)
 """Rows that are never `removed`: the modules for audit, secrets and history drop them directly."""
 
 

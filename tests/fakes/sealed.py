@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from node.commands import AddEnvironmentKey
-from node.model import DEFAULT_ENVIRONMENT_ID, Secret
+from node.model import DEFAULT_ENVIRONMENT_ID, SealedSecret, Secret
+from node.plan.host.snapshots import VolumeSnapshot
 from node.sealing import file_purpose, open_bytes
 from node.state.secrets import keys_of
 from protocol.seal import new_private_key, public_of
@@ -41,6 +42,15 @@ class KeyHolder:
 
     async def has_value(self, row: Secret, value: bytes) -> bool | None:
         return row.secret is not None and open_bytes(PRIVATE, row.secret, file_purpose(row.uuid)) == value
+
+
+class EmptyRepository:
+    """Opens any repository, and finds no snapshot."""
+
+    async def look(
+        self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
+    ) -> Sequence[VolumeSnapshot]:
+        return ()
 
 
 @dataclass(frozen=True, slots=True)

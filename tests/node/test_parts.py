@@ -42,6 +42,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Rejoiner
 from node.host.secret_keys import KeyDistributor
 from node.host.shared_keys import SharedKeys
+from node.host.volume_backups.part import VolumeBackups
 from node.host.volumes import Volumes
 from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
@@ -97,7 +98,7 @@ from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
 from tests.node.plan.leader.test_cluster_upgrades import START as UPGRADE
-from tests.node.state.tables import test_health
+from tests.node.state.tables import test_health, test_volume_tasks
 from tests.node.state.tables.test_pull_tasks import ask as ask_pull
 from tests.node.test_assembly import new_node
 
@@ -287,6 +288,27 @@ async def pull_that_was_cut_off_begins_again(folder: Path) -> None:
         await strike(fault, image_puller.wakeup)
         await until(lambda: [pull.status for pull in replica.ended()] == ["done"], seconds=200)
         assert engine.pulls == ["nginx"] * 2
+
+
+async def backup_gets_its_answer(folder: Path) -> None:
+    fault, replica = Fault(), test_volume_tasks.with_database()
+    backups = VolumeBackups(
+        node_id(1),
+        fault.within(replica, "state"),
+        MemoryEngine(replica.now_ms),
+        None,
+        b"",
+        folder,
+        lambda: True,
+        replica.now_ms,
+        Random(1),
+        trio.to_thread.run_sync,
+    )
+    async with supervised("volume backups", backups.run):
+        await strike(fault, backups.wakeup)
+        replica.apply(test_volume_tasks.task())
+        backups.wakeup.set()
+        await until(lambda: all(row.finished for row in replica.state.volume_tasks.values()))
 
 
 async def upgrade_is_followed(folder: Path) -> None:
@@ -683,6 +705,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "key rotation": keys_are_rotated,
     "CA rotation": step_of_a_ca_rotation_is_planned,
     "rejoining": locked_out_host_says_why,
+    "volume backups": backup_gets_its_answer,
     "claim": start_is_recorded,
 }
 

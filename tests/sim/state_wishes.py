@@ -122,9 +122,9 @@ ELSEWHERE = tuple(
     kind
     for kind in get_args(SingleCommand)
     if kind.__module__.removeprefix("node.commands.")
-    in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations")
+    in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations", "volume_backups")
 )
-"""Played in the scenes `entry`, `self-upgrade` and `cluster`, and in tests/node/host/test_domain_certificates.py."""
+"""Played in the scenes `entry`, `self-upgrade` and `cluster`, and in tests/node/host."""
 
 
 def deep() -> dict[str, Any]:

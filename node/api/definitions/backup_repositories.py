@@ -6,15 +6,18 @@ import msgspec
 
 from node.api.calls.access import Access
 from node.api.calls.call import Call, ReadsRepositories
+from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
-from node.model import BackupRepository
+from node.model import BackupRepository, State
 from node.plan.host.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
+from node.plan.host.volume_backups import HostVolume, volumes_in
 from node.sealing import repository_purpose
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
+from node.tasks.slices import in_slices
 
 LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
 _ACTIVE = frozenset({"active"})
@@ -33,6 +36,12 @@ class SnapshotList(msgspec.Struct, frozen=True):
     """The answer of the action `snapshots`."""
 
     snapshots: Sequence[VolumeSnapshot]
+
+
+class VolumeList(msgspec.Struct, frozen=True):
+    """The answer of the action `volumes`."""
+
+    volumes: Sequence[HostVolume]
 
 
 def _values(call: Call, row: BackupRepository) -> Values:
@@ -72,6 +81,24 @@ async def _snapshots(call: Call, row: BackupRepository, data: Input) -> Snapshot
     return SnapshotList(await _repositories(call).look(row.location, row.secret, volume=data.get("volume") or ""))
 
 
+async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:
+    """Return the data of an environment that can be backed up."""
+    return await in_slices(volumes_in(call.state, environment_id))
+
+
+async def _volumes(call: Call, row: BackupRepository, data: Input) -> VolumeList:
+    return VolumeList(await find_volumes(call, row.environment_id))
+
+
+def _volume_values(state: State, found: HostVolume) -> Values:
+    service = state.services.get(found.volume.service_id)
+    services = [service, *(state.services.get(row.service_id or 0) for row in found.writers)]
+    users = [f"{state.stacks[each.stack_id].name}/{each.name}" for each in services if each and not each.removed]
+    users += (row.title for row in found.writers if row.service_id is None)
+    where = {"hostId": format_id("host", found.host.id), "host": found.host.name}
+    return {"volume": found.volume.title, "name": found.volume.name, **where, "users": sorted(set(users))}
+
+
 BACKUP_REPOSITORY = Definition(
     id="backupRepository",
     prefix="1br",
@@ -86,6 +113,7 @@ BACKUP_REPOSITORY = Definition(
     actions=(
         Action("remove", _ACTIVE, output="backupRepository", command=_remove),
         Action("snapshots", _ACTIVE, input="snapshotListInput", output="snapshotList", answer=_snapshots, status=200),
+        Action("volumes", _ACTIVE, output="backupVolumeList", answer=_volumes, status=200),
     ),
     acl={"admin": "crd", "project": "crd"},
     rows=rows_of("backup_repositories"),
@@ -110,4 +138,13 @@ SNAPSHOT_LIST = Definition(
     values=lambda call, row: {"snapshots": msgspec.to_builtins(row.snapshots)},
     is_fleeting=True,
 )
-BACKUP_REPOSITORIES = (BACKUP_REPOSITORY, SNAPSHOT_LIST, SNAPSHOT_LIST_INPUT)
+_VOLUMES = "`volume` (as snapshots call it), `name` (as Docker does), `hostId`, `host`, `users`"
+BACKUP_VOLUME_LIST = Definition(
+    id="backupVolumeList",
+    plural="backupVolumeLists",
+    fields={"volumes": define("array[json]", description=_VOLUMES)},
+    acl={"admin": "", "project": ""},
+    values=lambda call, row: {"volumes": [_volume_values(call.state, each) for each in row.volumes]},
+    is_fleeting=True,
+)
+BACKUP_REPOSITORIES = (BACKUP_REPOSITORY, BACKUP_VOLUME_LIST, SNAPSHOT_LIST, SNAPSHOT_LIST_INPUT)

@@ -17,7 +17,7 @@ VIEWABLE: tuple[Role, ...] = (
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin",
 )  # fmt: skip
 
-_GUARDED = ("host", "physicalHost", "machine", "volume", "loadBalancerService", "backupRepository")
+_GUARDED = ("host", "physicalHost", "machine", "volume", "loadBalancerService", "backupRepository", "volumeTask")
 """Types that restricted members can only read."""
 READING = ("logs",)
 """Actions that change nothing."""

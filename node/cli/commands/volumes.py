@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.volume_backups import BACKUP_COMMANDS
 from node.cli.commands.volume_repository import repository
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
@@ -27,7 +28,8 @@ def command() -> None:
     """List the volumes on all hosts, and remove those that nothing uses."""
 
 
-command.add_command(repository)
+for _each in (repository, *BACKUP_COMMANDS):
+    command.add_command(_each)
 
 
 def _volumes(session: ApiSession) -> list[NamedRow]:

@@ -14,8 +14,11 @@ from node.state.txn import Txn
 MAX_LOCATION = 512
 NO_REPOSITORY = "the environment has no repository for backups: see `node volume repository set --help`"
 _HOST = r"[A-Za-z0-9][A-Za-z0-9.-]*"
-SFTP = re.compile(rf"sftp://(?P<user>\w[\w.-]*)@(?P<host>{_HOST})(?::(?P<port>\d{{1,5}}))?/[\w./-]+", re.ASCII)
-_OTHERS = re.compile(rf"s3:(?:https?://)?{_HOST}(?::\d{{1,5}})?/[\w./-]+|/[\w./-]+", re.ASCII)
+_PATH = r"/[A-Za-z0-9_./-]+"
+SFTP = re.compile(
+    rf"sftp://(?P<user>[A-Za-z0-9_][A-Za-z0-9_.-]*)@(?P<host>{_HOST})(?::(?P<port>\d{{1,5}}))?{_PATH}", re.ASCII
+)
+_OTHERS = re.compile(rf"s3:(?:https?://)?{_HOST}(?::\d{{1,5}})?{_PATH}|{_PATH}", re.ASCII)
 """Not restic's other kinds: `rclone:` runs programs, and `rest:` has its password in the location."""
 
 

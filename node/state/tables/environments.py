@@ -25,6 +25,7 @@ from node.model import (
     Service,
     Stack,
     State,
+    VolumeTask,
 )
 from node.state.handlers import handles
 from node.state.resources.addresses import parse_subnet
@@ -169,6 +170,8 @@ def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
             txn.put(msgspec.structs.replace(item, state="removed", removed=txn.at))
     remove_members(txn, row.id)
     remove_secrets(txn, row.id)
+    for task in [each for each in txn.table(VolumeTask).values() if each.environment_id == row.id]:
+        txn.drop(VolumeTask, task.id)
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
     return Done("environment", row.id)
 

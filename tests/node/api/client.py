@@ -20,7 +20,7 @@ from node.ports import Offload
 from protocol.seal import Keyring
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.replica import FakeReplica
-from tests.fakes.sealed import KeyHolder
+from tests.fakes.sealed import EmptyRepository, KeyHolder
 
 BASE = "http://h1:8080"
 KEYS = derive_keys(Keyring(bytes(range(32))))
@@ -90,6 +90,7 @@ class Client:
             keys=keys or KEYS,
             usages=usages,
             comparer=KeyHolder(),
+            repositories=EmptyRepository(),
             lookups=FakeLookups(),
             join_secrets=join_secrets,
             logs=logs or NoLogs(),

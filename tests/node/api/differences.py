@@ -67,6 +67,7 @@ DIFFERENCES = (
     (r"\w+ field assignServiceIpAddress\.(update|description)", "a running service can get a stable address"),
     (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),
     (r"\w+ field extra skipDependencies", "one start or upgrade need not wait for others: `compose up --no-deps`"),
+    (r"type (backupRepository|backupVolumeList|snapshotList(Input)?|volumeTask)", "backups of volumes, with restic"),
     (
         r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra secrets",
         "secrets as files in containers, as later releases of Rancher 1 have them",

@@ -18,6 +18,7 @@ PASSWORD = "correct horse battery"
 """Of everybody."""
 SAMPLES: Mapping[str, Any] = {
     "account.kind": "user",
+    "backupRepository.location": "/mnt/backups",
     "cert": PAIR.cert,
     "certChain": PAIR.cert,
     "certificate.key": PAIR.key,
@@ -69,6 +70,9 @@ SAMPLES: Mapping[str, Any] = {
     "secretMount.target": "/run/secrets/sample",
     "securityOpt": ["no-new-privileges"],
     "setProjectMembersInput.members": [{"externalId": "1a1", "role": "owner"}],
+    "volumeTask.operation": "restore",
+    "volumeTask.snapshots": {"sample": "4f2a9c1e"},
+    "volumeTask.volumes": ["sample"],
     "workingDir": "/srv",
 }
 """By `type.field` or, for every type that has one, by the field alone."""
@@ -86,6 +90,7 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
     "service": ("launchConfig",),
     "serviceUpgrade": ("inServiceStrategy",),
     "setting": ("name", "value"),
+    "volumeTask": ("snapshots",),
 }
 """Fields that a new one needs although its schema does not say so."""
 BESIDE: Mapping[str, Mapping[str, Any]] = {"environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]}}

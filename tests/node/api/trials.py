@@ -44,6 +44,9 @@ UNSEEN = {
     "loadBalancerService.skipDependencies": "as of a service",
     "project.members": "read through their link",
     "service.skipDependencies": "it counts only for a dependency for which a start or an upgrade waits",
+    "volumeTask.command": "it may hold a password",
+    "volumeTask.deadHostId": "it names a host that is down, of which there is none",
+    "volumeTask.loseData": "it only allows the request",
 }
 """Fields that are taken and not shown, or not taken although the schema says so, each with the reason."""
 

@@ -183,6 +183,8 @@ class World:
         if definition.id == "loadBalancerService":  # Restricted members cannot remove its stack or its registry.
             stack = await client.make(f"{url}/environments", {"name": "front"})
             body |= {"environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:front.example/haproxy"}}
+        if definition.id == "volumeTask":  # A second one for the same volume is refused.
+            body |= {"volumes": ["first"], "snapshots": {"first": "4f2a9c1e"}}
         answer = await client.post(f"{url}/{definition.plural}", body)
         return answer.status == 201
 

@@ -36,7 +36,7 @@ from protocol.ids import NodeId
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.planning import plan
 from tests.fakes.replica import ME, FakeReplica
-from tests.fakes.sealed import KeyHolder
+from tests.fakes.sealed import EmptyRepository, KeyHolder
 from tests.fakes.states import admit, carried_out, done, found, launch
 from tests.fakes.usages import FakeUsages
 from tests.node.api.client import KEYS, context_of
@@ -224,6 +224,7 @@ def serving(folder: Path) -> Iterator[Served]:
             usages=FakeUsages(),
             volumes=volumes,
             comparer=KeyHolder(),
+            repositories=EmptyRepository(),
             lookups=served.lookups,
             lost=lambda: served.lost,
             audit=audit_writer.note,

@@ -305,6 +305,12 @@ def _pull_seen(state: State, command: c.ReportPull | c.GiveUpPull) -> Growth:
     return NOTHING if row is None or text is None else Growth(row.environment_id, size_of(text))
 
 
+def _volume_task_seen(state: State, command: c.ReportVolumeTask | c.CancelVolumeTask) -> Growth:
+    """A restore gives its volumes to a host."""
+    row = state.volume_tasks.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, size_of(command) + 2 * size_of(row.volumes))
+
+
 def _login(state: State, command: c.CreateRegistryCredential) -> Growth:
     registry = state.registries.get(command.registry_id)
     if registry is None:
@@ -362,6 +368,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ReportContainers: _reserved(_containers_seen),
     c.ReportHealth: _reserved(_whole),
     c.CreatePullTask: _pull_task,
+    c.ReportVolumeTask: _reserved(_volume_task_seen),
+    c.CancelVolumeTask: _reserved(_volume_task_seen),
     c.ReportPull: _reserved(_pull_seen),
     c.GiveUpPull: _reserved(_pull_seen),
     **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_whole)),

@@ -124,6 +124,10 @@ export interface BackupRepository extends Resource {
   readonly uuid: string | null;
 }
 
+export interface BackupVolumeList extends Resource {
+  readonly volumes: readonly unknown[];
+}
+
 export interface Balance extends Resource {
   readonly moves: readonly unknown[];
 }
@@ -1991,6 +1995,33 @@ export interface Volume extends Resource {
 export interface VolumeOptions extends Resource {
   readonly driver: string | null;
   readonly options: Readonly<Record<string, string>> | null;
+}
+
+export interface VolumeTask extends Resource {
+  readonly accountId: string | null;
+  readonly command: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly deadHostId: string | null;
+  readonly description: string | null;
+  readonly finished: string | null;
+  readonly finishedTS: number | null;
+  readonly hostId: string;
+  readonly isScheduled: boolean;
+  readonly kind: string | null;
+  readonly loseData: boolean | null;
+  readonly mode: "live" | "paused" | "stopped" | null;
+  readonly name: string | null;
+  readonly operation: "backup" | "restore";
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly snapshots: Readonly<Record<string, string>> | null;
+  readonly state: "activating" | "active" | "error" | "requested";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly uuid: string | null;
+  readonly volumes: readonly string[];
 }
 
 export interface WheelPart extends Resource {

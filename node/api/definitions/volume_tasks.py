@@ -1,0 +1,131 @@
+"""Backups and restores of volumes, which their hosts carry out."""
+
+from collections.abc import Sequence
+from typing import get_args
+
+from msgspec.structs import replace
+
+from node.api.calls.access import Access
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.backup_repositories import find_volumes
+from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
+from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.stacks import environment_for_new
+from node.api.http_server.errors import ApiError
+from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
+from node.model import BackupMode, TaskVolume, VolumeTask
+from node.plan.host.volume_backups import HostVolume
+from node.state.rules.backups import MAX_COMMAND, backup_labels, read_schedule
+from node.state.tables.volume_tasks import MAX_TASK_VOLUMES
+
+
+def _values(call: Call, row: VolumeTask) -> Values:
+    host = call.state.hosts.get(row.host_id)
+    is_orphan = row.finished is None and (host is None or host.removed is not None)
+    has_failed, message = row.has_failed or is_orphan, "its host was removed" if is_orphan else row.message
+    state = "error" if has_failed else "active" if row.finished else "activating" if row.started else "requested"
+    return {
+        **common_values(
+            row, kind="volumeTask", owner=row.environment_id, state=state, message=message, failed=has_failed
+        ),
+        "command": None,
+        "deadHostId": format_id("host", row.dead_host_id or None),
+        "finished": row.finished,
+        "hostId": format_id("host", row.host_id),
+        "isScheduled": bool(row.keep),
+        "loseData": None,
+        "mode": row.mode,
+        "operation": row.operation,
+        "snapshots": {each.title: each.snapshot for each in row.volumes if each.snapshot},
+        "volumes": [each.title for each in row.volumes],
+    }
+
+
+def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
+    """A restore may make a volume, but no second one of its name: containers could not tell which is theirs."""
+    source, snapshot = data.get("deadHostId") or data["hostId"], (data.get("snapshots") or {}).get(title, "")
+    same = [each for each in known if each.volume.title == title]
+    for each in same:
+        if each.host.id == source:
+            return replace(each.volume, snapshot=snapshot)
+    if same:
+        way = "name that host; if it is dead, see `node volume rescue --help`"
+        raise ApiError("Conflict", f"{title} is on {same[0].host.name}: {way}", field="hostId")
+    if data["operation"] == "backup" or data.get("deadHostId") or ":" in title:
+        raise ApiError(
+            "InvalidReference", f"no container has had {title[:100]!a}: see `node volume ls`", field="volumes"
+        )
+    return TaskVolume(title=title, name=title, snapshot=snapshot)
+
+
+def _with_consistency(command: CreateVolumeTask, known: Sequence[HostVolume], data: Input) -> CreateVolumeTask:
+    """What the request leaves out comes from the labels of a container that writes to the volumes."""
+    titles = set(data["volumes"])
+    rows = [
+        row for each in known if each.host.id == command.host_id and each.volume.title in titles for row in each.writers
+    ]
+    row = max(rows, key=lambda each: (each.desired == "running", bool(backup_labels(each.launch.labels))), default=None)
+    try:
+        wanted = read_schedule(row.launch.labels if row else {})
+    except ValueError as error:
+        raise ApiError("InvalidOption", f"a label of {row and row.title} is wrong: {error}") from None
+    first = data.get("command")
+    if first is None:
+        first = wanted.command if row and row.desired == "running" else ""
+    return replace(command, mode=data.get("mode") or wanted.mode, command=first, container_id=row.id if row else 0)
+
+
+def _create(call: Call, data: Input) -> Creation:
+    environment_id = environment_for_new(call)
+
+    async def look_up(access: Access) -> AnyCommand:
+        titles = dict.fromkeys(data["volumes"])
+        known = [each for each in await find_volumes(call, environment_id) if each.volume.title in titles]
+        command = CreateVolumeTask(
+            uuid=call.draw_uuid(),
+            environment_id=environment_id,
+            host_id=data["hostId"],
+            operation=data["operation"],
+            volumes=tuple(_volume(known, title, data) for title in titles),
+            dead_host_id=data.get("deadHostId") or 0,
+            lose_data=bool(data.get("loseData")),
+        )
+        return _with_consistency(command, known, data) if command.operation == "backup" else command
+
+    return Creation(look_up)
+
+
+VOLUME_TASK = Definition(
+    id="volumeTask",
+    prefix="1vt",
+    plural="volumeTasks",
+    fields={
+        **common_fields(("activating", "active", "error", "requested"), writable=""),
+        "command": define("string", "cN", max_length=MAX_COMMAND, is_private=True, is_filter=False),
+        "deadHostId": define("reference[host]", "cN", description="has had the volumes, and is removed in the end"),
+        "finished": define("date", "N"),
+        "hostId": define("reference[host]", "cR"),
+        "isScheduled": define("boolean"),
+        "loseData": define("boolean", "cN", description="give up the data of the dead host that is not restored"),
+        "mode": define("enum", "cN", options=get_args(BackupMode)),
+        "operation": define("enum", "cR", options=("backup", "restore")),
+        "snapshots": define("map[string]", "cN", description="for a restore, the id of a snapshot for each volume"),
+        "volumes": define("array[string]", "cR", max_items=MAX_TASK_VOLUMES),
+    },
+    links=(Relationship("account", "project", account_of),),
+    actions=(
+        Action(
+            "cancel",
+            frozenset({"activating", "requested"}),
+            output="volumeTask",
+            command=lambda call, row, data: CancelVolumeTask(id=row.id),
+        ),
+    ),
+    acl={"admin": "cr", "project": "cr"},
+    rows=rows_of("volume_tasks"),
+    find=find_in("volume_tasks"),
+    may_see=may_see_owned,
+    values=_values,
+    create=_create,
+)

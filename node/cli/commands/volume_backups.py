@@ -1,0 +1,260 @@
+"""`volume backup`, `snapshots`, `restore`, `rescue` and `tasks`.  Hosts do the work, so these may end at any time."""
+
+import time
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from node.cli.commands.volume_repository import find_repository, snapshots_in
+from node.cli.errors import CliError, Interrupted
+from node.cli.lazy import CliCommand
+from node.cli.options import list_options, one_options, reach_options
+from node.cli.output import Column, age_column, clean, message_of, render_moment
+from node.cli.session import ApiSession, pass_session
+from node.cli.waiting import display_for
+
+Json = dict[str, Any]
+POLL_SECONDS = 0.5
+_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+_dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done.")
+_no_wait = click.option("--no-wait", "detaches", is_flag=True, help="Return once the host has the task.")
+
+
+def _known(session: ApiSession, repository: Json) -> list[Json]:
+    return list(session.act("repository", repository["id"], "volumes")["volumes"])
+
+
+def _matching(known: Sequence[Json], text: str) -> list[Json]:
+    """Return the volumes of this name, or those of the service or container of this name."""
+    named = [each for each in known if text in (each["volume"], f"{each['host']}:{each['volume']}", each["name"])]
+    return named or [each for each in known if text in each["users"]]
+
+
+def _none_such(text: str, known: Sequence[Json]) -> CliError:
+    some = ", ".join(sorted({each["volume"] for each in known})[:10]) or "none"
+    return CliError(
+        f"no volume, folder or service with data is called {clean(text[:100])!r}", f"there are: {clean(some)}"
+    )
+
+
+def _taken(snapshot: Json) -> str:
+    return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}"
+
+
+def _latest(
+    session: ApiSession, snapshots: Sequence[Json], known: Sequence[Json], title: str, host: str
+) -> Json | None:
+    """Prefer those of this environment.  Where several hosts have a volume of this name, each has its own."""
+    is_per_host = sum(each["volume"] == title for each in known) > 1
+    own = [each for each in snapshots if each["volume"] == title and (each["host"] == host or not is_per_host)]
+    return max(own, key=lambda each: (each["environment"] == session.environment["uuid"], each["time"]), default=None)
+
+
+def _carry_out(session: ApiSession, bodies: Sequence[Json], *, detaches: bool) -> None:
+    """Create the tasks, and follow them to their end."""
+    rows = [session.client.post(session.path("task"), body) for body in bodies]
+    display = display_for(session)
+    try:
+        while not detaches and any(row["transitioning"] == "yes" for row in rows):
+            display.show([clean(message_of(row) or "waiting for the host") for row in rows if not row["finished"]])
+            time.sleep(POLL_SECONDS)
+            rows = [row if row["finished"] else session.client.get(session.path("task", row["id"])) for row in rows]
+    except KeyboardInterrupt:
+        ids = " ".join(row["id"] for row in rows)
+        raise Interrupted("stopped waiting; the host goes on", try_=f"`node volume cancel {ids}` ends it") from None
+    finally:
+        display.end()
+    said = [clean(line) for row in rows for line in (message_of(row) or f"{row['id']} has begun").split("; ")]
+    if failed := [row for row in rows if row["state"] == "error"]:
+        raise CliError(f"the {failed[0]['operation']} has failed", "; ".join(said), "see `node volume tasks`")
+    session.printer.one({"tasks": rows}, "\n".join(said))
+
+
+@click.command(
+    "backup",
+    cls=CliCommand,
+    examples=(
+        "node volume backup shop_db --mode paused",
+        "node volume backup shop/db --command 'pg_dumpall >/data/all.sql'",
+    ),
+)
+@click.argument("volumes", nargs=-1, required=True)
+@click.option("--mode", type=click.Choice(["live", "paused", "stopped"]), help="Of its containers meanwhile.")
+@click.option("--command", help="Runs first, with `sh -c` in a container that has the volume.")
+@_no_wait
+@one_options()
+@reach_options()
+@pass_session
+def backup(
+    session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None, detaches: bool
+) -> None:
+    """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
+
+    Without the options the labels corral.backup.mode and corral.backup.command count; without those it is live.
+    """
+    known, by_host = _known(session, find_repository(session)), dict[str, list[str]]()
+    for text in volumes:
+        if not (found := _matching(known, text)):
+            raise _none_such(text, known)
+        for each in found:
+            by_host.setdefault(each["hostId"], []).append(each["volume"])
+    how = {"operation": "backup", "mode": mode, "command": command}
+    _carry_out(session, [{**how, "hostId": key, "volumes": own} for key, own in by_host.items()], detaches=detaches)
+
+
+@click.command("snapshots", cls=CliCommand, examples=("node volume snapshots", "node volume snapshots shop_db"))
+@click.argument("volume", required=False)
+@list_options()
+@reach_options()
+@pass_session
+def snapshots(session: ApiSession, volume: str | None) -> None:
+    """List the backups in the repository, the newest first; also those of other clusters."""
+    columns = (
+        Column("ID", lambda row: row["id"][:8]),
+        Column("VOLUME", lambda row: row["volume"], is_whole=True),
+        Column("HOST", lambda row: row["host"]),
+        Column("MODE", lambda row: row["mode"]),
+        Column("TAKEN", lambda row: render_moment(row["time"] / 1000, time.time())),
+    )
+    session.printer.rows(columns, snapshots_in(session, find_repository(session), volume))
+
+
+def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | None) -> Json:
+    """Return the one volume that a restore replaces, or makes."""
+    row = session.find("host", host).row if host else None
+    found = [each for each in _matching(known, text) if row is None or each["hostId"] == row["id"]]
+    if len(found) > 1:
+        names = ", ".join(f"{each['host']}:{each['volume']}" for each in found[:10])
+        raise CliError(f"{clean(text)} stands for several volumes", clean(names), "name one of them")
+    if found:
+        return found[0]
+    if row is None:
+        error = _none_such(text, known)
+        error.try_ = "to make a new one, add --host"
+        raise error
+    return {"volume": text, "hostId": row["id"], "host": row.get("name") or row["hostname"], "users": []}
+
+
+@click.command(
+    "restore",
+    cls=CliCommand,
+    examples=("node volume restore shop_db", "node volume restore copy_of_db --snapshot 4f2a9c1e --host h2"),
+)
+@click.argument("volume")
+@click.option("--snapshot", help="Its id; it may be of another volume. By default the latest of VOLUME.")
+@click.option("--host", help="Needed if no host has VOLUME yet, or several have.")
+@_dry_run
+@_yes
+@_no_wait
+@one_options()
+@reach_options()
+@pass_session
+def restore(
+    session: ApiSession, volume: str, snapshot: str | None, host: str | None, dry_run: bool, yes: bool, detaches: bool
+) -> None:
+    """Replace the files of a volume or a folder by those of a backup. What it has now is kept under another name.
+
+    Its containers run while the files are fetched, and restart with them.  After a failure they have the old ones.
+    """
+    repository = find_repository(session)
+    known = _known(session, repository)
+    target = _target(session, known, volume, host)
+    title, listed = target["volume"], snapshots_in(session, repository, None if snapshot else target["volume"])
+    if snapshot:
+        fitting = [each for each in listed if each["id"].startswith(snapshot)]
+        chosen = fitting[0] if len(fitting) == 1 else None
+    else:
+        chosen = _latest(session, listed, known, title, target["host"])
+    if chosen is None:
+        raise CliError(f"there is no such backup of {clean(title)}", None, "see `node volume snapshots`")
+    lines = [
+        f"{title} on {target['host']} gets the files of {chosen['volume']} from {chosen['host']}, {_taken(chosen)}"
+    ]
+    lines += [f"What it has now is kept as {target.get('name', title)}.before-…"]
+    lines += [f"These restart: {', '.join(target['users'])}"] if target["users"] else []
+    body = {"operation": "restore", "hostId": target["hostId"], "volumes": [title], "snapshots": {title: chosen["id"]}}
+    if _is_agreed(session, lines, body, dry_run=dry_run, yes=yes):
+        _carry_out(session, [body], detaches=detaches)
+
+
+def _is_agreed(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run: bool, yes: bool) -> bool:
+    text = "\n".join(map(clean, lines))
+    if dry_run:
+        session.printer.one(body, text)
+        return False
+    session.note(text)
+    session.confirm(f"Continue{session.where}?", yes=yes)
+    return True
+
+
+@click.command(
+    "rescue", cls=CliCommand, examples=("node volume rescue h2 --to h3 --dry-run", "node volume rescue h2 --to h3")
+)
+@click.argument("host")
+@click.option("--to", required=True, help="The host that gets the data, and so its services.")
+@click.option("--lose-data", is_flag=True, help="Give up what cannot be restored.")
+@_dry_run
+@_yes
+@_no_wait
+@one_options()
+@reach_options()
+@pass_session
+def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bool, yes: bool, detaches: bool) -> None:
+    """HOST is dead for good: restore its data on another host from the last backups, and remove it.
+
+    Its services then start there.  What they wrote after these backups is lost.  Should HOST come back, it is refused.
+    """
+    repository, dead, heir = find_repository(session), session.find("host", host), session.find("host", to)
+    known, listed = _known(session, repository), snapshots_in(session, repository)
+    taken = {each["volume"] for each in known if each["hostId"] == heir.id}
+    chosen, lines, lost = {}, [], []
+    for each in (each for each in known if each["hostId"] == dead.id):
+        title = each["volume"]
+        if title not in taken and (latest := _latest(session, listed, known, title, each["host"])):
+            chosen[title] = latest["id"]
+            lines.append(f"{title} comes to {heir.names[0]} from {_taken(latest)}; what was written since is lost")
+        else:
+            lost.append(f"{title} ({f'{heir.names[0]} has its own' if title in taken else 'no backup'})")
+    if not chosen or (lost and not lose_data):
+        way = "add --lose-data to give that up" if chosen else "`node host rm --lose-data` gives its data up"
+        raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
+    lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
+    lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
+    body = {"operation": "restore", "hostId": heir.id, "deadHostId": dead.id, "loseData": lose_data}
+    body |= {"volumes": list(chosen), "snapshots": chosen}
+    if _is_agreed(session, lines, body, dry_run=dry_run, yes=yes):
+        _carry_out(session, [body], detaches=detaches)
+
+
+@click.command("tasks", cls=CliCommand, examples=("node volume tasks", "node volume tasks --filter state=error"))
+@list_options()
+@reach_options()
+@pass_session
+def tasks(session: ApiSession) -> None:
+    """List the backups and restores that are under way, and the last ones of each volume."""
+    hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
+    states = {"requested": "waiting", "activating": "running", "active": "done", "error": "failed"}
+    columns = (
+        Column("ID", lambda row: row["id"]),
+        Column("TASK", lambda row: f"{row['operation']} {', '.join(row['volumes'])}"),
+        Column("HOST", lambda row: hosts.get(row["hostId"], row["hostId"])),
+        Column("STATE", lambda row: states[row["state"]]),
+        Column("MESSAGE", message_of, is_whole=True),
+        age_column(),
+    )
+    session.printer.rows(columns, session.client.list(session.path("task")))
+
+
+@click.command("cancel", cls=CliCommand, examples=("node volume cancel 1vt7", "node volume cancel 1vt7 1vt8"))
+@click.argument("ids", nargs=-1, required=True)
+@one_options()
+@reach_options()
+@pass_session
+def cancel(session: ApiSession, ids: tuple[str, ...]) -> None:
+    """End backups or restores, by their ids in `node volume tasks`. The data stays as it is."""
+    rows = [session.act("task", each.id, "cancel") for each in session.find_all("task", ids)]
+    session.printer.one({"tasks": rows}, "\n".join(f"canceled {row['id']}" for row in rows))
+
+
+BACKUP_COMMANDS = (backup, snapshots, restore, rescue, tasks, cancel)

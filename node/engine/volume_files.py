@@ -1,0 +1,77 @@
+"""Where the files of volumes are, and which containers have them.  All methods block, and raise EngineError."""
+
+import os
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import docker
+import docker.errors
+
+from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
+from node.engine.errors import engine_error
+from node.engine.volumes import OWNER_LABEL
+from node.installation.container import IS_IMAGE, on_host
+from node.plan.host.volume_backups import overlap
+from node.ports import EngineError, MountingContainer
+from node.state.resources.volumes import is_folder, read_mounts
+
+
+@dataclass(frozen=True, slots=True)
+class DockerVolumeFiles:
+    """The VolumeFiles port for a Docker daemon."""
+
+    cluster_id: str
+    url: str = DEFAULT_URL
+
+    def locate(self, name: str, *, create: bool = False) -> Path:
+        """Return where this process finds a volume or a folder."""
+        if is_folder(name):
+            return on_host(name) if IS_IMAGE else Path(os.path.realpath(name))
+        with self._docker() as client:
+            try:
+                found = client.inspect_volume(name)
+            except docker.errors.NotFound:
+                if not create:
+                    raise EngineError("not-found", f"Docker has no volume {name} on this host") from None
+                found = client.create_volume(name, "local", None, {OWNER_LABEL: self.cluster_id})
+        if found["Driver"] != "local" or found.get("Options"):
+            raise EngineError("invalid", f"the volume {name} has a driver or options: back it up where its files are")
+        return on_host(found["Mountpoint"])
+
+    def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
+        """Return the containers that run with one of these volumes or folders, also those of others."""
+        with self._docker() as client:
+            rows = client.containers()
+        found = []
+        for row in rows:
+            mounts = [
+                each
+                for each in row.get("Mounts") or ()
+                for source, _ in read_mounts([f"{each.get('Name') or each.get('Source')}:/a"])
+                if any(overlap(source, name) for name in names)
+            ]
+            if mounts:
+                writes, title = any(each["RW"] for each in mounts), "".join(row["Names"][:1]).lstrip("/")
+                found.append(MountingContainer(row["Id"], title, writes, row["State"] == "paused"))
+        return found
+
+    def pause(self, external_id: str) -> None:
+        """Freeze the processes of a container."""
+        with self._docker() as client:
+            client.pause(external_id)
+
+    def unpause(self, external_id: str) -> None:
+        """Let a container go on; it is no error if it is not paused, or gone."""
+        with self._docker() as client, suppress(docker.errors.NotFound):
+            if client.inspect_container(external_id)["State"]["Paused"]:
+                client.unpause(external_id)
+
+    @contextmanager
+    def _docker(self) -> Iterator[docker.APIClient]:
+        try:
+            with closing(docker.APIClient(base_url=self.url, version="auto", timeout=CALL_TIMEOUT)) as client:
+                yield client
+        except (docker.errors.DockerException, OSError) as error:
+            raise engine_error(error) from error

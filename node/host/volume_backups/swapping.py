@@ -1,0 +1,84 @@
+"""The files of a restore: they are written beside the data, and change places with it in one step.  All of it blocks.
+
+Only the staging folder is ever deleted, and the old data never gets into it.
+"""
+
+import ctypes
+import os
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+
+from node.store.files import sync_directory
+
+STAGING = ".corral-restore-"
+RESERVE_BYTES = 256 * 1024 * 1024
+"""Stay free for the containers that run meanwhile."""
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+
+
+def make_staging(live: Path, mark: str, size: int) -> Path:
+    """Return an empty folder beside the data, and delete those of interrupted restores; raises OSError."""
+    if os.path.ismount(live):
+        raise OSError(f"{live.name} is a mount point, so it cannot be replaced: restore into a folder in it")
+    live.parent.mkdir(parents=True, exist_ok=True)
+    for old in live.parent.glob(f"{STAGING}*"):
+        if not old.name.startswith(f"{STAGING}{mark.partition('.')[0]}."):
+            remove_staging(old)
+    if (free := shutil.disk_usage(live.parent).free) < size + RESERVE_BYTES:
+        raise OSError(f"the snapshot has {size >> 20} MiB, and the disk only {free >> 20} MiB beside the present data")
+    staging = live.parent / f"{STAGING}{mark}"
+    staging.mkdir(mode=0o700)
+    return staging
+
+
+def remove_staging(staging: Path) -> None:
+    """Delete what was not put into use."""
+    shutil.rmtree(staging, ignore_errors=True)
+
+
+def restored_in(staging: Path) -> Path:
+    """Return the one folder or file of a snapshot, once it is on the disk."""
+    found = list(staging.iterdir())
+    if len(found) != 1 or found[0].is_symlink():
+        raise OSError("this is not the snapshot of a volume: see `node volume snapshots`")
+    descriptor = os.open(staging, os.O_RDONLY)
+    try:
+        _check(ctypes.CDLL(None, use_errno=True).syncfs(descriptor), staging)
+    finally:
+        os.close(descriptor)
+    return found[0]
+
+
+def swap_all(moves: Sequence[tuple[Path, Path, Path]]) -> None:
+    """For each (restored, live, kept): what is live becomes kept, and the restored live.  After an error none is."""
+    done = []
+    try:
+        for restored, live, kept in moves:
+            restored.rename(kept)  # Fails if that has files.
+            if not os.path.lexists(live):
+                live.mkdir()
+            _exchange(kept, live)
+            done.append((kept, live))
+        for kept, live in done:
+            sync_directory(live.parent)
+            sync_directory(kept.parent)
+    except OSError:
+        for kept, live in reversed(done):
+            _exchange(kept, live)
+        raise
+
+
+def is_empty(path: Path) -> bool:
+    """Whether this is a folder without anything in it."""
+    return path.is_dir() and next(path.iterdir(), None) is None
+
+
+def _exchange(one: Path, other: Path) -> None:
+    libc = ctypes.CDLL(None, use_errno=True)
+    _check(libc.renameat2(_AT_FDCWD, bytes(one), _AT_FDCWD, bytes(other), _RENAME_EXCHANGE), other)
+
+
+def _check(result: int, path: Path) -> None:
+    if result != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))

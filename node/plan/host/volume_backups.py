@@ -1,0 +1,175 @@
+"""What backups call the volumes of hosts, when a backup is due, and which schedules are in trouble.  Pure."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+import msgspec
+
+from node.commands import CreateVolumeTask
+from node.model import Container, Host, State, TaskVolume, VolumeTask
+from node.plan.leader.builder import Steps
+from node.state.resources.slot_volumes import slot_number
+from node.state.resources.volumes import anonymous_data, is_folder, is_within, local_data, sources_of
+from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
+from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
+from node.state.tables.volume_tasks import Subject, subject_of
+
+FIRST_MS = 3_600_000
+"""A new container is backed up after at most this long.  Not at once: its empty volume may still get a restore, and
+must not become the latest snapshot before that."""
+RETRY_MS = 900_000
+LATE_MS = 3_600_000
+"""A backup is overdue once a whole one was left out, and this much more has passed."""
+MAX_ALARMS = 10
+
+
+class HostVolume(msgspec.Struct, frozen=True):
+    """A volume that can be backed up, where it is, and the containers that write to it."""
+
+    volume: TaskVolume
+    host: Host
+    writers: list[Container]
+
+
+def volumes_of_container(state: State, row: Container) -> tuple[TaskVolume, ...]:
+    """Return the data that a container writes to on its host."""
+    service = state.services.get(row.service_id or 0)
+    found = [TaskVolume(title=name, name=name, service_id=row.service_id or 0) for name in local_data(row.launch)]
+    for path, name in anonymous_data(row).items():
+        if service is None:
+            found.append(TaskVolume(title=f"{row.title}:{path}", name=name, path=path))
+        else:
+            found.append(_of_slot(state, service.id, slot_number(service.launch, row.number), row.sidekick, path, name))
+    return tuple({each.title: each for each in found}.values())
+
+
+def _of_slot(state: State, service_id: int, number: int, sidekick: str, path: str, name: str) -> TaskVolume:
+    service = state.services[service_id]
+    slot = "/".join(filter(None, (state.stacks[service.stack_id].name, service.name, sidekick, str(number))))
+    return TaskVolume(
+        title=f"{slot}:{path}", name=name, service_id=service_id, path=path, number=number, sidekick=sidekick
+    )
+
+
+def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
+    """Return the data of an environment, also what containers have left."""
+    hosts = {key: row for key, row in state.hosts.items() if row.environment_id == environment_id and not row.removed}
+    found: dict[tuple[int, str], HostVolume] = {}
+    for host in hosts.values():
+        left = [TaskVolume(title=name, name=name, service_id=service_id) for name, service_id in host.volumes]
+        left += (
+            _of_slot(state, each.service_id, each.number, each.sidekick, each.path, each.name)
+            for each in host.anonymous_volumes
+            if each.service_id in state.services and state.services[each.service_id].removed is None
+        )
+        found |= {(host.id, each.title): HostVolume(each, host, []) for each in left}
+        yield
+    for row in state.containers.values():
+        if row.host_id is not None and row.host_id in hosts and row.removed is None:
+            for each in volumes_of_container(state, row):
+                known = found.get((row.host_id, each.title))
+                writers = [row, *(known.writers if known and known.volume.name == each.name else ())]
+                found[row.host_id, each.title] = HostVolume(each, hosts[row.host_id], writers)
+            yield
+    return list(found.values())
+
+
+def uses_any(row: Container, names: Iterable[str]) -> bool:
+    """Whether a container mounts one of these volumes or folders, or a folder above or below one."""
+    sources = (*sources_of(row.launch), *row.anonymous_volumes.values())
+    return any(overlap(source, name) for name in names for source in sources)
+
+
+def overlap(source: str, name: str) -> bool:
+    """Whether two volumes or folders have files in common."""
+    return source == name or (is_folder(name) and (is_within(name, [source]) or is_within(source, [name])))
+
+
+class _Scheduled(msgspec.Struct, frozen=True):
+    """A container with the label, and its last backups."""
+
+    row: Container
+    schedule: BackupSchedule | str
+    """Or what is wrong with its labels."""
+    volumes: tuple[TaskVolume, ...]
+    last: VolumeTask | None
+    last_good: VolumeTask | None
+
+
+def _scheduled(state: State, is_wanted: Callable[[Container], bool]) -> Iterator[_Scheduled]:
+    """Stopped containers are included, but not those that an upgrade has replaced."""
+    rows = [row for row in state.containers.values() if BACKUP_LABEL in row.launch.labels]
+    tasks: dict[Subject, list[VolumeTask]] = {}
+    for task in state.volume_tasks.values() if rows else ():
+        if task.keep:
+            tasks.setdefault(subject_of(task.host_id, task.volumes), []).append(task)
+    seen = set[object]()
+    for row in reversed(rows):
+        if row.host_id is None or row.desired == "removed" or row.removed is not None or not is_wanted(row):
+            continue
+        volumes = volumes_of_container(state, row)
+        subject, slot = subject_of(row.host_id, volumes), (row.service_id or -row.id, row.number, row.sidekick)
+        if slot not in seen and not (volumes and subject in seen):
+            own = sorted(tasks.get(subject, ()), key=lambda each: -each.id)
+            good = next((each for each in own if each.finished is not None and not each.has_failed), None)
+            yield _Scheduled(row, _schedule_of(row.launch.labels), volumes, next(iter(own), None), good)
+        seen |= {slot, subject}
+
+
+def _schedule_of(labels: Mapping[str, str]) -> BackupSchedule | str:
+    try:
+        return read_schedule(labels)
+    except ValueError as error:
+        return str(error)
+
+
+def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTask] | None:
+    """Return the scheduled backup of a host that is due first, without a uuid, and when it is due."""
+    found = []
+    for each in _scheduled(state, lambda row: row.host_id == host.id):
+        if isinstance(schedule := each.schedule, str) or not each.volumes:
+            continue
+        since, wait = each.row.created, min(schedule.every_ms, FIRST_MS)
+        if each.last is not None:
+            since, wait = (
+                each.last.created,
+                min(schedule.every_ms, RETRY_MS) if each.last.has_failed else schedule.every_ms,
+            )
+        command = CreateVolumeTask(
+            uuid="",
+            environment_id=host.environment_id,
+            host_id=host.id,
+            operation="backup",
+            volumes=each.volumes,
+            mode=schedule.mode,
+            command=schedule.command if each.row.desired == "running" else "",
+            container_id=each.row.id,
+            keep=schedule.keep,
+        )
+        found.append((now if since > now + wait else since + wait, command))  # The clock may have been set back.
+    return min(found, key=lambda each: each[0], default=None)
+
+
+def backup_alarms(state: State, now: int, may_see: Callable[[int], bool]) -> list[str]:
+    """Return the schedules that have failed or are overdue, in the environments that the caller may see."""
+    found = []
+    for each in _scheduled(state, lambda row: may_see(row.environment_id)):
+        if problem := _problem_of(state, each, now):
+            found.append(f"BACKUP of {each.row.title} on {state.hosts[each.row.host_id or 0].name}: {problem}")
+        if len(found) == MAX_ALARMS:
+            return [*found, "BACKUP: more may be in trouble: see `node volume tasks`"]
+    return found
+
+
+def _problem_of(state: State, each: _Scheduled, now: int) -> str:
+    if isinstance(each.schedule, str):
+        return each.schedule
+    if repository_of(state, each.row.environment_id) is None:
+        return NO_REPOSITORY
+    if each.last is not None and each.last.has_failed:
+        return f"the last one has failed: {each.last.message[:400]}"
+    age = now - (each.last_good or each.row).created
+    if age <= 2 * each.schedule.every_ms + LATE_MS:
+        return ""
+    if not each.volumes:
+        return f"it has the label {BACKUP_LABEL}, but no data on its host: see Volumes in docs/services.md"
+    return f"overdue, there was none for {age // 3_600_000} h: see `node volume tasks` and `node host ls`"

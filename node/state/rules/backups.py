@@ -1,0 +1,52 @@
+"""The labels that ask for backups on a schedule."""
+
+import re
+from collections.abc import Mapping
+from typing import cast, get_args
+
+import msgspec
+
+from node.model import BackupMode
+
+BACKUP_LABEL = "corral.backup"
+"""The time between two backups.  The other labels begin like it."""
+KEEP_LABEL, MODE_LABEL, COMMAND_LABEL = (f"{BACKUP_LABEL}.{each}" for each in ("keep", "mode", "command"))
+DEFAULT_KEEP = "last=3,daily=7,weekly=4,monthly=6"
+MAX_COMMAND = 1024
+_UNITS = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_KEEP = re.compile(r"(?:(last|hourly|daily|weekly|monthly|yearly)=)?([1-9]\d{0,3})", re.ASCII)
+
+
+class BackupSchedule(msgspec.Struct, frozen=True):
+    """What the labels of a container ask for."""
+
+    every_ms: int
+    """0: only on request."""
+    keep: dict[str, int]
+    mode: BackupMode
+    command: str
+
+
+def backup_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels that concern backups."""
+    return {name: value for name, value in labels.items() if f"{name}.".startswith(f"{BACKUP_LABEL}.")}
+
+
+def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
+    """Return what labels ask for; ValueError says what is wrong with them."""
+    if unknown := backup_labels(labels).keys() - {BACKUP_LABEL, KEEP_LABEL, MODE_LABEL, COMMAND_LABEL}:
+        raise ValueError(f"{min(unknown)[:60]} is none of {KEEP_LABEL}, {MODE_LABEL} and {COMMAND_LABEL}")
+    every = re.fullmatch(r"([1-9]\d{0,3})([mhd])", labels.get(BACKUP_LABEL, ""), re.ASCII)
+    if every is None and BACKUP_LABEL in labels:
+        raise ValueError(f"{BACKUP_LABEL} is the time between two backups, such as 30m, 6h or 1d")
+    keep = [_KEEP.fullmatch(each.strip()) for each in labels.get(KEEP_LABEL, DEFAULT_KEEP).split(",", 6)]
+    if not all(keep):
+        raise ValueError(f"{KEEP_LABEL} is a number of snapshots, or a list such as {DEFAULT_KEEP}")
+    mode, command = labels.get(MODE_LABEL, "live"), labels.get(COMMAND_LABEL, "")
+    if mode not in get_args(BackupMode):
+        raise ValueError(f"{MODE_LABEL} is live, paused or stopped")
+    if len(command) > MAX_COMMAND:
+        raise ValueError(f"{COMMAND_LABEL} has at most {MAX_COMMAND} characters")
+    every_ms = int(every[1]) * _UNITS[every[2]] if every else 0
+    counts = {each[1] or "last": int(each[2]) for each in keep if each}
+    return BackupSchedule(every_ms, counts, cast(BackupMode, mode), command)

@@ -1,0 +1,199 @@
+"""What commands mean for backups and restores of volumes.
+
+A restored volume gets its new home in the command that removes its dead host.  So it never has two.
+"""
+
+import re
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, ReportVolumeTask
+from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
+from node.state.handlers import handles
+from node.state.host_removal import MAX_NAMED, describe_data
+from node.state.resources.slot_volumes import MAX_PATH
+from node.state.resources.volumes import (
+    MAX_NAME,
+    data_on_host,
+    is_folder,
+    is_within,
+    read_mounts,
+    remembered,
+    shared_folders,
+)
+from node.state.rules.backups import MAX_COMMAND
+from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
+from node.state.tables.environments import live_environment
+from node.state.tables.hosts import host_by_node, remove_host
+from node.state.txn import Txn
+
+MAX_TASKS = 1000
+"""Of one environment."""
+MAX_OPEN = 16
+"""Of one host."""
+MAX_TASK_VOLUMES = 256
+MAX_TOLD = 2000
+"""Characters of a task's message."""
+REPLACING = "replacing the data"
+"""A host reports this before the last step of a restore, which cannot be canceled."""
+_ASKED = VolumeTaskConfig.__struct_fields__
+_VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
+_CONTROL = re.compile(r"[\x00-\x1f\x7f]")
+_SNAPSHOT = re.compile(r"[0-9a-f]{8,64}")
+
+Subject = tuple[int, tuple[str, ...]]
+
+
+def subject_of(host_id: int, volumes: Iterable[TaskVolume]) -> Subject:
+    """Return what is the same in all backups of one schedule."""
+    return host_id, tuple(sorted(each.title for each in volumes))
+
+
+@handles(CreateVolumeTask)
+def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
+    live_environment(txn, command.environment_id)
+    host = _host_in(txn, command.environment_id, command.host_id)
+    if repository_of(txn, command.environment_id) is None:
+        raise RefusedError("Conflict", NO_REPOSITORY)
+    if not host.up:
+        raise RefusedError("Conflict", f"{host.name} is down: if that is for good, see `node volume rescue --help`")
+    if not 0 < len(command.volumes) <= MAX_TASK_VOLUMES or len(command.command) > MAX_COMMAND:
+        limits = f"1 to {MAX_TASK_VOLUMES} volumes, and a command of at most {MAX_COMMAND} characters"
+        raise RefusedError("MaxLimitExceeded", f"a backup or a restore has {limits}", "volumes")
+    for each in command.volumes:
+        _check_volume(txn, command, each)
+    if command.dead_host_id:
+        _check_rescue(txn, command, host)
+    for row in txn.table(VolumeTask).values():
+        # A command line that was interrupted and runs again follows its task.
+        if row.finished is None and all(getattr(row, each) == getattr(command, each) for each in _ASKED):
+            return Done("volumeTask", row.id)
+    _make_room(txn, command, host)
+    row = txn.new_row(VolumeTask, command)
+    txn.put(row)
+    return Done("volumeTask", row.id)
+
+
+def _host_in(txn: Txn, environment_id: int, host_id: int) -> Host:
+    host = txn.table(Host).get(host_id)
+    if host is None or host.removed is not None or host.environment_id != environment_id:
+        raise RefusedError("InvalidReference", f"the environment has no host 1h{host_id}: see `node host ls`", "hostId")
+    return host
+
+
+def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> None:
+    name = volume.name
+    is_name = (name, True) in read_mounts([f"{name}:/a"]) if is_folder(name) else _VOLUME.fullmatch(name)
+    if not is_name or _CONTROL.search(name) or len(name) > MAX_NAME or len(volume.title) > 2 * MAX_PATH:
+        raise RefusedError("InvalidFormat", f"{name[:80]!a} is neither a volume nor a folder with data", "volumes")
+    if command.operation == "restore" and not _SNAPSHOT.fullmatch(volume.snapshot):
+        raise RefusedError(
+            "InvalidFormat", f"{name} needs the id of a snapshot: see `node volume snapshots`", "snapshots"
+        )
+    if command.operation == "restore" and is_within(name, shared_folders(txn.settings)):
+        raise RefusedError("Conflict", f"other hosts may use {name}: restore its snapshot into another folder")
+
+
+def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
+    dead, view = _host_in(txn, command.environment_id, command.dead_host_id), txn.view()
+    if dead.up or command.operation != "restore":
+        raise RefusedError("Conflict", f"{dead.name} is up, and has newer data than a backup: see `node volume move`")
+    if host.state != "active":
+        raise RefusedError("Conflict", f"{host.name} takes no containers: activate it, or choose another host")
+    names = {each.name for each in command.volumes}
+    if both := names & {each.name for each in data_on_host(view, host.id)}:
+        raise RefusedError("Conflict", f"{host.name} has its own {min(both)}: choose another host")
+    left = [each for each in data_on_host(view, dead.id) if each.name not in names]
+    if left and not command.lose_data:
+        lost = ", ".join(describe_data(view, left)[:MAX_NAMED])
+        raise RefusedError("Conflict", f"only {dead.name} has {lost}: to give that up, add loseData=true")
+
+
+def _make_room(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
+    """Drop the earlier tasks for these volumes but the last good one, and those of hosts that are gone."""
+    rows = [row for row in txn.table(VolumeTask).values() if row.environment_id == command.environment_id]
+    waiting = [row for row in rows if row.host_id == host.id and row.finished is None]
+    if len(waiting) >= MAX_OPEN or any(_is_like(row, command) for row in waiting):
+        raise RefusedError("Conflict", f"{host.name} is busy with this already: see `node volume tasks`")
+    same = [row for row in rows if _is_like(row, command)]
+    good = max((row.id for row in same if not row.has_failed), default=0)
+    hosts = {each.id for each in txn.table(Host).values() if each.removed is None}
+    gone = {row.id for row in same if row.id != good} | {row.id for row in rows if row.host_id not in hosts}
+    if len(rows) - len(gone) >= MAX_TASKS:
+        over = [row.id for row in rows if row.finished is not None and row.id not in gone]
+        if not over:
+            raise RefusedError("MaxLimitExceeded", f"{MAX_TASKS} backups are under way: see `node volume tasks`")
+        gone.add(min(over))
+    for each in sorted(gone):
+        txn.drop(VolumeTask, each)
+
+
+def _is_like(row: VolumeTask, other: CreateVolumeTask) -> bool:
+    if (row.host_id, row.operation, bool(row.keep)) != (other.host_id, other.operation, bool(other.keep)):
+        return False
+    return subject_of(row.host_id, row.volumes) == subject_of(other.host_id, other.volumes)
+
+
+def _open_task(txn: Txn, task_id: int) -> VolumeTask:
+    row = txn.table(VolumeTask).get(task_id)
+    if row is None or row.finished is not None:
+        raise RefusedError("Conflict", f"task 1vt{task_id} is over: see `node volume tasks`")
+    return row
+
+
+@handles(CancelVolumeTask)
+def cancel_volume_task(txn: Txn, command: CancelVolumeTask) -> Done:
+    row = _open_task(txn, command.id)
+    if row.message == REPLACING:
+        raise RefusedError("Conflict", "its host is replacing the data already; what it replaces is kept")
+    txn.put(replace(row, finished=txn.at, has_failed=True, message="it was canceled"))
+    return Done("volumeTask", row.id)
+
+
+@handles(ReportVolumeTask)
+def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
+    row, host = _open_task(txn, command.id), host_by_node(txn, command.node)
+    if row.host_id != host.id:
+        raise RefusedError("Conflict", f"task 1vt{row.id} is for another host than {host.name}")
+    state, message = command.state, command.message[:MAX_TOLD]
+    dead = txn.table(Host).get(row.dead_host_id)
+    if state == "running" and row.message == REPLACING:
+        message = REPLACING  # An earlier report has come late.
+    if state == "done" and row.dead_host_id and (dead is None or dead.up or dead.removed is not None):
+        state = "failed"
+        message = f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
+    elif state == "done" and row.operation == "restore":
+        _give_homes(txn, row, host)
+        if dead is not None:
+            remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
+    finished = None if state == "running" else txn.at
+    txn.put(
+        replace(row, started=row.started or txn.at, finished=finished, has_failed=state == "failed", message=message)
+    )
+    return Done("volumeTask", row.id)
+
+
+def _give_homes(txn: Txn, row: VolumeTask, host: Host) -> None:
+    """Have the host remember the restored volumes that it has not had, so that their containers come to it."""
+
+    def exists(service_id: int) -> bool:
+        return service_id in txn.table(Service) and txn.table(Service)[service_id].removed is None
+
+    known = {each.name for each in data_on_host(txn.view(), host.id)}
+    new = [each for each in row.volumes if each.name not in known]
+    named = (*host.volumes, *((each.name, each.service_id) for each in new if not each.path))
+    slots = host.anonymous_volumes + tuple(
+        SlotVolume(
+            name=each.name,
+            path=each.path,
+            service_id=each.service_id,
+            number=each.number,
+            sidekick=each.sidekick,
+            left_at=txn.at,
+        )
+        for each in new
+        if each.path and exists(each.service_id)
+    )
+    host = replace(host, volumes=remembered(named, [each for _, each in named], exists))
+    txn.put(replace(host, anonymous_volumes=remembered(slots, [each.service_id for each in slots], exists)))

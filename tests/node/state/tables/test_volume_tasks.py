@@ -1,0 +1,178 @@
+"""Backups and restores in the state: their bounds, the rescue of a dead host's data, schedules and their alarms."""
+
+from random import Random
+from typing import Any
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, TaskVolume
+from node.plan.host.volume_backups import FIRST_MS, LATE_MS, RETRY_MS, backup_alarms, next_backup, volumes_in
+from node.plan.leader.builder import finish
+from node.sealing import copy_key, repository_purpose, seal_secret
+from node.state.resources.volumes import data_on_host
+from node.state.rules.backups import read_schedule
+from node.state.secrets import keys_of
+from node.state.tables.volume_tasks import MAX_OPEN, REPLACING
+from protocol.seal import new_private_key, public_of
+from tests.fakes.replica import FakeReplica
+from tests.fakes.sealed import PRIVATE
+from tests.fakes.states import admit, done, found, launch, node_id, with_service, with_stack
+from tests.node.plan.leader.services.test_recovery import settled
+
+SEAL_PRIVATE = new_private_key(bytes([9]) * 32)
+PASSWORD = "open sesame"
+DB = TaskVolume(title="db", name="db", service_id=1)
+HOUR = 3_600_000
+
+
+def with_database(location: str = "/backups", **labels: str) -> FakeReplica:
+    """The service shop/db runs on h1 with the volume db; h2 is empty."""
+    state = done(found(), replace(admit(1), seal_key=public_of(SEAL_PRIVATE)))
+    state = with_service(with_stack(state), "db", launch=launch(data_volumes=("db:/data",), labels=labels))
+    replica = FakeReplica(done(settled(state), replace(admit(2), seal_key=public_of(SEAL_PRIVATE))))
+    replica.now, here = replica.state.containers[1].created, {"uuid": "a", "environment_id": DEFAULT_ENVIRONMENT_ID}
+    copies = dict(copy_key(PRIVATE, replica.state.hosts[1], Random(1)))
+    replica.apply(c.AddEnvironmentKey(**here, after=0, public=public_of(PRIVATE), copies=copies))  # type: ignore[arg-type]
+    key, keys = keys_of(replica.state, DEFAULT_ENVIRONMENT_ID)[-1], msgspec.json.encode({"password": PASSWORD})
+    secret = seal_secret(key, keys, repository_purpose(location), Random(1))
+    replica.apply(c.SetBackupRepository(**here, location=location, secret=secret))  # type: ignore[arg-type]
+    return replica
+
+
+def task(**fields: Any) -> c.CreateVolumeTask:
+    usual = c.CreateVolumeTask(
+        uuid="0123456789", environment_id=DEFAULT_ENVIRONMENT_ID, host_id=1, operation="backup", volumes=(DB,)
+    )
+    return replace(usual, **fields)
+
+
+def rescue(**fields: Any) -> c.CreateVolumeTask:
+    usual = task(operation="restore", host_id=2, dead_host_id=1, volumes=(replace(DB, snapshot="a" * 64),))
+    return replace(usual, **fields)
+
+
+def report(replica: FakeReplica, state: Any, message: str = "") -> None:
+    row = replica.state.volume_tasks[max(replica.state.volume_tasks)]
+    replica.apply(c.ReportVolumeTask(node=node_id(row.host_id), id=row.id, state=state, message=message))
+
+
+def test_a_rescue_removes_the_dead_host_and_brings_its_service_to_the_restored_volume() -> None:
+    replica = with_database()
+    replica.apply(admit(3))
+    with pytest.raises(RefusedError, match="h1 is up"):
+        replica.apply(rescue())
+    replica.apply(c.MarkHostDown(id=1, why=""))
+    assert replica.apply(rescue(host_id=3)) == replica.apply(rescue(host_id=3, uuid="asked again"))
+    assert not data_on_host(replica.state, 3), "until it is whole, nothing may start there"
+    report(replica, "done")
+    assert replica.state.hosts[1].removed is not None
+    assert [row.host_id for row in settled(replica.state).containers.values() if row.removed is None] == [3]
+
+
+def test_a_host_that_comes_back_during_its_rescue_keeps_its_data_and_its_place() -> None:
+    replica = with_database()
+    for command in (c.MarkHostDown(id=1, why=""), rescue(), c.MarkHostUp(id=1, why="")):
+        replica.apply(command)
+    report(replica, "done")
+    assert replica.state.volume_tasks[1].has_failed
+    assert replica.state.hosts[1].removed is None
+    assert not data_on_host(replica.state, 2)
+
+
+def test_a_rescue_gives_up_no_data_unasked() -> None:
+    replica, other = with_database(), (TaskVolume(title="logs", name="logs", snapshot="a" * 8),)
+    replica.apply(c.MarkHostDown(id=1, why=""))
+    with pytest.raises(RefusedError, match=r"only h1 has db \(shop/db\)"):
+        replica.apply(rescue(volumes=other))
+    replica.apply(rescue(volumes=other, lose_data=True))
+
+
+def test_an_anonymous_volume_is_called_after_its_slot_and_is_rescued_into_it() -> None:
+    replica, name = with_database(), "f" * 64
+    seen = replace(replica.state.containers[1].seen, anonymous_volumes={"/pg": name})
+    replica.apply(c.ReportContainers(node=node_id(1), observations=(c.Observation(container_id=1, seen=seen),)))
+    volumes = [each.volume for each in finish(volumes_in(replica.state, DEFAULT_ENVIRONMENT_ID))]
+    assert [each.title for each in volumes] == ["db", "shop/db/1:/pg"]
+    replica.apply(c.MarkHostDown(id=1, why=""))
+    replica.apply(rescue(volumes=tuple(replace(each, snapshot="a" * 8) for each in volumes)))
+    report(replica, "done")
+    (row,) = (row for row in settled(replica.state).containers.values() if row.removed is None)
+    assert (row.host_id, row.anonymous_volumes) == (2, {"/pg": name})
+
+
+@pytest.mark.parametrize("name", ["/", "/etc", "/proc/1", "/srv/../etc", "../x", "-x", "a/b", "/a:b", "/a\0"])
+def test_only_volumes_and_folders_with_data_are_taken(name: str) -> None:
+    with pytest.raises(RefusedError, match="neither a volume nor a folder"):
+        with_database().apply(task(volumes=(TaskVolume(title=name, name=name),)))
+
+
+def test_tasks_are_bounded_and_the_last_good_one_stays() -> None:
+    replica = with_database()
+    for state in ("done", "done", "failed", "failed"):
+        replica.apply(task())
+        report(replica, state)
+    assert list(replica.state.volume_tasks) == [2, 4]
+    for number in range(MAX_OPEN):
+        replica.apply(task(volumes=(TaskVolume(title=f"v{number}", name=f"v{number}"),)))
+    with pytest.raises(RefusedError, match="busy"):
+        replica.apply(task())
+
+
+def test_the_last_step_of_a_restore_cannot_be_canceled() -> None:
+    replica = with_database()
+    replica.apply(rescue(host_id=1, dead_host_id=0))
+    report(replica, "running", REPLACING)
+    report(replica, "running", "an earlier report that comes late")
+    with pytest.raises(RefusedError, match="replacing"):
+        replica.apply(c.CancelVolumeTask(id=1))
+
+
+def test_a_schedule_is_kept_tried_again_and_missed() -> None:
+    replica = with_database(**{"corral.backup": "6h", "corral.backup.keep": "daily=7", "corral.backup.mode": "paused"})
+
+    def run_next(state: str) -> int:
+        due_at, command = next_backup(replica.state, replica.state.hosts[1], replica.now) or pytest.fail("none is due")
+        waited, replica.now = due_at - replica.now, due_at
+        assert (command.keep, command.mode, command.volumes) == ({"daily": 7}, "paused", (DB,))
+        replica.apply(command)
+        report(replica, state, "no space left")
+        return waited
+
+    def alarms(after: int = 0) -> str:
+        return "".join(backup_alarms(replica.state, replica.now + after, lambda environment_id: True))
+
+    assert run_next("done") == FIRST_MS
+    assert not alarms(12 * HOUR)
+    assert "overdue" in alarms(12 * HOUR + LATE_MS + 1)
+    assert run_next("failed") == 6 * HOUR
+    assert "shop_db_1 on h1: the last one has failed: no space left" in alarms()
+    assert not backup_alarms(replica.state, replica.now, lambda environment_id: False)
+    assert run_next("done") == RETRY_MS
+    assert not alarms()
+    assert next_backup(replica.state, replica.state.hosts[2], replica.now) is None
+    replica.apply(c.RemoveBackupRepository(id=1))
+    assert "no repository" in alarms()
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("", "0h"), ("", "daily"), (".keep", "0"), (".keep", "all=1"), (".mode", "cold"), (".kep", "1")]
+)
+def test_a_wrong_label_is_an_alarm_and_deletes_nothing(name: str, value: str) -> None:
+    labels = {"corral.backup": "1h", f"corral.backup{name}": value}
+    with pytest.raises(ValueError, match="corral"):
+        read_schedule(labels)
+    replica = with_database(**labels)
+    assert next_backup(replica.state, replica.state.hosts[1], replica.now) is None
+    assert f"corral.backup{name}" in backup_alarms(replica.state, replica.now, lambda environment_id: True)[0]
+
+
+def test_restricted_members_have_no_say_in_backups() -> None:
+    replica = with_database(**{"corral.backup": "1h"})
+    scheduled = c.CreateService(uuid="s", stack_id=1, name="own", launch=launch(labels={"corral.backup": "1m"}))
+    for command in (task(), c.RemoveBackupRepository(id=1), scheduled):
+        with pytest.raises(RefusedError, match="your role restricted"):
+            replica.apply(replace(command, is_restricted=True))
+    replica.apply(c.UpdateService(id=1, scale=2, is_restricted=True))
