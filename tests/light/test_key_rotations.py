@@ -103,7 +103,7 @@ def test_removal_locks_a_host_out_of_gossip_and_only_a_rotation_of_sessions_logs
     for action in ("deactivate", "remove"):
         eventually(lambda: ask(first, "POST", f"/v1/hosts/1h3?action={action}", token=token).status < 300, action)  # noqa: B023
     eventually(lambda: (view()["keyRotation"]["number"], view()["keyRotation"]["step"]) == (1, "done"), "a rotation")
-    eventually(lambda: [each["status"] for each in view()["members"]].count("alive") == 2, "h3 is not understood")
+    eventually(lambda: [each["status"] for each in view()["members"]].count("left") == 1, "h3 is not understood")
     assert removed.is_running()
     light.kill(removed)
     joined = light.join()

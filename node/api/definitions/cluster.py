@@ -40,6 +40,7 @@ def _progress_values(call: Call, node: NodeId) -> Values:
 def _member_values(call: Call, node: NodeId, host: Host | None) -> Values:
     heard = call.members.get(node)
     view = call.consensus
+    status = None if heard is None else heard.status
     return {
         "type": "clusterMember",
         **_progress_values(call, node),
@@ -49,7 +50,8 @@ def _member_values(call: Call, node: NodeId, host: Host | None) -> Values:
         "hostName": host.name if host is not None else heard.name if heard is not None else None,
         "nodeId": node,
         "role": "voter" if node in view.voters else "learner" if node in view.learners else None,
-        "status": None if heard is None else heard.status,
+        # A removed host falls silent with the next gossip key, perhaps before it could say that it leaves.
+        "status": "left" if status == "dead" and node in call.state.removed_nodes else status,
         "version": heard.version if heard is not None else None,
     }
 
