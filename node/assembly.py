@@ -60,6 +60,7 @@ from node.host.upgrader import Upgrader
 from node.host.usage import Usages
 from node.host.volume_backups.part import VolumeBackups
 from node.host.volume_backups.quiescing import Quiescer
+from node.host.volume_mover import VolumeMover
 from node.host.volumes import Volumes
 from node.host.wheel_store import WheelStore
 from node.installation.container import launcher
@@ -105,6 +106,7 @@ class Node:
         self._make_base(identity, folder)
         self._make_host(identity, folder)
         self._recoverer = self._make_recoverer()
+        self._make_streams(identity)
         self._make_for_api(identity, folder)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
@@ -152,9 +154,7 @@ class Node:
             self._doctor.part,
             self._usages.part,
             self._counters.part,
-            self._volumes.part,
-            self._repositories.part,
-            self._make_volume_backups(identity).part,
+            *self._list_volume_parts(identity),
             self._lookups.part,
             self._join_secrets.part,
             self._comparer.part,
@@ -172,6 +172,9 @@ class Node:
                 stop=self.api_stop,
             ),
         ]
+
+    def _list_volume_parts(self, identity: Identity) -> list[Part]:
+        return [self._volumes.part, self._repositories.part, self._make_volume_backups(identity).part, self._mover.part]
 
     def _list_metadata(self, context: NodeContext) -> list[Part]:
         if self._guard is None:
@@ -418,11 +421,17 @@ class Node:
             heard=lambda: self.gossip.members,
         )
 
+    def _make_streams(self, identity: Identity) -> None:
+        me, consensus, engine = self.me, self.consensus, self._adapters.engine
+        self._mover: VolumeMover = VolumeMover(
+            me, consensus, engine, self._agent, lambda *to: self._streams.open(*to), identity.seal_private
+        )
+        self._streams: Streams = Streams(me, consensus, engine, self.link, receive_volumes=self._mover.receive)
+
     def _make_for_api(self, identity: Identity, folder: DataFolder) -> None:
         """Create what the API uses besides the state."""
         me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
         self._feed = Feed(adapters.now_ms, lambda: consensus.applied_index)
-        self._streams = Streams(me, consensus, adapters.engine, link)
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
         self._counters = BalancerCounters(me, self._balancers.status_of, link, adapters.offload)
         self._volumes = Volumes(me, consensus, adapters.engine, link)

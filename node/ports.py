@@ -3,7 +3,7 @@
 Each has an in-memory implementation, and one contract test that runs on both.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -155,6 +155,37 @@ class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
     """None until it is measured."""
     left_by: str = ""
     """Of an anonymous one, its last container and the path in it, such as `shop_db_1:/data`."""
+
+
+class CopyPass(msgspec.Struct, frozen=True):
+    """One end of one pass of a move of volumes."""
+
+    uuid: str
+    volumes: tuple[str, ...]
+    sends: bool
+    is_last: bool
+    """Whether the containers are stopped: then a file that changes is an error."""
+
+
+class VolumeCopier(Protocol):
+    """Copies volumes from one engine to another; all methods raise EngineError."""
+
+    async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
+        """Create the volumes of a move on its target, unless it has done so."""
+
+    async def copy(
+        self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
+    ) -> bytes:
+        """Run one end of a pass, and return a digest of the files after the last one.
+
+        The target returns when all is on its disk.  The source returns after `receive` has given b"" for that.
+        """
+
+    async def discard(self, uuid: str, volumes: Sequence[str]) -> None:
+        """Delete those of these volumes that a move has made."""
+
+    async def tidy(self, besides: Sequence[str]) -> None:
+        """Delete what all other moves have left, except volumes."""
 
 
 class ContainerNetwork(msgspec.Struct, frozen=True, kw_only=True):
@@ -318,6 +349,9 @@ class Engine(Protocol):
 
     async def remove_volume(self, name: str) -> None:
         """Remove a volume with its data; an error if any container has it, also a stopped one."""
+
+    def copier(self) -> VolumeCopier:
+        """Return what moves volumes; it is loaded on first use."""
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         """Create the overlay's bridge network, or replace ours if it differs.

@@ -26,6 +26,7 @@ from node.commands.secrets import *
 from node.commands.services import *
 from node.commands.upgrades import *
 from node.commands.volume_backups import *
+from node.commands.volume_moves import *
 
 MAX_COMMAND_BYTES = 1024 * 1024
 MAX_NESTED_LEVELS = 100

@@ -53,6 +53,7 @@ from node.ports import (
     NetworkSpec,
     PulledImage,
     SecretFiles,
+    VolumeCopier,
 )
 from node.store.files import write_private
 
@@ -327,6 +328,12 @@ class DockerEngine:
         """Remove a volume that no container has."""
         await self._call(lambda client: remove_volume(client, name))
         await self._call(lambda client: self._contents.forget(name))
+
+    def copier(self) -> VolumeCopier:
+        """Return what moves volumes."""
+        from node.engine.rsync import RsyncCopier
+
+        return RsyncCopier(self._call, self._cluster_id, self._resolv_dir.with_name("moves"))
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         """Return a running container's process and its resolv.conf."""

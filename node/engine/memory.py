@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 import trio
 
+from node.engine.memory_copier import MemoryCopier
 from node.engine.memory_shell import Exit, Print, Sleep, Step, run_script
 from node.engine.memory_streams import MemoryExec, MemoryLog, MemoryServer, make_stats, read_log
 from node.model import EngineHealth, ImageBuild
@@ -36,6 +37,7 @@ from node.ports import (
     NetworkSpec,
     PulledImage,
     SecretFiles,
+    VolumeCopier,
     describe_holder,
 )
 
@@ -92,7 +94,8 @@ class MemoryEngine:
     named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
     """Also the anonymous ones that have outlived a container."""
     volumes: dict[str, set[str]] = field(default_factory=dict)
-    """Anonymous volume → the files that were written to it."""
+    """Anonymous volume, or one that has moved here → the files that were written to it."""
+    volume_makers: dict[str, str] = field(default_factory=dict)
 
     async def version(self) -> EngineVersion:
         await self._reach()
@@ -272,6 +275,10 @@ class MemoryEngine:
     async def measure_volumes(self) -> Mapping[str, int]:
         await self._reach()
         return {name: each.size_bytes or 0 for name, each in self.named_volumes.items()}
+
+    def copier(self) -> VolumeCopier:
+        """Return what moves volumes."""
+        return MemoryCopier(self.named_volumes, self.volumes, self.volume_makers)
 
     async def remove_volume(self, name: str) -> None:
         await self._reach()

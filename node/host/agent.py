@@ -22,7 +22,7 @@ from node.host.builds import name_of, resolve
 from node.logs import describe_error
 from node.model import Host, ImageBuild, RefusedError, State, host_of_node
 from node.parts import Part
-from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids
+from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
 from node.plan.host.agent_steps import (
     STOP_TIMEOUT,
     AgentMemory,
@@ -130,6 +130,10 @@ class Agent:
         self.wakeup = Wakeup()
         self.bridge_addresses: Mapping[str, str] = {}
         """The addresses of containers on Docker's own bridge, by uuid, for the DNS server."""
+        self.at_rest: frozenset[str] = frozenset()
+        """The owners of holds whose containers have stopped, and will not start."""
+        self.given_up: set[str] = set()
+        """The owners of holds that no longer count, though the state may have them."""
         self._problem: str | None = None
         """Why the engine cannot be used; logged once."""
         self._listing_since: float | None = None
@@ -250,7 +254,7 @@ class Agent:
         busy = {key for key, attempt in memory.attempts.items() if attempt.busy is not None}
         await self._engine.drop_secrets(besides=busy | {one.uuid for one in have})
         # Read after the listing: otherwise a container whose row is new would look like a stray.
-        state, now = self._consensus.state, self._now_ms()
+        state, now = without_holds(self._consensus.state, host.id, self.given_up), self._now_ms()
         self._forget_what_is_gone(host, have)
         self.bridge_addresses = {one.uuid: one.address for one in have if one.address is not None}
         is_current = self._consensus.is_current
@@ -270,7 +274,7 @@ class Agent:
             )
         )
         self._errors.note(plan.failures)
-        self._memory = note_leftovers(self._memory, plan.leftovers)
+        self._memory, self.at_rest = note_leftovers(self._memory, plan.leftovers), plan.at_rest
         if plan.observations:
             self._memory = note_reported(self._memory, plan.observations)
             nursery.start_soon(self._report, plan.observations)

@@ -66,8 +66,9 @@ def _install_packages() -> None:
         raise InstallError(f"this host lacks: {names}", "install that with its package manager")
     if missing and not _apt_installs(missing):
         raise InstallError(f"apt-get could not install {names}", f"apt-get install {names}")
-    if shutil.which("restic", path=_search_path()) is None and not (has_apt and _apt_installs(["restic"])):
-        _say("this host lacks restic, which only backups need: install that with its package manager")
+    for name, use in (("restic", "backups"), ("rsync", "moves of volumes")):
+        if shutil.which(name, path=_search_path()) is None and not (has_apt and _apt_installs([name])):
+            _say(f"this host lacks {name}, which only {use} need: install that with its package manager")
 
 
 def _apt_installs(missing: list[str]) -> bool:

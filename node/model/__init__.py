@@ -24,3 +24,4 @@ from node.model.state import *
 from node.model.traffic import *
 from node.model.upgrades import *
 from node.model.volume_backups import *
+from node.model.volume_moves import *

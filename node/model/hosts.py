@@ -7,6 +7,7 @@ import msgspec
 from node.model.drain import Drain
 from node.model.features import Since
 from node.model.row import StatefulRow
+from node.model.volume_moves import Hold, VolumeMove
 from protocol.ids import NodeId
 
 DOCKER_LABEL = "io.rancher.host.docker_version"
@@ -106,6 +107,11 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     one's service (0: none)."""
     anonymous_volumes: Annotated[tuple[SlotVolume, ...], Since(4)] = ()
     """Oldest first."""
+    volume_moves: Annotated[tuple[VolumeMove, ...], Since(4)] = ()
+    """The latest ones from this host; those that are not over are in the order in which it makes them."""
+    holds: Annotated[tuple[Hold, ...], Since(4)] = ()
+    outdated_volumes: Annotated[tuple[str, ...], Since(4)] = ()
+    """Copies that moves have left here: no container runs with one."""
 
     @property
     def all_labels(self) -> dict[str, str]:

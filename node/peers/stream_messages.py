@@ -59,7 +59,14 @@ class ReachPort(_Record, frozen=True, tag="port"):
     port: int
 
 
-StreamRequest = ReadLog | RunCommand | ReadStats | ReachDocker | ReachPort
+class ReceiveVolumes(_Record, frozen=True, tag="volumes"):
+    """Receive one pass of the move with this uuid; only hosts of feature level 4 take part in moves."""
+
+    move: str
+    is_last: bool
+
+
+StreamRequest = ReadLog | RunCommand | ReadStats | ReachDocker | ReachPort | ReceiveVolumes
 
 
 class Lines(_Record, frozen=True, tag=1):

@@ -36,6 +36,7 @@ from node.peers.stream_messages import (
     ReachPort,
     ReadLog,
     ReadStats,
+    ReceiveVolumes,
     Resize,
     RunCommand,
     Stats,
@@ -77,6 +78,7 @@ class Streams:
     engine: StreamingEngine
     link: HasLink
     proc: Path = field(default=Path("/proc"))
+    receive_volumes: Callable[[ReceiveVolumes, StreamEnd], Awaitable[Ended]] | None = None
     count: int = 0
     """How many streams this host serves now."""
 
@@ -201,6 +203,8 @@ class Streams:
                 case ReadStats():
                     async with _while_connected(stream):
                         await self._read_stats(request, stream)
+                case ReceiveVolumes() if self.receive_volumes is not None:
+                    ended = await self.receive_volumes(request, stream)
         except* EngineError as errors:
             ended = Ended(error=str(first_error(errors)))
         except* StreamFailed as errors:

@@ -108,6 +108,8 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.ConfirmKeyStep: _of_itself,
     c.ReportPull: _of_its_pulls,
     c.ReportVolumeTask: _of_itself,
+    c.ReportVolumeMove: _of_itself,
+    c.ReleaseVolumes: _of_itself,
     c.AddEnvironmentKey: _key_holder_makes,
     c.ShareEnvironmentKey: _key_holder_shares,
     c.ResealSecrets: _key_holder_reseals,

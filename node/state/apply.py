@@ -46,6 +46,7 @@ from node.state.tables import (  # Each registers its handlers.
     services as services,
     stacks as stacks,
     upgrades as upgrades,
+    volume_moves as volume_moves,
     volume_tasks as volume_tasks,
 )
 from node.state.traffic.selected_links import follow_selectors

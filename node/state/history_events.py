@@ -23,6 +23,7 @@ from node.model import (
 from node.state.history import Notes, is_moving
 from node.state.host_removal import summarize_data
 from node.state.jobs import START_ONCE
+from node.state.resources.holds import why_held
 from node.state.service_states import STAGES, UNFINISHED
 from node.state.tables.drains import runs_nothing
 from node.state.tables.health import complaint, container_health
@@ -225,9 +226,9 @@ def _note_wishes(notes: Notes, of: int, old: Container | None, new: Container, w
 
 
 def _must_wait(notes: Notes, row: Container) -> bool:
-    """Whether a container is stopped until its host, whose drain is over, is activated."""
+    """Whether a container is stopped until its host, whose drain is over, is activated, or while it is held."""
     host = None if row.host_id is None else notes.txn.table(Host).get(row.host_id)
-    return host is not None and runs_nothing(host)
+    return host is not None and (runs_nothing(host) or why_held(host, row) is not None)
 
 
 def _note_seen(notes: Notes, of: int, old: Container, new: Container) -> None:

@@ -41,6 +41,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "pebble": "pebble",
     "restic": "restic",
     "openssl": "openssl",
+    "rsync": "rsync",
 }
 """What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}

@@ -43,6 +43,7 @@ from node.host.readmission import Rejoiner
 from node.host.secret_keys import KeyDistributor
 from node.host.shared_keys import SharedKeys
 from node.host.volume_backups.part import VolumeBackups
+from node.host.volume_mover import VolumeMover
 from node.host.volumes import Volumes
 from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
@@ -98,7 +99,7 @@ from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
 from tests.node.plan.leader.test_cluster_upgrades import START as UPGRADE
-from tests.node.state.tables import test_health, test_volume_tasks
+from tests.node.state.tables import test_health, test_volume_moves, test_volume_tasks
 from tests.node.state.tables.test_pull_tasks import ask as ask_pull
 from tests.node.test_assembly import new_node
 
@@ -330,6 +331,17 @@ async def volumes_are_measured(folder: Path) -> None:
             await part.refresh(replica.state.hosts.values())
             await trio.sleep(2)
         assert part.latest(1) == engine.named_volumes
+
+
+async def rest_of_a_move_is_deleted(folder: Path) -> None:
+    fault, replica = Fault(), FakeReplica(test_volume_moves.cancelled())
+    engine = MemoryEngine(now_ms, volumes={"db": {"half"}}, volume_makers={"db": test_volume_moves.UUID})
+    agent = Agent(node_id(2), cast(Any, replica), engine, now_ms=now_ms)
+    part = VolumeMover(node_id(2), replica, fault.within(engine, "copier"), agent, cast(Any, None))
+    fault.is_armed = True
+    async with supervised("volume mover", part.run):
+        await until(lambda: not replica.state.hosts[2].holds)
+        assert not engine.volumes
 
 
 async def names_are_published(folder: Path) -> None:
@@ -688,6 +700,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "secret keys": environment_is_given_its_key,
     "domain certificates": domain_is_given_a_certificate,
     "volumes": volumes_are_measured,
+    "volume mover": rest_of_a_move_is_deleted,
     "API certificate": api_certificate_is_shown,
     "feed": subscribers_are_told_what_broke_off,
     "API": api_answers_on_new_listeners,

@@ -71,6 +71,28 @@ BUGS: tuple[Bug, ...] = (
         "if why := why_no_recovery(",
         LOST_MAJORITY,
     ),
+    # Moves of volumes.
+    Bug(
+        "a move leaves out its last pass",
+        "node.host.volume_mover",
+        "await self._send(move, is_last=True)",
+        "pass",
+        ("moves",),
+    ),
+    Bug(
+        "the source lets its containers run after it has said done",
+        "node.host.volume_mover",
+        """            may_give_up = False\n""",
+        """            self.agent.given_up.add(move.uuid)\n""",
+        ("moves",),
+    ),
+    Bug(
+        "a copy that a move has left passes for current data",
+        "node.state.resources.cargo",
+        "tuple(sorted(names.union(source.outdated_volumes)))",
+        "source.outdated_volumes",
+        ("moves",),
+    ),
     # Upgrades of Corral itself.
     Bug(
         "the level rises before an upgrade is finished",

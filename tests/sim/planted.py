@@ -18,7 +18,7 @@ from tests.sim.bugs import BUGS, ROOT, Bug
 PATIENCE = 120.0
 """Seconds for one scenario with a bug in it: some of them never end."""
 CHEAP_FIRST = (
-    *("self-upgrade", "copies", "recovery", "disk", "entry", "services", "state", "limits"),
+    *("self-upgrade", "moves", "copies", "recovery", "disk", "entry", "services", "state", "limits"),
     *("gossip", "lies", "group", "releases", "cluster"),
 )
 

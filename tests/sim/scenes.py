@@ -9,7 +9,7 @@ from tests.sim.faults import Scenario
 
 SCENES = (
     *("cluster", "group", "gossip", "disk", "state", "services"),
-    *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade", "recovery"),
+    *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
 )
 
 
@@ -41,6 +41,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "releases": _play_releases,
         "copies": _play_copies,
         "recovery": _play_recovery,
+        "moves": _play_moves,
         "self-upgrade": _play_self_upgrade,
     }
     with quiet("corral", "trio"):
@@ -148,6 +149,14 @@ def _play_self_upgrade(scenario: Scenario, show: Callable[[str], None]) -> Outco
     story = SelfUpgradeStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.now / 1000, failure)
+
+
+def _play_moves(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.moves_scene import MovesStory
+
+    story = MovesStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
 
 
 def _play_releases(scenario: Scenario, show: Callable[[str], None]) -> Outcome:

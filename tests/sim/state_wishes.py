@@ -122,9 +122,9 @@ ELSEWHERE = tuple(
     kind
     for kind in get_args(SingleCommand)
     if kind.__module__.removeprefix("node.commands.")
-    in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations", "volume_backups")
+    in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations", "volume_backups", "volume_moves")
 )
-"""Played in the scenes `entry`, `self-upgrade` and `cluster`, and in tests/node/host."""
+"""Played in the scenes `entry`, `self-upgrade`, `moves` and `cluster`, and in tests/node/host."""
 
 
 def deep() -> dict[str, Any]:

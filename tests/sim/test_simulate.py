@@ -100,6 +100,11 @@ def test_cluster_upgrades_itself_one_host_at_a_time(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
+def test_volumes_move_without_losing_a_row(seed: int) -> None:
+    assert played(short(seed, scene="moves")).failure is None
+
+
+@pytest.mark.parametrize("seed", range(3))
 def test_copied_host_is_one_host(seed: int) -> None:
     assert played(short(seed, scene="copies")).failure is None
 

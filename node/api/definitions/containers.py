@@ -39,6 +39,7 @@ from node.plan.engine_health import answers, describe_engine
 from node.plan.host.spec import render_labels
 from node.state.builds import build_in_use
 from node.state.protection import privileges_of
+from node.state.resources.holds import why_held
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import as_its_host_runs_it, runs_nothing
 from node.state.tables.health import container_health
@@ -103,7 +104,7 @@ def _engine_message(call: Call, row: Container) -> str | None:
     if runs_nothing(host):
         return f"{host.name} is drained: `node host activate {host.name}` starts it again"
     if answers(host):
-        return None
+        return why_held(host, row)
     return f"{host.name}: {describe_engine(host)}" if host.up else None
 
 

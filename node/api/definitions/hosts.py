@@ -21,6 +21,7 @@ from node.api.definitions.hardware import info_of
 from node.api.definitions.networking import labels_named, machine_of
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
+from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import drain_values
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
@@ -93,6 +94,7 @@ def _values(call: Call, row: Host) -> Values:
         "physicalHostId": format_id("physicalHost", row.id),
         "overlaySubnet": row.subnet or None,
         "publicEndpoints": endpoints_of(call, _containers(call, row)),
+        "volumeMoves": move_values(row),
     }
 
 
@@ -153,6 +155,9 @@ HOST = Definition(
         "overlaySubnet": define("string", "N"),
         "physicalHostId": define("reference[physicalHost]", "N", max_length=255),
         "publicEndpoints": define("array[publicEndpoint]", "N"),
+        "volumeMoves": define(
+            "array[json]", description="the latest from it: `uuid`, `volumes`, `toHostId`, `step`, `sentBytes`, `error`"
+        ),
     },
     links=(
         Relationship("account", "project", account_of),
@@ -191,6 +196,7 @@ HOST = Definition(
             command=lambda call, row, data: DrainHost(id=row.id, deadline_ms=data.get("deadlineMillis")),
         ),
         Action("remove", _INACTIVE, output="host", command=_remove),
+        *MOVE_ACTIONS,
         *HOST_STREAMS,
     ),
     acl={"admin": "rud", "project": "rud"},

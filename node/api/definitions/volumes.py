@@ -30,7 +30,7 @@ from node.api.derived.rows import (
     volumes_of_host,
     volumes_on,
 )
-from node.api.derived.volume_users import VolumeUser, users_by_name, users_of
+from node.api.derived.volume_users import VolumeUser, copy_of, users_by_name, users_of
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import finish
 from node.commands import ForgetVolume
@@ -99,15 +99,17 @@ def _values(call: Call, row: Volume) -> Values:
     driver = None if is_path else launch_driver or "local"
     seen = _on_disk(call, row.host_id).get(row.engine_name or "")
     users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
+    copy = copy_of(call.state, row)
     return {
         **values,
+        "copy": copy,
         "description": seen.left_by or None if seen and row.name else None,
         "driver": driver,
         "externalId": row.engine_name,
         "hostId": format_id("host", row.host_id),
         "instanceId": instance and format_id("instance", instance.id),
         "isHostPath": is_path,
-        "isPrunable": seen is not None and seen.is_own and not users and row.removed is None,
+        "isPrunable": seen is not None and seen.is_own and not users and row.removed is None and copy is None,
         "path": row.path,
         "sizeBytes": seen and seen.size_bytes,
         "uri": f"file://{row.name}" if is_path else row.name and f"{driver}:///{row.name}",
@@ -132,6 +134,8 @@ async def _check_unused(state: State, row: Volume) -> None:
         _name_of(state, each.row) + (" (for a rollback)" if each.is_for_rollback else "")
         for each in islice(users_of(index, latest), 5)
     ]
+    if copy_of(state, latest) == "incomplete":
+        raise ApiError("Conflict", f"{row.name} stays: it is the target of a move, see `node volume moves`")
     if users or row.name is None:
         why = f"it is used by {', '.join(users)}: remove them first" if users else "it goes with its container"
         raise ApiError("Conflict", f"{row.name or row.path} stays: {why}")
@@ -168,6 +172,7 @@ VOLUME = Definition(
     plural="volumes",
     fields={
         **common_fields(DEFAULT_STATES),
+        "copy": define("string", "N", description="`incomplete` on the target of a move, `outdated` on its source"),
         "driver": define("string", "cR", is_filter=False),
         "driverOpts": define("map[string]", "cN"),
         "externalId": define("string", "N", max_length=128),

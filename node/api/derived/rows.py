@@ -203,6 +203,7 @@ def _without_mounts(index: Index, host_id: int) -> Iterator[Volume]:
     if host is None or host.removed is not None:
         return
     yield from (_left(host, name) for name, _ in host.volumes)
+    yield from (_left(host, name) for name in host.outdated_volumes)
     for left in host.anonymous_volumes:
         service = index.state.services.get(left.service_id)
         if service is not None and service.removed is None:

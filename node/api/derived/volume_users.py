@@ -6,12 +6,13 @@ environment, whatever its scale and state, and also through each version that a 
 
 from collections.abc import Generator, Iterator
 from itertools import chain
+from typing import Literal
 
 import msgspec
 
 from node.api.derived.index import Index
 from node.api.derived.rows import Volume
-from node.model import Container, LaunchConfig, Service
+from node.model import Container, LaunchConfig, Service, State
 from node.state.resources.volumes import sources_of
 from node.state.units import launches_of
 
@@ -28,10 +29,20 @@ class VolumeUser(msgspec.Struct, frozen=True, gc=False):
 
 
 def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
-    """Yield the users of a volume, services first."""
-    return chain(
-        index.found(users_by_name).get((volume.environment_id, volume.name or ""), ()), map(VolumeUser, volume.holders)
-    )
+    """Yield the users of a volume, services first; no service needs an outdated copy."""
+    named = index.found(users_by_name).get((volume.environment_id, volume.name or ""), ())
+    return chain(() if copy_of(index.state, volume) == "outdated" else named, map(VolumeUser, volume.holders))
+
+
+def copy_of(state: State, volume: Volume) -> Literal["incomplete", "outdated"] | None:
+    """Return what a volume is if it is a copy that a move is making, or has left."""
+    host = state.hosts.get(volume.host_id)
+    if host is None or volume.holders:
+        return None
+    sent = {each.uuid for each in host.volume_moves}
+    if any(volume.engine_name in hold.volumes for hold in host.holds if hold.owner not in sent):
+        return "incomplete"
+    return "outdated" if volume.engine_name in host.outdated_volumes else None
 
 
 def users_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], list[VolumeUser]]]:

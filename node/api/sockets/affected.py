@@ -152,7 +152,7 @@ def _with_derived(call: Call, changes: Iterable[Change], before: State | None) -
 
 def _standing(host: Host) -> object:
     """Return what a host adds to the conditions of its containers."""
-    return host.up, answers(host), runs_nothing(host)
+    return host.up, answers(host), runs_nothing(host), host.holds, host.outdated_volumes
 
 
 def _owners(row: Container, *, is_news: bool) -> Iterator[Change]:

@@ -6,6 +6,14 @@ from typing import Any
 
 import click
 
+from node.cli.commands.volume_moves import (
+    PLAN_COLUMNS,
+    confirm_moves,
+    make_moves,
+    overwrite_option,
+    plan_moves,
+    show_plan,
+)
 from node.cli.completing import complete_names
 from node.cli.confirming import count
 from node.cli.errors import Interrupted, NotConverged
@@ -98,7 +106,11 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
     return None if value is None else 0.0 if value in ("0", "0s") else parse_span(value)
 
 
-@click.command("drain", cls=CliCommand, examples=("node host drain h2", "node host drain h2 --deadline 10m"))
+@click.command(
+    "drain",
+    cls=CliCommand,
+    examples=("node host drain h2", "node host drain h2 --deadline 10m", "node host drain h2 --with-data"),
+)
 @click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
 @click.option(
     "--deadline",
@@ -106,16 +118,24 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
     callback=_read_deadline,
     help="Stop what is still there after this time, such as 90s or 10m; it starts again once the host is activated.",
 )
+@click.option("--with-data", is_flag=True, help="First move its volumes, as `volume move` does.")
+@overwrite_option
+@click.option("--dry-run", is_flag=True, help="Only show which volumes would move.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before volumes move.")
 @wait_options()
 @reach_options()
 @pass_session
-def drain(session: ApiSession, hosts: Sequence[str], deadline: float | None) -> None:
+def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, with_data: bool, **how: bool) -> None:
     """Move the containers of hosts elsewhere, for example before a restart; `host activate` takes it back.
 
     Each service starts a new container on another host before the old one stops.  What cannot move keeps running, and
     is named with the reason: containers with data on the host, those of global services, and stand-alone ones.
     """
+    if not with_data and (how["dry_run"] or how["overwrite"]):
+        raise click.UsageError("--dry-run and --overwrite need --with-data")
     found = session.find_all("host", hosts)
+    if with_data and not _move_data(session, found, **how):
+        return
     for each in found:
         session.act(
             "host", each.id, "evacuate", None if deadline is None else {"deadlineMillis": round(deadline * 1000)}
@@ -127,6 +147,24 @@ def drain(session: ApiSession, hosts: Sequence[str], deadline: float | None) -> 
     for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
         _print_rest(session, each.names[0], row)
         session.printer.one(row, f"drained {each.names[0]}")
+
+
+def _move_data(session: ApiSession, found: Sequence[NamedRow], *, overwrite: bool, dry_run: bool, yes: bool) -> bool:
+    """Move the volumes that containers have on a host; return whether its drain is to follow."""
+    if len(found) > 1 or not session.settings.wait:
+        raise click.UsageError("--with-data takes one host, and waits")
+    planned = [each for each in plan_moves(session, found[0].id, {}) if each["containers"]]
+    show_plan(session, planned)
+    if dry_run:
+        session.printer.rows(PLAN_COLUMNS, planned)
+        return False
+    possible = [each for each in planned if not each["why"]]
+    confirm_moves(session, possible, overwrite=overwrite, yes=yes)
+    if found[0].row["state"] == "active":
+        session.act("host", found[0].id, "deactivate")
+    for move in possible:
+        make_moves(session, [move], overwrite=overwrite)
+    return True
 
 
 def _print_rest(session: ApiSession, name: str, row: Json) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from node.cli.commands.volume_backups import BACKUP_COMMANDS
+from node.cli.commands.volume_moves import move, moves
 from node.cli.commands.volume_repository import repository
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
@@ -25,10 +26,10 @@ REMOVE_TIMEOUT = 60.0
     examples=("node volume ls", "node volume prune --dry-run"),
 )
 def command() -> None:
-    """List the volumes on all hosts, and remove those that nothing uses."""
+    """List the volumes on all hosts, move them, and remove those that nothing uses."""
 
 
-for _each in (repository, *BACKUP_COMMANDS):
+for _each in (move, moves, repository, *BACKUP_COMMANDS):
     command.add_command(_each)
 
 
@@ -47,7 +48,18 @@ def _volumes(session: ApiSession) -> list[NamedRow]:
     return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
 
 
+def find_current(session: ApiSession, text: str) -> Json:
+    """Return a volume of Docker, but none of the copies that moves make and leave."""
+    row = pick([each for each in _volumes(session) if not each.row.get("copy")], text, "volume", session.where).row
+    if row["externalId"] is None:
+        why = "other programs may use a folder of a host" if row["isHostPath"] else "nothing was written to it"
+        raise CliError(f"{clean(text)} cannot move", why, "see Moving a volume in docs/recovery.md")
+    return row
+
+
 def _users_of(row: Json) -> str:
+    if row.get("copy"):
+        return f"({row['copy']} copy)"
     return ", ".join(each["name"] + (" (rollback)" if each["forRollback"] else "") for each in row["usedBy"])
 
 

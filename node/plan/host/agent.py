@@ -44,6 +44,7 @@ from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import has_ended, is_job, starts_again
+from node.state.resources.holds import keeps
 from node.state.resources.slot_volumes import bounded
 from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.drains import as_its_host_runs_it
@@ -87,6 +88,9 @@ class HostPlan(msgspec.Struct, frozen=True):
 
     leftovers: Mapping[str, int] = msgspec.field(default_factory=dict)
     """Until when each keeps the host from starting containers; for `note_leftovers`."""
+
+    at_rest: frozenset[str] = frozenset()
+    """The owners of holds whose containers neither run nor are being started."""
 
 
 class _Wait(msgspec.Struct, frozen=True):
@@ -152,8 +156,8 @@ def host_steps(
     rows = {row.uuid: as_its_host_runs_it(host, row) for row in state.containers.values() if row.host_id == host_id}
     yield
     known, strays = _sort(rows, pick_own(state, have))
-    slots = _Slots(state, (row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))))
-    sharing = shared_namespaces_of(rows, known)
+    running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
+    slots, sharing = _Slots(state, running), shared_namespaces_of(rows, known)
     yield
     actions, answering, secrets = _Actions(memory, now, may_run=may_run), _Answering(state), HostSecrets(state, host)
     actions.put_first(_leftovers(rows, known, strays if state_is_current else ()))
@@ -185,7 +189,20 @@ def host_steps(
     for stray in strays if state_is_current else ():
         actions.take(_away(stray.external_id, stray, "the cluster does not know it"))
         yield
-    return actions.plan(observations, failures)
+    return actions.plan(observations, failures, _at_rest(host, running))
+
+
+def _at_rest(host: Host, running: Collection[Container]) -> frozenset[str]:
+    return frozenset(hold.owner for hold in host.holds if not any(keeps(hold, row) for row in running))
+
+
+def without_holds(state: State, host_id: int, owners: Collection[str]) -> State:
+    """Return the state as it will be once the leader has heard that a host has given up these moves."""
+    if not owners:
+        return state
+    host = state.hosts[host_id]
+    host = msgspec.structs.replace(host, holds=tuple(each for each in host.holds if each.owner not in owners))
+    return msgspec.structs.replace(state, hosts=state.hosts | {host_id: host})
 
 
 def running_ids(state: State, host_id: int) -> frozenset[str]:
@@ -248,9 +265,11 @@ class _Actions:
         self._pulling = {one.missing_image for one in memory.attempts.values() if one.busy is Pull}
         self._under_way = sum(one.busy is not None and not one.is_waiting for one in memory.attempts.values())
 
-    def plan(self, observations: Iterable[Observation], failures: Iterable[Failure]) -> HostPlan:
+    def plan(
+        self, observations: Iterable[Observation], failures: Iterable[Failure], at_rest: frozenset[str]
+    ) -> HostPlan:
         wake_at = min(self.waits, default=None)
-        return HostPlan(tuple(self.chosen), tuple(observations), wake_at, tuple(failures), self.leftovers)
+        return HostPlan(tuple(self.chosen), tuple(observations), wake_at, tuple(failures), self.leftovers, at_rest)
 
     def put_first(self, leftovers: Iterable[str]) -> None:
         """Start nothing until these containers are gone, except those that Docker refuses or takes too long for."""

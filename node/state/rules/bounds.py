@@ -25,7 +25,7 @@ MAX_VOLUMES = 128
 WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),
     EnvironmentKey: frozenset({"copies"}),
-    Host: frozenset({"anonymous_volumes", "facts", "volumes"}),
+    Host: frozenset({"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volumes"}),
     PullTask: frozenset({"hosts"}),
     Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),
     Stack: frozenset({"previous", "warnings"}),

@@ -10,6 +10,7 @@ import msgspec
 from node.commands import AddContainer, DelayMove, DrainHost, MoveContainer, StopDrainedHost
 from node.model import Container, Done, Drain, Host, RefusedError
 from node.state.handlers import handles
+from node.state.resources.holds import why_held
 from node.state.tables.hosts import live_host
 from node.state.txn import Txn
 
@@ -28,7 +29,10 @@ def runs_nothing(host: Host) -> bool:
 
 
 def as_its_host_runs_it(host: Host, row: Container) -> Container:
-    """Return a container with the desired state that its host heeds: past the deadline of a drain none is to run."""
+    """Return a container with the desired state that its host heeds: past the deadline of a drain none is to run, and
+    neither is one that is held."""
+    if row.desired == "running" and why_held(host, row):
+        return msgspec.structs.replace(row, desired="stopped")
     return msgspec.structs.replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row
 
 

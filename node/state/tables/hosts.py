@@ -266,7 +266,8 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
 @handles(ForgetVolume)
 def forget_volume(txn: Txn, command: ForgetVolume) -> Done:
     row = live_host(txn, command.host_id)
-    txn.put(without_volumes(row, [command.name]))
+    outdated = tuple(each for each in row.outdated_volumes if each != command.name)
+    txn.put(msgspec.structs.replace(without_volumes(row, [command.name]), outdated_volumes=outdated))
     return Done("host", row.id)
 
 

@@ -63,6 +63,7 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
         raise RefusedError("MaxLimitExceeded", f"a backup or a restore has {limits}", "volumes")
     for each in command.volumes:
         _check_volume(txn, command, each)
+        _check_not_moved(command, host, each.name)
     if command.dead_host_id:
         _check_rescue(txn, command, host)
     for row in txn.table(VolumeTask).values():
@@ -93,6 +94,13 @@ def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> No
         )
     if command.operation == "restore" and is_within(name, shared_folders(txn.settings)):
         raise RefusedError("Conflict", f"other hosts may use {name}: restore its snapshot into another folder")
+
+
+def _check_not_moved(command: CreateVolumeTask, host: Host, name: str) -> None:
+    if any(name in hold.volumes for hold in host.holds):
+        raise RefusedError("Conflict", f"{name} is being moved: see `node volume moves`")
+    if command.operation == "backup" and name in host.outdated_volumes:
+        raise RefusedError("Conflict", f"{host.name} has only an outdated copy of {name}: see `node volume ls`")
 
 
 def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
@@ -195,5 +203,6 @@ def _give_homes(txn: Txn, row: VolumeTask, host: Host) -> None:
         for each in new
         if each.path and exists(each.service_id)
     )
-    host = replace(host, volumes=remembered(named, [each for _, each in named], exists))
+    outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
+    host = replace(host, volumes=remembered(named, [each for _, each in named], exists), outdated_volumes=outdated)
     txn.put(replace(host, anonymous_volumes=remembered(slots, [each.service_id for each in slots], exists)))

@@ -77,6 +77,11 @@ DIFFERENCES = (
     (r"environment field previous(Environment|ExternalId)\.\w+", "the cluster sets them itself at an upgrade"),
     (r"type historyEvent", "what has happened to a resource, and why"),
     (r"type hostEvacuation|host actions extra evacuate", "drains a host, as later releases of Rancher 1 do"),
+    (
+        r"type volumeMove\w+|host actions extra (planvolumemoves|movevolumes|cancelvolumemove)"
+        r"|host field extra volumeMoves|volume field extra copy",
+        "volumes move to other hosts",
+    ),
     (r"host field extra drain", "which containers of a drained host still move, and which stay"),
     (r"type balance|(project|service) link extra moves", "the moves that would even out the containers"),
     (

@@ -74,6 +74,7 @@ class Scheduler:
         hard += () if only_host is None else (RequestedHost(only_host),)
         filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id)))
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
+        filters += self.volumes(environment_id).without_old_copies(launches)
         soft += self.volumes(environment_id).preferences(launches)
         return Search(self, self._allocations, environment_id, filters, service_id, soft, launches)
 

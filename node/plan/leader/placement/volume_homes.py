@@ -17,6 +17,7 @@ from node.model import Host, LaunchConfig, Service, SlotVolume, State
 from node.plan.leader.placement.filters import Filter, RequestedHost, brief
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
+from node.state.resources.holds import is_held_volume
 from node.state.resources.slot_volumes import takes_over
 from node.state.resources.volumes import (
     SHARED_SETTING,
@@ -65,6 +66,18 @@ class HasSlotData(HasVolume):
     what = "its data in"
 
 
+@dataclass(frozen=True)
+class NoOldCopy(Filter):
+    """The host has no copy of a volume that a move has left there, or has not completed."""
+
+    remedy = "see `node volume ls`, and delete that copy with `node volume rm HOST:NAME`"
+    remedy_is_safe = False
+    name: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return f"left with an outdated copy of {brief(self.name)}" if is_held_volume(host, self.name) else None
+
+
 class VolumeHomes:
     """Where the volumes of one environment are, during one plan."""
 
@@ -105,6 +118,10 @@ class VolumeHomes:
             elif not spreads and len(homes) == 1:  # What is on several hosts already goes on like that.
                 found.append(_has(name, homes))
         return tuple(found)
+
+    def without_old_copies(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
+        """Return what keeps a unit off hosts where it would be held."""
+        return tuple(NoOldCopy(name) for each in launches for name in each.named_volumes if name in self._held)
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return what the services that will have to follow new volumes need of their host."""
@@ -169,6 +186,11 @@ class VolumeHomes:
     def _hosts(self) -> list[Host]:
         hosts = self._state.hosts.values()
         return [host for host in hosts if host.environment_id == self._environment_id and host.removed is None]
+
+    @cached_property
+    def _held(self) -> set[str]:
+        holds = (hold.volumes for host in self._hosts for hold in host.holds)
+        return set[str]().union(*holds, *(host.outdated_volumes for host in self._hosts))
 
     @cached_property
     def _left(self) -> dict[str, dict[int, int]]:

@@ -333,6 +333,11 @@ def _domain_step(state: State, command: Any) -> Growth:
     return Growth(command.environment_id, size_of(command) + REST_BYTES)
 
 
+def _volume_move(state: State, command: c.MoveVolume | c.CancelVolumeMove | c.ReportVolumeMove) -> Growth:
+    """The names of the volumes are in the move, in two holds, and in the end in the lists of both hosts."""
+    return Growth(stored=5 * size_of(command) + REST_BYTES)
+
+
 def _access_control(state: State, command: c.EnableLocalAuth) -> Growth:
     """Environments without an owner are given one."""
     return Growth(stored=size_of(command) + 2 * ROW_BYTES + 2 * MEMBER_BYTES * len(state.environments))
@@ -376,6 +381,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.SealCaKey: _reserved(_whole),
     **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_whole)),
     **dict.fromkeys((c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_whole)),
+    **dict.fromkeys((c.MoveVolume, c.CancelVolumeMove, c.ReportVolumeMove), _reserved(_volume_move)),
     c.CreateRegistryCredential: _login,
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),
     c.ShareEnvironmentKey: _reserved(_key_copies),
@@ -384,7 +390,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.StoreDomainCertificate: _reserved(_new("domain_certificates")),
     **dict.fromkeys((c.ClaimDomainOrder, c.ReportDomainProblem, c.RenewDomainCertificate), _reserved(_domain_step)),
     # These rows have a limit of their own.
-    **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.RemoveHost), _nothing),
+    **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.ReleaseVolumes, c.RemoveHost), _nothing),
 }
 """Rules for commands that do more than their class says."""
 

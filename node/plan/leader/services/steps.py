@@ -15,6 +15,7 @@ from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import NoPlace
 from node.plan.leader.placement.staying import why_it_stays, why_job_waits
 from node.state.jobs import has_ended, is_over
+from node.state.resources.holds import why_held
 from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import runs_nothing
@@ -184,6 +185,8 @@ def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
         host = plan.state.hosts.get(row.host_id or 0)
         if host is not None and runs_nothing(host):
             return f"{row.title} is on {host.name}, which is drained: `node host activate {host.name}` starts it again"
+        if host is not None and host.up and (held := why_held(host, row)):
+            return f"{row.title}: {held}"
     telling = [row for row in waiting if row.seen.message and not _was_stopped(row)]
     for row in telling:
         if row.seen.status in ("error", "exited") and is_reachable(plan, row):

@@ -719,6 +719,7 @@ export interface Host extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+  readonly volumeMoves: readonly unknown[];
 }
 
 export interface HostAccess extends Resource {
@@ -1966,6 +1967,7 @@ export interface VirtualMachineDisk extends Resource {
 
 export interface Volume extends Resource {
   readonly accountId: string | null;
+  readonly copy: string | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
@@ -1990,6 +1992,20 @@ export interface Volume extends Resource {
   readonly uri: string | null;
   readonly usedBy: readonly unknown[];
   readonly uuid: string | null;
+}
+
+export interface VolumeMoveCancel extends Resource {
+  readonly uuid: string;
+}
+
+export interface VolumeMoveInput extends Resource {
+  readonly hostId: string | null;
+  readonly overwrite: boolean;
+  readonly volumes: readonly string[];
+}
+
+export interface VolumeMovePlan extends Resource {
+  readonly moves: readonly unknown[];
 }
 
 export interface VolumeOptions extends Resource {

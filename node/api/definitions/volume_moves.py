@@ -1,0 +1,134 @@
+"""Moves of volumes, Corral's own: three actions of the host that the volumes leave, and its field `volumeMoves`."""
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.http_server.errors import ApiError
+from node.api.http_server.turns import finish
+from node.commands import CancelVolumeMove, MoveVolume
+from node.model import Host, RefusedError, State
+from node.plan.leader.placement.arrival import check_arrival, find_cargoes
+from node.state.resources.cargo import MAX_CARGO, Cargo
+
+MAX_TRIED = 8
+"""Hosts that are tried for a group of volumes."""
+
+
+def move_values(row: Host) -> list[Values]:
+    """Return the latest moves from a host."""
+    return [
+        {"uuid": each.uuid, "volumes": list(each.volumes), "toHostId": format_id("host", each.target_id)}
+        | {"step": each.step, "sentBytes": each.sent_bytes, "error": each.error or None}
+        for each in row.volume_moves
+    ]
+
+
+def _named_target(state: State, source: Host, host_id: int) -> Host:
+    target = state.hosts.get(host_id)
+    if target is None or target.removed is not None or target.environment_id != source.environment_id:
+        raise ApiError("InvalidReference", "the environment has no such host", field="hostId")
+    return target
+
+
+def _targets(call: Call, source: Host, taken: list[int]) -> list[Host]:
+    """Return the other hosts, first those with the fewest containers; `taken` has an id for each that is to come."""
+    hosts = call.state.hosts.values()
+    others = (each for each in hosts if each.environment_id == source.environment_id and each is not source)
+    load = {
+        each.id: sum(row.removed is None for row in call.index.containers_of_host.get(each.id, ()))
+        for each in others
+        if each.state == "active" and each.up
+    }
+    return [call.state.hosts[each] for each in sorted(load, key=lambda each: load[each] + taken.count(each))]
+
+
+async def _plan_one(state: State, source: Host, cargo: Cargo, targets: list[Host]) -> tuple[Host | None, str | None]:
+    """Return the first host that can have a group of volumes, or why the best one cannot."""
+    why = None
+    for target in targets[:MAX_TRIED]:
+        try:
+            await finish(check_arrival(state, source, target, cargo))
+            return target, None
+        except RefusedError as error:
+            why = why or str(error)
+    return None, why or "no other host is active"
+
+
+async def _plan(call: Call, row: Host, data: Input) -> list[Values]:
+    found, taken, wanted = [], list[int](), set(data.get("volumes") or ())
+    named = [] if data.get("hostId") is None else [_named_target(call.state, row, data["hostId"])]
+    for cargo in find_cargoes(call.state, row):
+        if not wanted or wanted.intersection(cargo.volumes):
+            target, why = await _plan_one(call.state, row, cargo, named or _targets(call, row, taken))
+            taken += [target.id] * len(cargo.rows) if target else []
+            found.append(
+                {"volumes": list(cargo.volumes), "containers": [each.title for each in cargo.rows], "why": why}
+                | {"toHostId": None if target is None else format_id("host", target.id)}
+            )
+    return found
+
+
+def _move(call: Call, row: Host, data: Input) -> Deferred:
+    if data.get("hostId") is None or not data.get("volumes"):
+        raise ApiError("MissingRequired", "name `hostId` and all `volumes` of a move that planvolumemoves has shown")
+    target, volumes = _named_target(call.state, row, data["hostId"]), tuple(sorted(data["volumes"]))
+
+    async def checked(access: object) -> MoveVolume:
+        cargo = next((each for each in find_cargoes(call.state, row) if each.volumes == volumes), None)
+        if cargo is None:
+            raise ApiError("Conflict", "these are not the volumes that move together: see planvolumemoves")
+        await finish(check_arrival(call.state, row, target, cargo))
+        overwrites = bool(data.get("overwrite"))
+        return MoveVolume(
+            uuid=call.draw_uuid(), host_id=row.id, target_id=target.id, volumes=volumes, overwrites=overwrites
+        )
+
+    return checked
+
+
+def _cancel(call: Call, row: Host, data: Input) -> CancelVolumeMove:
+    return CancelVolumeMove(host_id=row.id, uuid=data["uuid"])
+
+
+def _has_others(call: Call, row: Host) -> bool:
+    others = (each for each in call.state.hosts.values() if each.id != row.id)
+    return any(each.environment_id == row.environment_id and each.state == "active" for each in others)
+
+
+def _has_moves(call: Call, row: Host) -> bool:
+    return any(each.is_open for each in row.volume_moves)
+
+
+_LIVE = frozenset({"active", "inactive"})
+MOVE_ACTIONS = (
+    Action("planvolumemoves", _LIVE, input="volumeMoveInput", output="volumeMovePlan", answer=_plan, status=200),
+    Action("movevolumes", _LIVE, input="volumeMoveInput", output="host", command=_move, when=_has_others),
+    Action("cancelvolumemove", _LIVE, input="volumeMoveCancel", output="host", command=_cancel, when=_has_moves),
+)
+_MOVES = "volumes that move together: `volumes`, the `containers` that stop, and `toHostId` or `why` they cannot move"
+VOLUME_MOVES = (
+    Definition(
+        id="volumeMoveInput",
+        plural="volumeMoveInputs",
+        fields={
+            "hostId": define("reference[host]", "cN", description="the target; a plan without one chooses"),
+            "overwrite": define("boolean", "c", description="delete volumes of the same names on the target"),
+            "volumes": define("array[string]", "c", max_items=MAX_CARGO, description="a plan without any has all"),
+        },
+        acl={"admin": "", "project": ""},
+    ),
+    Definition(
+        id="volumeMoveCancel",
+        plural="volumeMoveCancels",
+        fields={"uuid": define("string", "cR", max_length=64)},
+        acl={"admin": "", "project": ""},
+    ),
+    Definition(
+        id="volumeMovePlan",
+        plural="volumeMovePlans",
+        fields={"moves": define("array[json]", description=_MOVES)},
+        acl={"admin": "", "project": ""},
+        values=lambda call, row: {"moves": row},
+        is_fleeting=True,
+    ),
+)

@@ -1,0 +1,212 @@
+"""`volume move`, `volume moves` and the data of `host drain`: show the plan, ask, and follow what the hosts do."""
+
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import click
+
+from node.cli.errors import CliError, Interrupted
+from node.cli.lazy import CliCommand
+from node.cli.options import list_options, reach_options, wait_options
+from node.cli.output import Column, clean, render_size
+from node.cli.session import ApiSession, pass_session
+from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+
+Json = dict[str, Any]
+STEPS = {
+    "waiting": "waits for its turn",
+    "copying": "copies while the containers run",
+    "stopping": "the containers stop, and the rest is copied",
+    "done": "moved",
+}
+DOWNTIME = "They stop for a few seconds, and for as long as it takes to read the files that change during the copy."
+
+
+def _named(move: Json) -> str:
+    """An anonymous volume has 64 digits."""
+    return clean(", ".join(name[:12] if len(name) == 64 else name for name in move["volumes"]))
+
+
+def _host_names(session: ApiSession) -> dict[str, str]:
+    return {row["id"]: clean(row.get("name") or row["hostname"]) for row in session.list("host")}
+
+
+def _all_moves(session: ApiSession) -> list[Json]:
+    hosts = session.list("host")
+    return [{"id": each["uuid"], "hostId": row["id"], **each} for row in hosts for each in row["volumeMoves"]]
+
+
+def _is_open(move: Json) -> bool:
+    return move["step"] not in ("done", "failed")
+
+
+def _describe(move: Json) -> str:
+    return f"failed: {clean(move['error'])}" if move["step"] == "failed" else STEPS[move["step"]]
+
+
+def plan_moves(session: ApiSession, host_id: str, asked: Mapping[str, Any]) -> list[Json]:
+    """Return the moves from a host, each with its size and with what the target has of the same names.
+
+    One that is under way has its `uuid`.
+    """
+    disks = {(row["hostId"], row["externalId"]): row for row in session.list("volume")}
+    begun = {(*each["volumes"],): each for each in _all_moves(session) if each["hostId"] == host_id and _is_open(each)}
+    found = []
+    for move in session.act("host", host_id, "planvolumemoves", asked)["moves"]:
+        sizes: list[Any] = [disks.get((host_id, name), {}).get("sizeBytes") for name in move["volumes"]]
+        taken = [name for name in move["volumes"] if (move["toHostId"], name) in disks]
+        more = {"hostId": host_id, "sizeBytes": None if None in sizes else sum(sizes), "overwrites": taken}
+        if under_way := begun.get((*move["volumes"],)):
+            more |= {**under_way, "why": None, "overwrites": []}
+        found.append({"id": move["volumes"][0], **move, **more})
+    return found
+
+
+def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
+    """Say what moves, what stops and what is lost."""
+    names = _host_names(session)
+    for move in moves:
+        if move["why"]:
+            session.note(f"{_named(move)} stays on {names[move['hostId']]}: {clean(move['why'])}")
+            continue
+        size, target = render_size(move["sizeBytes"]) or "size unknown", names[move["toHostId"]]
+        session.note(f"{_named(move)} ({size}) moves from {names[move['hostId']]} to {target}")
+        if move["containers"]:
+            session.note(f"  with {clean(', '.join(move['containers']))}")
+        for name in move["overwrites"]:
+            session.note(f"  {target} has a volume {clean(name)} already: --overwrite DELETES it with its data")
+    if any(move["containers"] and not move["why"] for move in moves):
+        session.note(f"The containers run during the copy. {DOWNTIME}")
+
+
+def confirm_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool, yes: bool) -> None:
+    """Ask, unless all of them are under way."""
+    if not overwrite and any(move["overwrites"] for move in moves):
+        raise CliError("nothing was done", "the target has a volume of the same name", "--overwrite deletes that")
+    if any("uuid" not in move for move in moves):
+        session.confirm(f"Move the data{session.where}?", yes=yes)
+
+
+def make_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) -> list[Json]:
+    """Begin the moves, and return them when they are over."""
+    uuids = []
+    for move in moves:
+        if "uuid" not in move:
+            asked = {"volumes": move["volumes"], "hostId": move["toHostId"], "overwrite": overwrite}
+            begun = session.act("host", move["hostId"], "movevolumes", asked)["volumeMoves"]
+            move = [each for each in begun if each["volumes"] == move["volumes"]][-1]
+        uuids.append(move["uuid"])
+    return _follow(session, uuids)
+
+
+def _follow(session: ApiSession, uuids: Sequence[str]) -> list[Json]:
+    display, started = display_for(session), time.monotonic()
+    try:
+        while True:
+            rows = [each for each in _all_moves(session) if each["uuid"] in uuids]
+            display.show(
+                [f"{_named(each)}: {_describe(each)} ({render_size(each['sentBytes'])} sent)" for each in rows]
+            )
+            if not session.settings.wait or not any(map(_is_open, rows)):
+                break
+            time.sleep(POLL_SECONDS if time.monotonic() - started < SLOW_AFTER else SLOW_POLL_SECONDS)
+    except KeyboardInterrupt:
+        try_ = "`node volume moves` shows how far it is; `node volume move VOLUME --cancel` calls it off"
+        raise Interrupted("stopped waiting; the move continues", try_=try_) from None
+    finally:
+        display.end()
+    if failed := next((each for each in rows if each["step"] == "failed"), None):
+        try_ = "the containers run where they were: remove the cause, and run this again"
+        raise CliError(f"{_named(failed)} has not moved", clean(failed["error"]), try_)
+    if len(rows) < len(uuids):
+        raise CliError("the host of the volumes was removed during the move", None, "see `node volume ls`")
+    return rows
+
+
+PLAN_COLUMNS = (Column("VOLUMES", _named), Column("SIZE", lambda row: render_size(row["sizeBytes"])))
+
+
+def _columns(session: ApiSession) -> list[Column]:
+    names = _host_names(session)
+    return [
+        Column("VOLUMES", _named),
+        Column("FROM", lambda row: names.get(row["hostId"], row["hostId"])),
+        Column("TO", lambda row: names.get(row["toHostId"], row["toHostId"])),
+        Column("SENT", lambda row: render_size(row.get("sentBytes"))),
+        Column("STATE", lambda row: _describe(row) if "step" in row else "planned", is_whole=True),
+    ]
+
+
+@click.command("moves", cls=CliCommand, examples=("node volume moves", "node volume moves --json"))
+@list_options()
+@reach_options()
+@pass_session
+def moves(session: ApiSession) -> None:
+    """List the moves of volumes that are under way, and the latest ones that are over."""
+    session.printer.rows(_columns(session), _all_moves(session))
+
+
+overwrite_option = click.option("--overwrite", is_flag=True, help="Delete volumes of the same names on the target.")
+
+
+@click.command(
+    "move",
+    cls=CliCommand,
+    examples=(
+        "node volume move shop_db h2",
+        "node volume move shop_db h2 --dry-run",
+        "node volume move shop_db --cancel",
+    ),
+)
+@click.argument("volume")
+@click.argument("host", required=False)
+@overwrite_option
+@click.option("--cancel", is_flag=True, help="Call off its move: the containers run where they were.")
+@click.option("--dry-run", is_flag=True, help="Only show the plan.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@wait_options()
+@reach_options()
+@pass_session
+def move(
+    session: ApiSession, volume: str, host: str | None, overwrite: bool, cancel: bool, dry_run: bool, yes: bool
+) -> None:
+    """Move a volume to another host, with the services that use it and all their other volumes there.
+
+    The data is copied while the containers run.  Then they stop, the rest is copied and checked, and they start on
+    HOST.  If anything fails before that, they run on where they were.  The old copy stays until you remove it.
+    """
+    from node.cli.commands.volumes import find_current
+
+    if cancel == (host is not None) or (cancel and dry_run):
+        raise click.UsageError("name a HOST, or use --cancel alone")
+    row = find_current(session, volume)
+    if host is None:
+        _cancel(session, row)
+        return
+    target = session.find("host", host).id
+    if target == row["hostId"]:
+        session.note(f"{clean(volume)} is on {clean(host)} already")
+        return
+    planned = plan_moves(session, row["hostId"], {"volumes": [row["externalId"]], "hostId": target})
+    why = planned[0]["why"] if planned else "no service or container has had it there"
+    if not why and planned[0]["toHostId"] != target:
+        why = "it is moving to another host: --cancel calls that off"
+    if why:
+        raise CliError(f"{clean(volume)} cannot move", clean(why), "see Moving a volume in docs/recovery.md")
+    show_plan(session, planned)
+    if not dry_run:
+        confirm_moves(session, planned, overwrite=overwrite, yes=yes)
+        planned = make_moves(session, planned, overwrite=overwrite)
+        if not _is_open(planned[0]):
+            session.note("next: once the service works there, `node volume ls` shows the outdated copy to remove")
+    session.printer.rows(_columns(session), planned)
+
+
+def _cancel(session: ApiSession, row: Json) -> None:
+    found = [each for each in _all_moves(session) if each["hostId"] == row["hostId"] and _is_open(each)]
+    found = [each for each in found if row["externalId"] in each["volumes"]]
+    if not found:
+        raise CliError("it is not being moved", None, "see `node volume moves`")
+    session.act("host", row["hostId"], "cancelvolumemove", {"uuid": found[0]["uuid"]})
+    session.printer.rows(_columns(session), [each for each in _all_moves(session) if each["id"] == found[0]["id"]])

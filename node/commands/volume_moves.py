@@ -1,0 +1,52 @@
+"""Commands that move volumes to another host: a person asks, and the two hosts report."""
+
+from typing import Literal
+
+from node.commands.command import Command
+from protocol.ids import NodeId
+
+
+class MoveVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Move a volume of a host, and all that must move with it; refused unless `volumes` are exactly those."""
+
+    BY = "people"
+    SINCE = 4
+
+    uuid: str
+    host_id: int
+    target_id: int
+    volumes: tuple[str, ...]
+    overwrites: bool = False
+
+
+class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Call off a move that is not done."""
+
+    BY = "people"
+    SINCE = 4
+
+    uuid: str
+    host_id: int
+
+
+class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """The source takes a step.  `done` is the point of no return; `progress` changes only `sent_bytes`."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    uuid: str
+    step: Literal["copying", "progress", "stopping", "done", "failed"]
+    sent_bytes: int = 0
+    error: str = ""
+
+
+class ReleaseVolumes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """The target of a move that has failed has deleted what it had received."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    uuid: str

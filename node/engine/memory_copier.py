@@ -1,0 +1,42 @@
+"""Copies the volumes of the engine in memory: the names of the files that were written to them."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from node.ports import CopyPass, EngineError, EngineVolume
+
+
+@dataclass(slots=True, eq=False)
+class MemoryCopier:
+    """The VolumeCopier port, on the engine's own maps."""
+
+    named: dict[str, EngineVolume]
+    files: dict[str, set[str]]
+    makers: dict[str, str]
+    """Volume → the move that has made it."""
+
+    async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
+        for name in (each for each in volumes if self.makers.get(each) != uuid):
+            if not overwrites and (name in self.named or name in self.files):
+                raise EngineError("failed", f"it has a volume {name} already: --overwrite deletes that")
+            self.named[name], self.files[name], self.makers[name] = EngineVolume(name, True, 0), set(), uuid
+
+    async def discard(self, uuid: str, volumes: Sequence[str]) -> None:
+        for name in (each for each in volumes if self.makers.get(each) == uuid):
+            self.named.pop(name, None)
+            self.files.pop(name, None)
+
+    async def tidy(self, besides: Sequence[str]) -> None:
+        """A move leaves nothing."""
+
+    async def copy(
+        self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
+    ) -> bytes:
+        if job.sends:
+            await send(msgspec.msgpack.encode({name: sorted(self.files.get(name, ())) for name in job.volumes}))
+            await receive()
+        else:
+            self.files |= msgspec.msgpack.decode(await receive(), type=dict[str, set[str]])
+        return str([len(self.files.get(name, ())) for name in job.volumes]).encode()

@@ -1,0 +1,35 @@
+"""What hosts remember while volumes move from one to another."""
+
+from typing import Literal
+
+import msgspec
+
+MoveStep = Literal["waiting", "copying", "stopping", "done", "failed"]
+"""`copying`: while the containers run.  `stopping`: they stop, and the rest is copied."""
+
+
+class Hold(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """Keeps those containers of a host stopped that have one of these volumes, or belong to one of these services."""
+
+    owner: str
+    """The uuid of a move."""
+    volumes: tuple[str, ...]
+    service_ids: tuple[int, ...] = ()
+
+
+class VolumeMove(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A move of volumes that tie the same containers together; it is in the row of the host that they leave."""
+
+    uuid: str
+    target_id: int
+    volumes: tuple[str, ...]
+    """As Docker calls them, sorted."""
+    overwrites: bool = False
+    """Whether a person has agreed to lose what the target has under these names."""
+    step: MoveStep = "waiting"
+    sent_bytes: int = 0
+    error: str = ""
+
+    @property
+    def is_open(self) -> bool:
+        return self.step not in ("done", "failed")

@@ -1,0 +1,169 @@
+"""What must leave a host together with one of its volumes, what forbids that, and how both hosts look afterwards.
+
+The rule is coarse: all that a service has on the host moves as one, and so do services that share a volume.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from node.model import Container, Host, RefusedError, Service, VolumeOptions
+from node.state.jobs import is_job, is_over, outlives_host
+from node.state.resources.slot_volumes import left_by
+from node.state.resources.volumes import (
+    MAX_REMEMBERED,
+    MOVE_LABEL,
+    is_folder,
+    is_on_network,
+    is_within,
+    local_volumes,
+    shared_folders,
+    sources_of,
+)
+from node.state.rules.affinity import is_global
+from node.state.units import launches_of
+
+MAX_CARGO = 32
+"""Volumes of one move."""
+
+
+class Cargo(msgspec.Struct, frozen=True):
+    """What moves together."""
+
+    volumes: tuple[str, ...]
+    """Sorted."""
+    service_ids: tuple[int, ...]
+    rows: tuple[Container, ...]
+    """The containers, oldest first."""
+
+    @property
+    def units(self) -> list[list[Container]]:
+        """Each container with its sidekicks."""
+        found: dict[str, list[Container]] = {}
+        for row in self.rows:
+            found.setdefault(row.deployment_unit, []).append(row)
+        return list(found.values())
+
+
+def cargoes_on(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> list[Cargo]:
+    """Return all volumes that the state knows on a host, in groups; `rows` are its containers that are not gone."""
+    rows = sorted(rows, key=lambda row: row.id)
+    owners: dict[str, set[int]] = {}
+    volumes: dict[int, set[str]] = {}
+    for name, owner in _ties(host, rows, services):
+        owners.setdefault(name, set())
+        if owner:
+            owners[name].add(owner)
+            volumes.setdefault(owner, set()).add(name)
+    found = []
+    while owners:
+        names, members = [next(iter(owners))], set[int]()
+        for name in names:
+            for owner in owners.pop(name, set()) - members:
+                members.add(owner)
+                names += volumes[owner]
+        service_ids = tuple(sorted(each for each in members if each > 0))
+        found.append(Cargo(tuple(sorted({*names})), service_ids, tuple(r for r in rows if _owner(r) in members)))
+    return sorted(found, key=lambda each: each.volumes)
+
+
+def _owner(row: Container) -> int:
+    return row.service_id or -row.id
+
+
+def _ties(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> Iterator[tuple[str, int]]:
+    """Yield each volume with a service that needs it, the negative id of a stand-alone container, or 0."""
+    for row in rows:
+        named = (name for name in row.launch.named_volumes if not is_on_network(row.launch, name))
+        yield from ((name, _owner(row)) for name in (*named, *row.anonymous_volumes.values()))
+    live = {each for _, each in host.volumes} | {each.service_id for each in host.anonymous_volumes}
+    live = {each for each in live if each in services and services[each].removed is None}
+    yield from ((name, each if each in live else 0) for name, each in host.volumes if not is_folder(name))
+    yield from ((each.name, each.service_id) for each in host.anonymous_volumes if each.service_id in live)
+
+
+def check_movable(cargo: Cargo, services: Mapping[int, Service], settings: Mapping[str, str]) -> None:
+    """Raise RefusedError, which says what to do, unless the containers can start again on another host."""
+    if len(cargo.volumes) > MAX_CARGO:
+        message = f"{len(cargo.volumes)} volumes would have to move together, and at most {MAX_CARGO} can"
+        raise RefusedError("MaxLimitExceeded", f"{message}: let fewer services share volumes")
+    for row in cargo.rows:
+        if why := _why_container_stays(row):
+            raise RefusedError("Conflict", f"{row.title} cannot move: {why}")
+    for service in (services[each] for each in cargo.service_ids):
+        if why := next(_why_service_stays(service, shared_folders(settings)), None):
+            raise RefusedError("Conflict", f"{service.name} cannot move: {why}")
+
+
+def _why_container_stays(row: Container) -> str | None:
+    if row.service_id is None:
+        return (
+            f"it belongs to no service, which would start another one; `node container rm {row.title}` keeps its data"
+        )
+    if row.host_volume:
+        return f"its volume {row.host_volume} has a driver or options; copy that by hand"
+    if is_job(row) and not is_over(row) and row.desired == "running":
+        return "it is a job that has not ended; wait for that"
+    return None
+
+
+def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[str]:
+    if service.upgrade is not None or service.succession is not None:
+        yield "finish its upgrade first, or roll it back"
+    for launch in launches_of(service.launch, service.sidekicks):
+        if is_global(launch.labels):
+            yield "it has one container on each host, each with its own data"
+        if launch.requested_host_id is not None:
+            yield "it was requested on its host; upgrade it without that"
+        if MOVE_LABEL in launch.labels:
+            yield f"upgrade it without its label {MOVE_LABEL}"
+        for name, writes in sources_of(launch).items():
+            if is_folder(name) and writes and not is_within(name, shared):
+                yield f"it writes to {name}, a folder that other programs may use too; put that data into a volume"
+            is_plain = name in local_volumes(launch) and not launch.volume_options.get(name, VolumeOptions()).options
+            if not (is_plain or is_folder(name) or is_on_network(launch, name)):
+                yield f"its volume {name} has a driver or options; copy that by hand"
+
+
+def check_target(source: Host, target: Host, cargo: Cargo, there: Iterable[Container]) -> None:
+    """Raise RefusedError unless a host, whose containers are `there`, can take these volumes."""
+    if target.id == source.id or target.environment_id != source.environment_id:
+        raise RefusedError("InvalidOption", f"they cannot move to {target.name}: name another host", "hostId")
+    if target.state != "active" or not target.up:
+        raise RefusedError("Conflict", f"{target.name} is inactive or down: see `node host ls`", "hostId")
+    used = {name for name, _ in target.volumes}.union(*(row.launch.named_volumes for row in there))
+    if name := min(used.intersection(cargo.volumes), default=None):
+        message = f"{target.name} has a volume {name} of its own: remove that first, or name another host"
+        raise RefusedError("Conflict", message, "hostId")
+    lists = (source.outdated_volumes, target.volumes, target.anonymous_volumes)
+    if max(map(len, lists)) + len(cargo.volumes) > MAX_REMEMBERED:
+        message = f"{source.name} or {target.name} has too many volumes that nothing uses: see `node volume prune`"
+        raise RefusedError("MaxLimitExceeded", message)
+
+
+def replaced_units(cargo: Cargo) -> list[list[Container]]:
+    """Return the units that are made again on the target; a job that has ended must not run again."""
+    return [unit for unit in cargo.units if not outlives_host(unit)]
+
+
+def after_move(source: Host, target: Host, cargo: Cargo, at: int) -> tuple[Host, Host]:
+    """Return both hosts once the containers are gone, and the target is the home of the volumes."""
+    names = set(cargo.volumes)
+    named = {name: service_id for name, service_id in source.volumes if name in names}
+    slots = tuple(each for each in source.anonymous_volumes if each.name in names)
+    target = replace(target, anonymous_volumes=(*target.anonymous_volumes, *slots))
+    for row in cargo.rows:
+        named |= dict.fromkeys(local_volumes(row.launch), row.service_id or 0)
+        target = left_by(target, replace(row, removed=at), row.number or 0, (), lambda service_id: True)
+    return replace(
+        source,
+        volumes=tuple(each for each in source.volumes if each[0] not in names),
+        anonymous_volumes=tuple(each for each in source.anonymous_volumes if each.name not in names),
+        outdated_volumes=tuple(sorted(names.union(source.outdated_volumes))),
+    ), replace(
+        target,
+        volumes=(*target.volumes, *named.items()),
+        outdated_volumes=tuple(each for each in target.outdated_volumes if each not in names),
+        holds=tuple(each for each in target.holds if names.isdisjoint(each.volumes)),
+    )

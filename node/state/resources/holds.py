@@ -1,0 +1,28 @@
+"""Which containers a host keeps stopped, since their volumes are on the move or are outdated copies."""
+
+from node.model import Container, Hold, Host
+
+
+def volumes_in(row: Container) -> set[str]:
+    """Return what Docker calls the volumes of a container, as far as the state knows them."""
+    return {*row.launch.named_volumes, *row.anonymous_volumes.values()}
+
+
+def keeps(hold: Hold, row: Container) -> bool:
+    """Whether a hold keeps this container of its host stopped."""
+    return row.service_id in hold.service_ids or not volumes_in(row).isdisjoint(hold.volumes)
+
+
+def is_held_volume(host: Host, name: str) -> bool:
+    """Whether a host's volume is about to leave, has not arrived completely, or is an outdated copy."""
+    return name in host.outdated_volumes or any(name in hold.volumes for hold in host.holds)
+
+
+def why_held(host: Host, row: Container) -> str | None:
+    """Return why a container must not run on its host now, None if it may."""
+    if not host.holds and not host.outdated_volumes:
+        return None
+    if any(keeps(hold, row) for hold in host.holds):
+        return "it is stopped while its volumes move: see `node volume moves`"
+    name = min(volumes_in(row).intersection(host.outdated_volumes), default=None)
+    return name and f"{host.name} has only an outdated copy of {name}: `node volume rm {host.name}:{name}` deletes it"

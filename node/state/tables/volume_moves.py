@@ -1,0 +1,143 @@
+"""What commands mean for moves of volumes: waiting → copying → stopping → done, and from each of the first to failed.
+
+Until `done` the source is the only home of the volumes, and a hold keeps all containers off the target's copy.  That
+one command ends the old containers, makes the target the home and marks the source's copy as outdated.  The leader's
+planner then fills the free slots as always.  node.host.volume_mover does the work between the steps.
+"""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVolumeMove
+from node.model import Container, Done, Hold, Host, RefusedError, Service, VolumeMove, VolumeTask
+from node.state.handlers import handles
+from node.state.jobs import without_host
+from node.state.resources.cargo import Cargo, after_move, cargoes_on, check_movable, check_target, replaced_units
+from node.state.tables.hosts import host_by_node, live_host
+from node.state.txn import Txn
+
+MAX_MOVES = 32
+"""From one host, with those that are over; and as many to one host."""
+MAX_ERROR = 500
+_FOLLOWS = {"copying": "waiting", "stopping": "copying", "done": "stopping"}
+
+
+def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
+    """Return the moves that are not over, each with its source, by their uuid."""
+    live = (host for host in hosts.values() if host.removed is None)
+    return {move.uuid: (host, move) for host in live for move in host.volume_moves if move.is_open}
+
+
+def _checked_cargo(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...]) -> Cargo:
+    rows, services = txn.allocations.rows_on_host, txn.table(Service)
+    found = cargoes_on(source, rows.get(source.id, {}).values(), services)
+    cargo = next((each for each in found if each.volumes == volumes), None)
+    if cargo is None:
+        raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
+    check_movable(cargo, services, txn.settings)
+    check_target(source, target, cargo, rows.get(target.id, {}).values())
+    for task in txn.table(VolumeTask).values():
+        is_near = task.finished is None and task.host_id in (source.id, target.id)
+        if is_near and any(each.name in volumes for each in task.volumes):
+            raise RefusedError("Conflict", f"a {task.operation} of these volumes is not over: see `node volume tasks`")
+    return cargo
+
+
+@handles(MoveVolume)
+def move_volume(txn: Txn, command: MoveVolume) -> Done:
+    source, target = live_host(txn, command.host_id), live_host(txn, command.target_id)
+    names = set(_checked_cargo(txn, source, target, command.volumes).volumes)
+    waiting = [each for each in source.volume_moves if each.is_open]
+    busy = [each.volumes for each in waiting] + [each.volumes for each in source.holds + target.holds]
+    if any(map(names.intersection, busy)):
+        message = "these volumes are being moved, or the rest of a move is being deleted: see `node volume moves`"
+        raise RefusedError("Conflict", message)
+    if any(each.uuid == command.uuid for host in txn.table(Host).values() for each in host.volume_moves):
+        raise RefusedError("NotUnique", "a move has this uuid already: draw another", "uuid")
+    if name := min(names.intersection(source.outdated_volumes), default=None):
+        raise RefusedError("Conflict", f"{source.name} has only an outdated copy of {name}: see `node volume ls`")
+    if not command.overwrites and (name := min(names.intersection(target.outdated_volumes), default=None)):
+        raise RefusedError("Conflict", f"{target.name} has an outdated copy of {name}: --overwrite replaces it")
+    if max(len(waiting), len(target.holds)) >= MAX_MOVES:
+        raise RefusedError("MaxLimitExceeded", f"a host takes part in at most {MAX_MOVES} moves: wait for some to end")
+    move = VolumeMove(uuid=command.uuid, target_id=target.id, volumes=command.volumes, overwrites=command.overwrites)
+    over = [each for each in source.volume_moves if not each.is_open]
+    txn.put(replace(source, volume_moves=(*over, *waiting, move)[-MAX_MOVES:]))
+    txn.put(replace(target, holds=(*target.holds, Hold(owner=move.uuid, volumes=move.volumes))))
+    return Done("host", source.id)
+
+
+def _open_move(source: Host, uuid: str) -> VolumeMove:
+    move = next((each for each in source.volume_moves if each.uuid == uuid), None)
+    if move is None or not move.is_open:
+        raise RefusedError("Conflict", f"that move from {source.name} is over: see `node volume moves`")
+    return move
+
+
+def _store(txn: Txn, source: Host, move: VolumeMove) -> Done:
+    """Write a move; one that is over lets the source's containers run."""
+    moves = tuple(move if each.uuid == move.uuid else each for each in source.volume_moves)
+    holds = tuple(each for each in source.holds if move.is_open or each.owner != move.uuid)
+    txn.put(replace(source, volume_moves=moves, holds=holds))
+    return Done("host", source.id)
+
+
+@handles(CancelVolumeMove)
+def cancel_volume_move(txn: Txn, command: CancelVolumeMove) -> Done:
+    source = live_host(txn, command.host_id)
+    return _store(txn, source, replace(_open_move(source, command.uuid), step="failed", error="it was cancelled"))
+
+
+@handles(ReportVolumeMove)
+def report_volume_move(txn: Txn, command: ReportVolumeMove) -> Done:
+    source = host_by_node(txn, command.node)
+    move = _open_move(source, command.uuid)
+    move = replace(move, sent_bytes=max(move.sent_bytes, command.sent_bytes))
+    if command.step == "progress":
+        return _store(txn, source, move)
+    if command.step == "failed":
+        return _store(txn, source, replace(move, step="failed", error=command.error[:MAX_ERROR]))
+    if move.step != _FOLLOWS[command.step]:
+        raise RefusedError("Conflict", f"expected a move that is {_FOLLOWS[command.step]}, got one that is {move.step}")
+    target = live_host(txn, move.target_id)
+    cargo = _checked_cargo(txn, source, target, move.volumes)
+    if command.step == "stopping":
+        source = _hold(txn, source, move, cargo)
+    elif command.step == "done":
+        source = _hand_over(txn, source, target, cargo)
+    return _store(txn, source, replace(move, step=command.step))
+
+
+def _hold(txn: Txn, source: Host, move: VolumeMove, cargo: Cargo) -> Host:
+    """Each container that runs is to start again if the move fails."""
+    for row in cargo.rows:
+        if row.desired == "running" and row.seen.status == "running":
+            txn.put(replace(row, restarts_wanted=max(row.restarts_wanted, row.seen.starts)))
+    hold = Hold(owner=move.uuid, volumes=move.volumes, service_ids=cargo.service_ids)
+    return replace(source, holds=(*source.holds, hold))
+
+
+def _hand_over(txn: Txn, source: Host, target: Host, cargo: Cargo) -> Host:
+    """The containers count as gone at once, as if their host were down: it removes them when it reads this."""
+    if running := next((row for row in cargo.rows if row.seen.status == "running"), None):
+        raise RefusedError("Conflict", f"{running.title} still runs")
+    replaced = {row.id for unit in replaced_units(cargo) for row in unit}
+    for row in cargo.rows:
+        txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
+    source, target = after_move(source, target, cargo, txn.at)
+    txn.put(target)
+    return source
+
+
+def _moved(row: Container, target: Host, at: int) -> Container:
+    return replace(row, desired="removed", removed=at, message=f"its volumes have moved to {target.name}")
+
+
+@handles(ReleaseVolumes)
+def release_volumes(txn: Txn, command: ReleaseVolumes) -> Done:
+    host = host_by_node(txn, command.node)
+    if command.uuid in open_moves(txn.table(Host)):
+        raise RefusedError("Conflict", "that move is not over")
+    txn.put(replace(host, holds=tuple(each for each in host.holds if each.owner != command.uuid)))
+    return Done("host", host.id)

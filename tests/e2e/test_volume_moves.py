@@ -1,0 +1,51 @@
+"""A service that writes rows moves to another host with its volumes, and loses none."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from scripts.demolib.cluster import Cluster, eventually
+from tests.e2e.day import Day
+
+BOX = "ledger_db_1"
+WRITER = (
+    "trap 'cp /rows/all /data/last; exit' TERM; touch /rows/all;"
+    " while :; do echo $(($(wc -l </rows/all) + 1)) >>/rows/all; usleep 20000; done"
+)
+
+
+@pytest.fixture
+def cluster(day: Day) -> Iterator[Cluster]:
+    yield day.cluster
+    day.cluster.node("h1", "stack", "rm", "ledger", "--yes", "--env", "dev")
+    for row in day.cluster.rows("h1", "volumes"):
+        if row["name"] == "ledger" or row["copy"]:
+            day.cluster.node("h1", "volume", "rm", row["id"], "--yes", "--env", "dev", check=False)
+    for host in ("h1", "h2"):
+        day.cluster.node("h1", "host", "activate", host, check=False)
+
+
+def test_service_moves_with_all_its_rows_and_comes_back_with_a_drain(cluster: Cluster) -> None:
+    def check_rows(host: str, least: int) -> int:
+        """`last` was written while the service stopped on the other host."""
+        eventually(lambda: any(BOX in name for name in cluster.docker_names(host)), f"it runs on {host}")
+        rows, last = (cluster.inside(host, BOX, "cat", file).stdout.split() for file in ("/rows/all", "/data/last"))
+        assert rows == [str(number + 1) for number in range(len(rows))]
+        assert len(rows) >= len(last) > least
+        return len(last)
+
+    volumes = ("--volume", "ledger:/data", "--volume", "/rows")
+    create = ("service", "create", "ledger/db", "busybox:latest", "--create-stack", "--steady", "0")
+    cluster.node("h1", *create, *volumes, "--", "sh", "-c", WRITER)
+    home = cluster.host_of(cluster.find(BOX))
+    other = "h2" if home == "h1" else "h1"
+    eventually(lambda: any(row["anonymousVolumes"] for row in cluster.rows("h1", "services")), "it has written")
+
+    cluster.node("h1", "volume", "move", "ledger", other, "--yes")
+    count = check_rows(other, 0)
+    assert "(outdated copy)" in cluster.node("h1", "volume", "ls", "--filter", f"host={home}")
+
+    refused = cluster.lab.exec("h1", ["node", "volume", "move", "ledger", home, "--yes"], check=False)
+    assert "--overwrite" in refused.stderr
+    cluster.node("h1", "host", "drain", other, "--with-data", "--overwrite", "--yes")
+    check_rows(home, count)
