@@ -104,6 +104,8 @@ class Restic:
             except OSError as error:
                 is_missing = isinstance(error, FileNotFoundError) and error.filename == "restic"
                 raise ResticError(MISSING if is_missing else f"restic does not start: {error}") from None
+            with suppress(OSError):  # The daemon's own score would have the kernel end containers first.
+                Path(f"/proc/{process.pid}/oom_score_adj").write_text("500")
             await _attend(process, stdin, out)
         if out.is_too_long:
             raise ResticError(f"restic's answer has more than {out.most_bytes} bytes")

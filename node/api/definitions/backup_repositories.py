@@ -16,6 +16,7 @@ from node.model import BackupRepository, State
 from node.plan.host.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
 from node.plan.host.volume_backups import HostVolume, volumes_in
 from node.sealing import repository_purpose
+from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
 from node.tasks.slices import in_slices
 
@@ -95,7 +96,8 @@ def _volume_values(state: State, found: HostVolume) -> Values:
     services = [service, *(state.services.get(row.service_id or 0) for row in found.writers)]
     users = [f"{state.stacks[each.stack_id].name}/{each.name}" for each in services if each and not each.removed]
     users += (row.title for row in found.writers if row.service_id is None)
-    where = {"hostId": format_id("host", found.host.id), "host": found.host.name}
+    is_shared = is_within(found.volume.name, shared_folders(state.settings))
+    where = {"hostId": format_id("host", found.host.id), "host": found.host.name, "isShared": is_shared}
     return {"volume": found.volume.title, "name": found.volume.name, **where, "users": sorted(set(users))}
 
 
@@ -138,7 +140,7 @@ SNAPSHOT_LIST = Definition(
     values=lambda call, row: {"snapshots": msgspec.to_builtins(row.snapshots)},
     is_fleeting=True,
 )
-_VOLUMES = "`volume` (as snapshots call it), `name` (as Docker does), `hostId`, `host`, `users`"
+_VOLUMES = "`volume` (as snapshots call it), `name` (as Docker does), `hostId`, `host`, `isShared`, `users`"
 BACKUP_VOLUME_LIST = Definition(
     id="backupVolumeList",
     plural="backupVolumeLists",

@@ -209,7 +209,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     known, listed = _known(session, repository), snapshots_in(session, repository)
     taken = {each["volume"] for each in known if each["hostId"] == heir.id}
     chosen, lines, lost = {}, [], []
-    for each in (each for each in known if each["hostId"] == dead.id):
+    for each in (each for each in known if each["hostId"] == dead.id and not each["isShared"]):
         title = each["volume"]
         if title not in taken and (latest := _latest(session, listed, known, title, each["host"])):
             chosen[title] = latest["id"]

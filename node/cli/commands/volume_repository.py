@@ -81,6 +81,8 @@ def set_(
     except CliError as error:
         if "wrong password" in f"{error} {error.why}":
             error.try_ = "there is a repository already: give its password with --password-file"
+        elif "the sftp session" in f"{error} {error.why}":
+            error.try_ = "check that ssh gets there without a question: see --ssh-key and --known-hosts"
         raise
     session.printer.one({**made, "password": None if password_file else password}, f"backups go to {clean(location)}")
 
