@@ -54,8 +54,13 @@ ENTRIES: Mapping[str, Any] = {
     "ulimits": {"name": "nofile", "soft": 1, "hard": 1},
 }
 """Entries or keys of fields whose samples cannot be varied by a number; N is one."""
-NEVER = {("dataVolumesFromLaunchConfigs",), ("launchConfig", "dataVolumesFromLaunchConfigs"), ("snapshots",), ("volumes",)}
-"""Fields that take no entry without a sidekick, or without one in the other."""
+NEVER = {
+    ("dataVolumesFromLaunchConfigs",),
+    ("launchConfig", "dataVolumesFromLaunchConfigs"),
+    ("snapshots",),
+    ("volumes",),
+}
+"""Fields that take no entry without a sidekick, or without an entry in another field."""
 RULE = {f"{RULE_PREFIX}container_label_soft_ne": ",".join(f"{n}=x" for n in range(MAX_RULES))[: MAX_RULES // 2 - 64]}
 
 

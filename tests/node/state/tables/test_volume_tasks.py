@@ -153,6 +153,7 @@ def test_a_schedule_is_kept_tried_again_and_missed() -> None:
     assert run_next("done") == RETRY_MS
     assert not alarms()
     assert next_backup(replica.state, replica.state.hosts[2], replica.now) is None
+    assert next_backup(replica.state, replace(replica.state.hosts[1], outdated_volumes=("db",)), replica.now) is None
     replica.apply(c.RemoveBackupRepository(id=1))
     assert "no repository" in alarms()
 
