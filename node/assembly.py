@@ -29,6 +29,7 @@ from node.host.agent import Agent
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
 from node.host.authority import CaRotator
+from node.host.backups import StateBackups
 from node.host.balancers.counters import BalancerCounters
 from node.host.balancers.part import Balancers
 from node.host.certificate_renewal import CertificateRenewal
@@ -52,6 +53,7 @@ from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Readmission, Rejoiner
 from node.host.recovery import Recoverer
 from node.host.repositories import Repositories
+from node.host.restored import RestoredHosts
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
 from node.host.shared_keys import SharedKeys
@@ -108,6 +110,7 @@ class Node:
         self._recoverer = self._make_recoverer()
         self._make_streams(identity)
         self._make_for_api(identity, folder)
+        self._make_backups(identity, folder)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -155,6 +158,8 @@ class Node:
             self._usages.part,
             self._counters.part,
             *self._list_volume_parts(identity),
+            self._backups.part,
+            self._restored.part,
             self._lookups.part,
             self._join_secrets.part,
             self._comparer.part,
@@ -435,9 +440,6 @@ class Node:
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
         self._counters = BalancerCounters(me, self._balancers.status_of, link, adapters.offload)
         self._volumes = Volumes(me, consensus, adapters.engine, link)
-        self._repositories = Repositories(
-            me, identity.seal_private, lambda: consensus.state, link, folder.path / "restic", adapters.offload
-        )
         stand_in = None if adapters.overlay else self._options.dns_listen[0]
         self._lookups = Lookups(
             me, consensus, adapters.engine, link, lambda: adapters.resolvers.current().servers, stand_in
@@ -488,6 +490,14 @@ class Node:
             now_ms=adapters.now_ms,
             stop=self.stop,
         )
+
+    def _make_backups(self, identity: Identity, folder: DataFolder) -> None:
+        me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
+        self._repositories = Repositories(
+            me, identity.seal_private, lambda: consensus.state, link, folder.path / "restic", adapters.offload
+        )
+        self._backups = StateBackups(self.identity, consensus, link, adapters.now_ms, adapters.rng, adapters.offload)
+        self._restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload)
 
     def _make_container_path(self) -> ContainerPath | None:
         adapters = self._adapters
@@ -544,6 +554,8 @@ class Node:
             lookups=self._lookups,
             join_secrets=self._join_secrets,
             comparer=self._comparer,
+            backups=self._backups,
+            restored=self._restored,
             logs=MergedLogs(self._streams, consensus),
         )
 
@@ -586,7 +598,7 @@ class Node:
         """Return the address that a node gossips, or else the one in the state."""
         if (address := self.gossip.address_of(node)) is not None:
             return address
-        return (host.address, host.peer_port) if (host := self._host_of(node)) else None
+        return (host.address, host.peer_port) if (host := self._host_of(node)) else self._restored.introduced.get(node)
 
     def _now(self) -> float:
         return self._adapters.now_ms() / 1000

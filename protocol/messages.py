@@ -74,6 +74,12 @@ class Kind(IntEnum):
     """A host without a leader and another one show each other the latest rotation of keys: node.host.key_rotator."""
     READMIT = 35
     """Also from strangers: a host without a valid certificate asks for one, protocol.readmission."""
+    BACKUP_KEY = 42
+    """Ask a host to seal a private key that it holds to the recipient of a backup: node.backups.keys."""
+    UNKNOWN_CONTAINERS = 43
+    """Ask a host which of its running containers the restored state does not know; the reply is a list of names."""
+    INTRODUCE = 44
+    """Also from a node with a certificate that is no known host: the leader of a restored cluster tells its address."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -87,6 +93,9 @@ SINCE: Mapping[Kind, int] = {
     Kind.SNAPSHOTS: 4,
     Kind.KEY_ROTATION: 4,
     Kind.READMIT: 4,
+    Kind.BACKUP_KEY: 4,
+    Kind.UNKNOWN_CONTAINERS: 4,
+    Kind.INTRODUCE: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT})

@@ -57,6 +57,7 @@ ENTRIES = {
     "registry": _entry("registries", "Manage logins at private registries."),
     "certificate": _entry("certificates", "Add, list and remove certificates."),
     "secret": _entry("secrets", "Create, list, update and remove secrets: files for containers."),
+    "backup": _entry("backups", "Back up the cluster's state and keys, and restore them on a new machine."),
     "setting": _entry("settings", "List, show and set the cluster's settings."),
     "api": _entry("api", "Send a request to the API, like curl with your key."),
     "ctx": _entry("ctx", "Save and choose contexts: clusters and the keys for them."),

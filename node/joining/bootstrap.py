@@ -32,6 +32,8 @@ from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.pki import (
+    Certificate,
+    PrivateKey,
     ca_digest,
     certificate_to_der,
     certificate_to_pem,
@@ -82,17 +84,47 @@ def bootstrap_cluster(
 ) -> NewCluster:
     """Write a new one-host cluster into `folder`; blocking."""
     rng = rng or SystemRandom()
-    node, cluster_id = new_node_id(rng), secrets.token_hex(16)
-    ca_key, node_key = new_key(), new_key()
+    cluster_id, ca_key = secrets.token_hex(16), new_key()
     ca = new_ca(cluster_id, ca_key, utc(now))
-    where = f"1a{DEFAULT_ENVIRONMENT_ID}"
+    identity = new_identity(settings, cluster_id, DEFAULT_ENVIRONMENT_ID, (ca, ca_key), now, rng)
+    node, where = identity.node, f"1a{DEFAULT_ENVIRONMENT_ID}"
+    token = new_join_token(where, ca_digest(ca), rng)
+    admin_key = new_api_key(rng)
+    commands = (
+        _init_cluster(cluster_id, certificate_to_der(ca), settings),
+        admit_founder(identity, settings),
+        SealCaKey(node=node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private), rng)),
+        *_first_token(token, public_of(identity.seal_private), rng),
+        CreateApiKey(
+            uuid=str(uuid.uuid4()),
+            environment_id=None,
+            name="first administrator",
+            public=admin_key.access,
+            secret_hash=admin_key.stored,
+        ),
+    )
+    _write_log(folder, node, commands, now)
+    folder.save(identity)
+    return NewCluster(identity, render_token(token), admin_key)
+
+
+def new_identity(
+    settings: ClusterSettings,
+    cluster_id: str,
+    environment_id: int,
+    authority: tuple[Certificate, PrivateKey],
+    now: float,
+    rng: Random,
+) -> Identity:
+    """Return the identity of a host that signs its own certificate, with new keys."""
+    (ca, ca_key), node, node_key, where = authority, new_node_id(rng), new_key(), f"1a{environment_id}"
     request, begin = new_csr(node, node_key), utc(now)
     certificate = issue(request, node_id=node, role=ROLE, environment_id=where, ca=ca, ca_key=ca_key, now=begin)
-    identity = Identity(
+    return Identity(
         node=node,
         name=settings.name,
         cluster_id=cluster_id,
-        environment_id=DEFAULT_ENVIRONMENT_ID,
+        environment_id=environment_id,
         ca_pem=certificate_to_pem(ca).decode(),
         certificate_pem=certificate_to_pem(certificate).decode(),
         key_pem=key_to_pem(node_key).decode(),
@@ -107,24 +139,6 @@ def bootstrap_cluster(
         overlay_port=settings.overlay_port,
         api_tls=settings.api_tls,
     )
-    token = new_join_token(where, ca_digest(ca), rng)
-    admin_key = new_api_key(rng)
-    commands = (
-        _init_cluster(cluster_id, certificate_to_der(ca), settings),
-        _admit_first_host(identity, settings),
-        SealCaKey(node=node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private), rng)),
-        *_first_token(token, public_of(identity.seal_private), rng),
-        CreateApiKey(
-            uuid=str(uuid.uuid4()),
-            environment_id=None,
-            name="first administrator",
-            public=admin_key.access,
-            secret_hash=admin_key.stored,
-        ),
-    )
-    _write_log(folder, node, commands, now)
-    folder.save(identity)
-    return NewCluster(identity, render_token(token), admin_key)
 
 
 def _first_token(token: ParsedToken, seal_key: bytes, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
@@ -159,10 +173,11 @@ def _init_cluster(cluster_id: str, ca: bytes, settings: ClusterSettings) -> Init
     )
 
 
-def _admit_first_host(identity: Identity, settings: ClusterSettings) -> AdmitHost:
+def admit_founder(identity: Identity, settings: ClusterSettings) -> AdmitHost:
+    """Return the command that makes the owner of this identity a host."""
     return AdmitHost(
         uuid=str(uuid.uuid4()),
-        environment_id=DEFAULT_ENVIRONMENT_ID,
+        environment_id=identity.environment_id,
         node=identity.node,
         name=settings.name,
         address=settings.address,

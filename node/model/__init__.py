@@ -3,6 +3,7 @@
 from node.model.accounts import *
 from node.model.audit import *
 from node.model.authority import *
+from node.model.backups import *
 from node.model.builds import *
 from node.model.cluster import *
 from node.model.cluster_upgrades import *

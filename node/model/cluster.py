@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from node.model.authority import CaRotation
+from node.model.backups import Restore, StateBackup
 from node.model.cluster_upgrades import ClusterUpgrade
 from node.model.features import Since
 from node.model.key_rotations import KeyRotation
@@ -41,6 +42,9 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     """True while access control was turned off with `--access-control none`."""
     upgrade: Annotated[ClusterUpgrade | None, Since(4)] = None
     recovery: Annotated[ClusterRecovery | None, Since(4)] = None
+    backups: Annotated[tuple[StateBackup, ...], Since(4)] = ()
+    """The latest ones, oldest first."""
+    restore: Annotated[Restore | None, Since(4)] = None
     key_rotation: Annotated[KeyRotation | None, Since(4)] = None
     ca_rotation: Annotated[CaRotation | None, Since(4)] = None
     former_ca_holders: Annotated[tuple[NodeId, ...], Since(4)] = ()
@@ -50,6 +54,11 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     def ca_step(self) -> int:
         """How far rotations of the CA are; 0 before the first."""
         return 0 if self.ca_rotation is None else self.ca_rotation.step
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether containers must stay as they are, because the state is that of a backup."""
+        return self.restore is not None and self.restore.is_paused
 
     @property
     def is_level_held(self) -> bool:

@@ -531,7 +531,7 @@ class Link:
         if handler is None or (caller.node is None and frame.kind not in OPEN_TO_STRANGERS):
             self._note_unknown(caller, frame)
             return Kind.FAILED, f"requests of kind {frame.kind} are not known here".encode()
-        if caller.node is not None and not self._hooks.is_host(caller.node):
+        if caller.node is not None and frame.kind != Kind.INTRODUCE and not self._hooks.is_host(caller.node):
             return Kind.FAILED, UNKNOWN_ASKER.encode()
         try:
             return Kind.REPLY, await handler(caller, frame.payload)

@@ -101,6 +101,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.SealCaKey: _holder_gives,
     c.ReportCaStep: _of_itself,
     c.RecordAudit: _of_itself,
+    c.RecordBackup: _of_itself,
     c.ReportHost: _of_itself,
     c.ReportContainers: _of_its_containers,
     c.ReportHealth: _of_itself,

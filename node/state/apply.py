@@ -26,6 +26,7 @@ from node.state.tables import (  # Each registers its handlers.
     audit as audit,
     authority as authority,
     backup_repositories as backup_repositories,
+    backups as backups,
     cluster_upgrades as cluster_upgrades,
     containers as containers,
     domain_certificates as domain_certificates,

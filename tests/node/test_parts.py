@@ -14,6 +14,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
+import msgspec
 import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
@@ -40,6 +41,7 @@ from node.host.key_rotator import KeyRotator
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Rejoiner
+from node.host.restored import RestoredHosts
 from node.host.secret_keys import KeyDistributor
 from node.host.shared_keys import SharedKeys
 from node.host.volume_backups.part import VolumeBackups
@@ -49,7 +51,7 @@ from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck, NextCa
 from node.peers.datagrams import UdpDatagrams
-from node.peers.link import LinkDownError
+from node.peers.link import LinkDownError, PeerCaller
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
 from node.ports import DiskSpace, EngineVolume
@@ -69,6 +71,7 @@ from tests.fakes.consensus import (
     leading_alone,
     make_consensus,
     now_ms,
+    run_here,
     running,
     two_voters,
 )
@@ -81,6 +84,7 @@ from tests.node.api.client import context_of
 from tests.node.api.http_server.test_server import ask as ask_server
 from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
+from tests.node.backups.test_restore import after_restore
 from tests.node.consensus.test_quota_watch import crowded
 from tests.node.host import (
     host_parts,
@@ -92,6 +96,7 @@ from tests.node.host import (
 )
 from tests.node.host.test_agent import SharedEngine, until
 from tests.node.host.test_audit_writer import entry, rows
+from tests.node.host.test_backups import BackingUp
 from tests.node.host.test_claims import make_claims
 from tests.node.host.test_names import METADATA, FakeServer
 from tests.node.host.test_tunnel_health import Tunnel
@@ -461,6 +466,30 @@ async def domain_is_given_a_certificate(folder: Path) -> None:
         await until(lambda: bool(site.state.domain_certificates))
 
 
+async def backup_is_made(folder: Path) -> None:
+    fault, hosts = Fault(), BackingUp()
+    hosts.schedule(folder)
+    hosts.each[1].offload = fault.before(hosts.each[1].offload)
+    fault.is_armed = True
+    async with supervised("state backups", hosts.each[1].run):
+        await until(lambda: hosts.makers == ["h1"])
+
+
+async def host_of_a_backup_learns_where_its_leader_is(folder: Path) -> None:
+    fault, me, state = Fault(), FakeReplica().consensus.node, after_restore(grown(2), is_paused=True)
+    state = msgspec.structs.replace(state, hosts={**state.hosts, 1: msgspec.structs.replace(state.hosts[1], node=me)})
+
+    class Direct:
+        async def request(self, node: str, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+            fault.strike()
+            return await other.part.handlers[kind](PeerCaller(me, "192.0.2.9"), payload)
+
+    leader, other = (RestoredHosts(me, FakeReplica(state), MemoryEngine(now_ms), Direct(), run_here) for _ in "ab")
+    fault.is_armed = True
+    async with supervised("restored hosts", leader.run):
+        await until(lambda: other.introduced == {me: ("192.0.2.1", 8090)})
+
+
 async def api_certificate_is_shown(folder: Path) -> None:
     fault, leader = Fault(), certificates.Leader()
     signed = certificates.make(folder, leader)
@@ -701,6 +730,8 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "domain certificates": domain_is_given_a_certificate,
     "volumes": volumes_are_measured,
     "volume mover": rest_of_a_move_is_deleted,
+    "state backups": backup_is_made,
+    "restored hosts": host_of_a_backup_learns_where_its_leader_is,
     "API certificate": api_certificate_is_shown,
     "feed": subscribers_are_told_what_broke_off,
     "API": api_answers_on_new_listeners,

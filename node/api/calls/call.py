@@ -14,6 +14,7 @@ from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
 from node.auth.ring import Signing
+from node.backups.file import BackupHeader
 from node.config import PlainHttp
 from node.model import AuditEntry, Container, Host, JoinToken, SealedSecret, Secret, State, Wheel
 from node.plan.host.balancer_status import BalancerStatus
@@ -125,6 +126,20 @@ class KeepsWheels(Protocol):
     async def complete(self, digest: str) -> Wheel: ...
 
 
+class MakesBackups(Protocol):
+    """Backups of the state: node.host.backups."""
+
+    async def make(self, recipient: str, passphrase: str = "") -> tuple[BackupHeader, bytes]: ...
+
+    async def record(self, place: str, size_bytes: int, problem: str) -> None: ...
+
+
+class PlansResuming(Protocol):
+    """Knows what the end of the pause after a restore will do: node.host.restored."""
+
+    async def effects_of_resuming(self) -> Sequence[str]: ...
+
+
 class Urls(msgspec.Struct, frozen=True):
     """The URLs for an answer, with the address and the scope that the client has used."""
 
@@ -174,6 +189,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     comparer: ComparesSecrets | None = None
     volumes: HostVolumes | None = None
     repositories: ReadsRepositories | None = None
+    backups: MakesBackups | None = None
+    restored: PlansResuming | None = None
     wheels: KeepsWheels | None = None
     balancers: CountsTraffic | None = None
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None

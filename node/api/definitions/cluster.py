@@ -7,6 +7,7 @@ from typing import Any
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions.authority import AUTHORITY_ACTIONS, authority_values
+from node.api.definitions.backups import BACKUP_ACTIONS, backup_values
 from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
@@ -14,6 +15,7 @@ from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.model import Cluster, Host
 from node.plan.engine_health import describe_engine, hosts_without_engine
+from node.plan.host.backups import state_backup_alarms
 from node.plan.host.problems import host_problems
 from node.plan.host.volume_backups import backup_alarms
 from node.plan.tunnel_health import describe_tunnel
@@ -81,6 +83,7 @@ def _alarms(call: Call) -> list[str]:
     return [
         *filter(None, (describe_isolation(call),)),
         *call.node.alarms(),
+        *(state_backup_alarms(call.state, call.now) if is_admin or call.state.cluster.is_paused else ()),
         *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
         *(f"{host.name}: {describe_engine(host)}" for host in engines),
         *(f"{host.name}: {describe_tunnel(host)}" for host in tunnels if is_admin or call.owns(host.environment_id)),
@@ -96,6 +99,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "alarms": _alarms(call),
         "appliedIndex": view.applied_index,
         "authority": authority_values(call),
+        **backup_values(call),
         "caDigest": f"sha256:{hashlib.sha256(row.ca).hexdigest()}",
         "commitIndex": view.commit_index,
         "created": row.created,
@@ -153,6 +157,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "alarms": define("array[string]", description="problems of this node and of hosts that report some, with advice"),
     "appliedIndex": define("int", description="the last log entry that the answering node has applied"),
     "authority": define("clusterAuthority", "N", description="the CA and its rotation; for administrators"),
+    "backups": define("array[stateBackup]", "N", description="the latest backups of the state; for administrators"),
     "caDigest": define("string", description="digest of the cluster's CA, to verify the https of all nodes"),
     "commitIndex": define("int"),
     "created": define("date", "N"),
@@ -166,6 +171,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "members": define("array[clusterMember]"),
     "nodeId": define("string", description="the answering node"),
     "overlay": define("map[string]"),
+    "paused": define("boolean", description="whether it was restored from a backup and not resumed yet"),
     "plainHttp": define(
         "enum", options=("anywhere", "loopback"), description="from where the answering node accepts plain HTTP"
     ),
@@ -196,6 +202,7 @@ CLUSTER = Definition(
         Action("contact", _ACTIVE, input="contactInput", output="cluster", operate=_contact),
         *KEY_ROTATION_ACTIONS,
         RECOVER_ACTION,
+        *BACKUP_ACTIONS,
         *UPGRADE_ACTIONS,
         *AUTHORITY_ACTIONS,
     ),

@@ -6,6 +6,7 @@ from dataclasses import replace
 import msgspec
 
 from node.api.calls.call import Call
+from node.api.definitions.backups import check_backup_setting
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.auth import password_rule
@@ -14,6 +15,7 @@ from node.commands import SetSetting
 from node.installation.container import IMAGE
 from node.model.images import find_fault
 from node.plan import docker_access
+from node.plan.host import backups
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder
@@ -36,6 +38,7 @@ DEFAULTS = {
     EMAIL_SETTING: "",
     "api.host": "",
     "api.ui.index": "",
+    **backups.DEFAULTS,
     "catalog.url": "",
     "cattle.version": "",
     "docker.machine.version": "",
@@ -126,6 +129,7 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
     if value:
         _check_acme(name, value)
+        check_backup_setting(name, value)
     return SetSetting(name=name, value=value)
 
 

@@ -226,11 +226,12 @@ def _action_input(call: Call, definition: Definition, action: Action, data: Mapp
     return {}
 
 
-async def operate(call: Call, operation: Operation, operations: Operations | None) -> Json:
+async def operate(call: Call, operation: Operation, operations: Operations | None) -> Json | Response:
     """Run the operation, or compute the answer."""
     action = operation.action
     if action.answer is not None:
-        return render(call, BY_ID[action.output or ""], await action.answer(call, operation.row, operation.data))
+        found = await action.answer(call, operation.row, operation.data)
+        return found if isinstance(found, Response) else render(call, BY_ID[action.output or ""], found)
     if operations is None or action.operate is None:
         raise ApiError("ActionNotAvailable", f"this node cannot {action.name} while it runs like this")
     answer = await action.operate(operations, operation.data)

@@ -110,11 +110,11 @@ def command(
         raise CliError("this host belongs to no cluster", "--peer is for members", "`node join URL --token TOKEN`")
     bits = overlay_subnet_bits or OVERLAY_SUBNET_BITS
     network = _check_network(overlay_network or OVERLAY_NETWORK, bits)
-    settings = _plan(host, overlay or "wireguard", network, bits, is_open=access_control == "none")
+    settings = plan_cluster(host, overlay or "wireguard", network, bits, is_open=access_control == "none")
     become_daemon(place, _welcome(place, _bootstrap(place, settings), is_open=settings.open_access))
 
 
-def _plan(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
+def plan_cluster(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
     """Return the cluster that was asked for, defaults filled in; what the host is comes later."""
     from node.joining.bootstrap import ClusterSettings
     from node.model import HostFacts
@@ -202,7 +202,7 @@ def _bootstrap(place: DaemonSettings, settings: "ClusterSettings") -> "NewCluste
 
     from node.joining.bootstrap import bootstrap_cluster
 
-    facts = trio.run(_check_host, place, settings)
+    facts = trio.run(check_host, place, settings)
     with held_folder(place) as folder:
         try:
             return bootstrap_cluster(folder, dataclasses.replace(settings, facts=facts), time.time())
@@ -212,7 +212,7 @@ def _bootstrap(place: DaemonSettings, settings: "ClusterSettings") -> "NewCluste
             raise CliError("the new cluster could not be written", why, try_) from None
 
 
-async def _check_host(place: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
+async def check_host(place: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
     """Print what was found out about this host, a line each, and return what it is; CliError if it cannot be a node."""
     from dns.control import LISTEN
     from node.joining.preflight import Local, ask_docker, check_local

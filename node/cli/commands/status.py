@@ -1,5 +1,6 @@
 """`status`: this node's view of its cluster; without a daemon, what its files say."""
 
+import time
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +10,7 @@ from node.cli.commands.authority import follow_ca
 from node.cli.errors import CliError, NoNode
 from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
-from node.cli.output import Column, clean, paint, pluck, render_table
+from node.cli.output import Column, clean, paint, pluck, render_moment, render_table
 from node.cli.session import CLUSTER, ApiSession, open_alarms, own_member, pass_session
 from node.config import DATA_DIR, sends_keys_in_clear
 
@@ -91,6 +92,14 @@ def _features(cluster: Json) -> str:
     return f"level {level}; new features are off until these are upgraded: {_releases(behind)}"
 
 
+def _last_backup(backups: list[Json]) -> str:
+    last = next((each for each in reversed(backups) if not each.get("problem")), None)
+    if last is None:
+        return "none that is complete: see `node backup --help`"
+    where = f"to {last['place']} by {last['hostName']}" if last.get("place") else f"downloaded from {last['hostName']}"
+    return f"{render_moment(last['createdTS'] / 1000, time.time())}, {where}"
+
+
 def _releases(hosts: list[Json]) -> str:
     return ", ".join(f"{each['hostName']} ({each.get('version') or 'not heard of'})" for each in hosts)
 
@@ -115,6 +124,7 @@ def render_status(
         "Plain HTTP": _plain_http(str(own.get("address")), cluster),
         "CA": str(cluster.get("caDigest")),
         "Features": _features(cluster),
+        **({} if cluster.get("backups") is None else {"Backup": _last_backup(cluster["backups"])}),
     }
     lines = [f"{name:<12} {clean(value)}" for name, value in named.items()]
     alarms = [str(text) for text in cluster.get("alarms") or ()]

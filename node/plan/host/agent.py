@@ -155,7 +155,7 @@ def host_steps(
         return HostPlan()
     rows = {row.uuid: as_its_host_runs_it(host, row) for row in state.containers.values() if row.host_id == host_id}
     yield
-    known, strays = _sort(rows, pick_own(state, have))
+    known, strays = _sort(rows, _besides_kept(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
     slots, sharing = _Slots(state, running), shared_namespaces_of(rows, known)
     yield
@@ -189,7 +189,20 @@ def host_steps(
     for stray in strays if state_is_current else ():
         actions.take(_away(stray.external_id, stray, "the cluster does not know it"))
         yield
-    return actions.plan(observations, failures, _at_rest(host, running))
+    return _unless_paused(state, actions.plan(observations, failures, _at_rest(host, running)))
+
+
+def _unless_paused(state: State, plan: HostPlan) -> HostPlan:
+    return HostPlan(observations=plan.observations, failures=plan.failures) if state.cluster.is_paused else plan
+
+
+def _besides_kept(
+    state: State, host: Host, known: Collection[str], have: Sequence[EngineContainer]
+) -> Sequence[EngineContainer]:
+    """A host that a restore has taken back only stops what the state does not know: it may be newer than the backup."""
+    if state.cluster.restore is None or host.created >= state.cluster.restore.at:
+        return have
+    return [one for one in have if one.uuid in known or one.status != "exited"]
 
 
 def _at_rest(host: Host, running: Collection[Container]) -> frozenset[str]:

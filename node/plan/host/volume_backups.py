@@ -126,7 +126,7 @@ def _schedule_of(labels: Mapping[str, str]) -> BackupSchedule | str:
 def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTask] | None:
     """Return the scheduled backup of a host that is due first, without a uuid, and when it is due."""
     found = []
-    for each in _scheduled(state, lambda row: row.host_id == host.id):
+    for each in () if state.cluster.is_paused else _scheduled(state, lambda row: row.host_id == host.id):
         if isinstance(schedule := each.schedule, str) or not each.volumes:
             continue
         if any(is_held_volume(host, volume.name) for volume in each.volumes):

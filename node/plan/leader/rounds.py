@@ -112,6 +112,9 @@ class Planner:
         self._moves.refill(now)
         plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost, dead_for=view.dead_for)
         try:
+            if state.cluster.is_paused:
+                yield from _part(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
+                return Round(tuple(plan.commands), False, tuple(plan.failures))
             if _is_time(
                 self._purge_at, now, PURGE_EVERY_MS
             ):  # First: it makes room, which the rest may be waiting for.

@@ -15,6 +15,7 @@ from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.ring import ClusterKeys, derive_keys
+from node.backups.file import BackupHeader
 from node.model import AuditEntry
 from node.ports import Offload
 from protocol.seal import Keyring
@@ -47,6 +48,16 @@ class NoLogs:
 
     async def read(self, wish: object, give: object) -> None:
         await trio.lowlevel.checkpoint()
+
+
+class EmptyBackups:
+    """Makes backups with nothing in them."""
+
+    async def make(self, recipient: str, passphrase: str = "") -> tuple[BackupHeader, bytes]:
+        return BackupHeader(cluster="", created=0, index=0, feature_level=4, version="", host="", recipient=""), b""
+
+    async def record(self, place: str, size_bytes: int, problem: str) -> None:
+        pass
 
 
 def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
@@ -89,6 +100,7 @@ class Client:
             operations=operations,
             keys=keys or KEYS,
             usages=usages,
+            backups=EmptyBackups(),
             comparer=KeyHolder(),
             repositories=EmptyRepository(),
             lookups=FakeLookups(),

@@ -9,7 +9,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from tests.fakes.sealed import certificate
+from node.backups.file import Recipient
+from protocol.seal import public_of
+from tests.fakes.sealed import PRIVATE, certificate
 
 Schema = Mapping[str, Any]
 PAIR = certificate("www.example")
@@ -73,6 +75,7 @@ SAMPLES: Mapping[str, Any] = {
     "volumeTask.operation": "restore",
     "volumeTask.snapshots": {"sample": "4f2a9c1e"},
     "volumeTask.volumes": ["sample"],
+    "stateBackupInput.recipient": Recipient(public_of(PRIVATE)).text,
     "workingDir": "/srv",
 }
 """By `type.field` or, for every type that has one, by the field alone."""
@@ -91,6 +94,7 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
     "serviceUpgrade": ("inServiceStrategy",),
     "setting": ("name", "value"),
     "volumeTask": ("snapshots",),
+    "stateBackupInput": ("recipient",),
 }
 """Fields that a new one needs although its schema does not say so."""
 BESIDE: Mapping[str, Mapping[str, Any]] = {"environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]}}

@@ -352,6 +352,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.EndSession: _reserved(_whole),
     c.SetPreference: _preference,
     # A setting may be what raises the limit.
+    c.RecordBackup: _nothing,
     c.SetSetting: _reserved(_whole),
     c.AdmitHost: _reserved(_new("hosts")),
     c.ReportHost: _reserved(_host_report),

@@ -177,6 +177,7 @@ export interface Cluster extends Resource {
   readonly alarms: readonly string[];
   readonly appliedIndex: number;
   readonly authority: ClusterAuthority | null;
+  readonly backups: readonly StateBackup[] | null;
   readonly caDigest: string;
   readonly commitIndex: number;
   readonly created: string | null;
@@ -191,6 +192,7 @@ export interface Cluster extends Resource {
   readonly members: readonly ClusterMember[];
   readonly nodeId: string;
   readonly overlay: Readonly<Record<string, string>>;
+  readonly paused: boolean;
   readonly plainHttp: "anywhere" | "loopback";
   readonly refused: Readonly<Record<string, number>>;
   readonly role: string;
@@ -1460,6 +1462,10 @@ export interface RestartPolicy extends Resource {
   readonly name: string;
 }
 
+export interface ResumePlan extends Resource {
+  readonly effects: readonly string[];
+}
+
 export interface RollingRestartStrategy extends Resource {
   readonly batchSize: number | null;
   readonly intervalMillis: number | null;
@@ -1809,6 +1815,21 @@ export interface StackPlan extends Resource {
   readonly services: readonly unknown[];
   readonly unplaced: readonly unknown[];
   readonly warnings: readonly string[];
+}
+
+export interface StateBackup extends Resource {
+  readonly bytes: number;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly hostName: string;
+  readonly place: string | null;
+  readonly problem: string | null;
+}
+
+export interface StateBackupInput extends Resource {
+  readonly allowIncomplete: boolean;
+  readonly passphrase: string | null;
+  readonly recipient: string | null;
 }
 
 export interface StatsAccess extends Resource {

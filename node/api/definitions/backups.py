@@ -1,0 +1,130 @@
+"""Backups of the state: actions and fields of `cluster`, for administrators.
+
+A backup has every key of the cluster.  So it is always encrypted, and no passphrase is taken over plain HTTP from a
+network: the file would travel next to it.
+"""
+
+from typing import Any
+
+from node.api.calls.call import Call, MakesBackups
+from node.api.calls.times import format_time
+from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.http_server.errors import ApiError
+from node.api.http_server.messages import Response
+from node.backups.file import BackupError, read_recipient
+from node.commands import ResumeCluster
+from node.config import is_loopback
+from node.model import Cluster
+from node.plan.host.backups import FORMATS, RECIPIENT, file_name
+
+_ACTIVE = frozenset({"active"})
+
+
+def backup_values(call: Call) -> Values:
+    """Return the fields of `cluster` about backups."""
+    cluster = call.state.cluster
+    listed = [
+        {
+            "type": "stateBackup",
+            "bytes": each.size_bytes,
+            "created": format_time(each.at),
+            "createdTS": each.at,
+            "hostName": each.host,
+            "place": each.place or None,
+            "problem": each.problem or None,
+        }
+        for each in cluster.backups
+    ]
+    return {"backups": listed if call.caller.kind == "admin" else None, "paused": cluster.is_paused}
+
+
+def check_backup_setting(name: str, value: str) -> None:
+    """Raise ApiError if the schedule could not use this value."""
+    if name in FORMATS and not FORMATS[name][0].fullmatch(value):
+        raise ApiError("InvalidFormat", f"{name} is {FORMATS[name][1]}", field="value")
+    try:
+        if name == RECIPIENT:
+            read_recipient(value)
+    except BackupError as error:
+        raise ApiError("InvalidFormat", str(error), field="value") from None
+
+
+def _backups(call: Call) -> MakesBackups:
+    if call.node.backups is None:
+        raise ApiError("ActionNotAvailable", "this node makes no backups while it runs like this")
+    if call.state.feature_level < 4:
+        raise ApiError("Conflict", "backups need feature level 4: upgrade all hosts; `node status` names them")
+    return call.node.backups
+
+
+async def _download(call: Call, row: Cluster, data: Input) -> Response:
+    backups, passphrase = _backups(call), data.get("passphrase")
+    if bool(passphrase) == bool(data.get("recipient")):
+        raise ApiError("MissingRequired", "a backup needs either a passphrase or a recipient", field="recipient")
+    if passphrase and not (call.caller.is_local or is_loopback(call.client) or call.urls.base.startswith("https:")):
+        raise ApiError("Forbidden", "a passphrase is not taken over plain HTTP: use https, or `node backup create`")
+    try:
+        header, file = await backups.make(data.get("recipient") or "", passphrase or "")
+    except BackupError as error:
+        raise ApiError("InvalidFormat", str(error), field="passphrase" if passphrase else "recipient") from None
+    if header.missing and not data.get("allowIncomplete"):
+        raise ApiError("Conflict", header.problem, field="allowIncomplete")
+    await backups.record("", len(file), header.problem)
+    name = file_name(header.cluster, header.created, "manual-incomplete" if header.missing else "manual")
+    disposition = ("Content-Disposition", f'attachment; filename="{name}"')
+    return Response(
+        200, file, (("Content-Type", "application/octet-stream"), disposition, ("Cache-Control", "no-store"))
+    )
+
+
+async def _preview(call: Call, row: Cluster, data: Input) -> Any:
+    if call.node.restored is None:
+        raise ApiError("ActionNotAvailable", "this node cannot ask other hosts while it runs like this")
+    return await call.node.restored.effects_of_resuming()
+
+
+BACKUP_ACTIONS = (
+    Action("backup", _ACTIVE, input="stateBackupInput", answer=_download),
+    Action("planresume", _ACTIVE, output="resumePlan", answer=_preview, when=lambda call, row: row.is_paused),
+    Action(
+        "resume",
+        _ACTIVE,
+        output="cluster",
+        command=lambda call, row, data: ResumeCluster(),
+        when=lambda call, row: row.is_paused,
+    ),
+)
+STATE_BACKUPS = (
+    Definition(
+        id="stateBackupInput",
+        plural="stateBackupInputs",
+        fields={
+            "allowIncomplete": define("boolean", "c", default=False, description="also if a key cannot be had"),
+            "passphrase": define("password", "cN", max_length=1024, description="only over https or on the host"),
+            "recipient": define("string", "cN", max_length=200, description="a public key of `node backup keygen`"),
+        },
+        acl={"admin": "c"},
+        is_admins=True,
+    ),
+    Definition(
+        id="stateBackup",
+        plural="stateBackups",
+        fields={
+            "bytes": define("int"),
+            "created": define("date"),
+            "hostName": define("string", description="the host that has made it"),
+            "place": define("string", "N", description="where the schedule has put it; null for a download"),
+            "problem": define("string", "N", description="why it has failed or is incomplete"),
+        },
+        acl={"admin": "", "project": ""},
+    ),
+    Definition(
+        id="resumePlan",
+        plural="resumePlans",
+        fields={"effects": define("array[string]", description="what `resume` will do, a sentence each")},
+        acl={"admin": ""},
+        values=lambda call, row: {"effects": list(row)},
+        is_admins=True,
+        is_fleeting=True,
+    ),
+)

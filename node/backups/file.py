@@ -1,0 +1,190 @@
+"""The file of a backup: a readable header, the encrypted contents, and a checksum.  No I/O, but slow: use a thread.
+
+    corral-backup 1 LF   header, as JSON   LF   file key in a box   chunks   SHA-256 of all before it
+
+Every backup is encrypted to an X25519 key; a passphrase only stands for one.  The checksum tells damage from a wrong
+key, and needs no key.  The box is bound to the header and each chunk to its place, so a new checksum hides no change.
+protocol.seal has the ciphers.
+"""
+
+import base64
+import hashlib
+import unicodedata
+import zlib
+from random import Random
+
+import msgspec
+
+from node.sealing import seal_text
+from protocol.errors import AuthenticityError
+from protocol.seal import (
+    BOX_SEAL_BYTES,
+    DATAGRAM_SEAL_BYTES,
+    KEY_BYTES,
+    MAX_KEPT_BYTES,
+    NONCE_BYTES,
+    open_kept,
+    open_sealed,
+    public_of,
+    seal_kept,
+)
+
+MAGIC, FORMAT = b"corral-backup ", b"1"
+PUBLIC, PRIVATE = "corral-recipient-", "corral-private-key-"
+SALT_BYTES, CHECK_BYTES, SUM_BYTES = 16, 4, 32
+MIN_PASSPHRASE = 12
+
+
+class BackupError(Exception):
+    """A backup or a key cannot be used; the message says why, and quotes no secret."""
+
+
+class Recipient(msgspec.Struct, frozen=True):
+    """The key to which a backup is encrypted."""
+
+    public: bytes
+    salt: bytes = b""
+    """Set if the private key comes from a passphrase."""
+
+    @property
+    def text(self) -> str:
+        return _render_key(PUBLIC, self.public + self.salt)
+
+
+class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What all who have the file can read.  Later releases may add fields."""
+
+    cluster: str
+    created: int
+    index: int
+    """The last entry of the log that the state includes."""
+    feature_level: int
+    version: str
+    host: str
+    recipient: str
+    missing: tuple[str, ...] = ()
+    """The keys that no host has handed over, in words."""
+
+    @property
+    def problem(self) -> str:
+        return f"it is incomplete, without {'; '.join(self.missing)}" if self.missing else ""
+
+
+class BackupContents(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What only the owner of the private key can read."""
+
+    state: bytes
+    """As in a snapshot."""
+    term: int
+    gossip_key: bytes
+    """The newest one; it opens the other keys that all hosts share."""
+    keys: dict[str, bytes]
+    """Private keys by name, each sealed to the recipient by a host that holds it."""
+
+
+def _render_key(prefix: str, raw: bytes) -> str:
+    checked = raw + hashlib.sha256(raw).digest()[:CHECK_BYTES]
+    return prefix + base64.b32encode(checked).decode().rstrip("=").lower()
+
+
+def _read_key(prefix: str, text: str, *sizes: int) -> bytes:
+    digits = text.removeprefix(prefix)
+    try:
+        raw = base64.b32decode(digits + "=" * (-len(digits) % 8), casefold=True)[:-CHECK_BYTES]
+    except ValueError:
+        raw = b""
+    if len(raw) not in sizes or _render_key(prefix, raw) != text:
+        raise BackupError(f"expected the whole key that begins with {prefix}, as `node backup keygen` makes it")
+    return raw
+
+
+def read_recipient(text: str) -> Recipient:
+    """Read a public key; a typing error raises BackupError, since no one could open its backups."""
+    raw = _read_key(PUBLIC, text.strip(), KEY_BYTES, KEY_BYTES + SALT_BYTES)
+    try:
+        seal_text(raw[:KEY_BYTES], b"", "", Random(0))
+    except ValueError:
+        raise BackupError("nothing can be encrypted to this key: make one with `node backup keygen`") from None
+    return Recipient(raw[:KEY_BYTES], raw[KEY_BYTES:])
+
+
+def render_key_file(private: bytes) -> str:
+    """Return the text of a file with a private key."""
+    return f"# Opens Corral's backups for {Recipient(public_of(private)).text}\n{_render_key(PRIVATE, private)}\n"
+
+
+def read_key_file(text: str) -> bytes:
+    """Return the private key in such a text, or raise BackupError."""
+    return _read_key(PRIVATE, next((word for word in text.split() if word.startswith(PRIVATE)), ""), KEY_BYTES)
+
+
+def key_of_passphrase(passphrase: str, salt: bytes) -> bytes:
+    """Return the private key that a passphrase stands for.  It takes 64 MiB; the costs are part of the format."""
+    typed = unicodedata.normalize("NFKC", passphrase).encode("utf-8", "replace")
+    return hashlib.scrypt(typed, salt=salt, n=2**16, r=8, p=2, maxmem=2**27, dklen=KEY_BYTES)
+
+
+def recipient_of_passphrase(passphrase: str, rng: Random) -> Recipient:
+    """Return a new recipient whose backups this passphrase opens; BackupError if it is short."""
+    if len(passphrase) < MIN_PASSPHRASE:
+        raise BackupError(f"a passphrase has at least {MIN_PASSPHRASE} characters: it guards all keys of the cluster")
+    salt = rng.randbytes(SALT_BYTES)
+    return Recipient(public_of(key_of_passphrase(passphrase, salt)), salt)
+
+
+def encode_backup(header: BackupHeader, contents: BackupContents, rng: Random) -> bytes:
+    """Return the file; `rng` must be the system's."""
+    head, key = MAGIC + FORMAT + b"\n" + msgspec.json.encode(header) + b"\n", rng.randbytes(KEY_BYTES)
+    parts = [head, seal_text(read_recipient(header.recipient).public, key, _purpose(head), rng)]
+    chunks = _cut(zlib.compress(msgspec.msgpack.encode(contents), 1), MAX_KEPT_BYTES)
+    for number, chunk in enumerate(chunks):
+        parts.append(seal_kept(key, chunk, nonce=rng.randbytes(NONCE_BYTES), context=b"%d/%d" % (number, len(chunks))))
+    whole = b"".join(parts)
+    return whole + hashlib.sha256(whole).digest()
+
+
+def read_header(data: bytes) -> BackupHeader:
+    """Check a whole file against its checksum and return its header, or raise BackupError."""
+    return _split(data)[0]
+
+
+def decode_backup(data: bytes, private: bytes) -> BackupContents:
+    """Return the contents of a file, or raise BackupError."""
+    header, head, body = _split(data)
+    recipient = read_recipient(header.recipient)
+    if public_of(private) != recipient.public:
+        raise BackupError("the passphrase is wrong" if recipient.salt else f"the key is not that of {recipient.text}")
+    box_bytes = BOX_SEAL_BYTES + KEY_BYTES
+    chunks = _cut(body[box_bytes:], DATAGRAM_SEAL_BYTES + MAX_KEPT_BYTES)
+    try:
+        key = open_sealed(private, body[:box_bytes], context=_purpose(head).encode())
+        plain = [open_kept((key,), each, context=b"%d/%d" % (at, len(chunks))) for at, each in enumerate(chunks)]
+        return msgspec.msgpack.decode(zlib.decompress(b"".join(plain)), type=BackupContents)
+    except (AuthenticityError, zlib.error):
+        raise BackupError("the file was changed after it was made") from None
+    except msgspec.MsgspecError:
+        raise BackupError(f"release {header.version} has made it, and this one cannot read it") from None
+
+
+def _split(data: bytes) -> tuple[BackupHeader, bytes, bytes]:
+    """Return the header, the bytes up to its end, and the encrypted ones."""
+    if not data.startswith(MAGIC):
+        raise BackupError("it is no backup of Corral")
+    if not data.startswith(MAGIC + FORMAT + b"\n"):
+        raise BackupError("it is damaged, or has the format of a later release")
+    if hashlib.sha256(memoryview(data)[:-SUM_BYTES]).digest() != data[-SUM_BYTES:]:
+        raise BackupError("it is damaged or cut short: its checksum is wrong")
+    start = len(MAGIC + FORMAT) + 1
+    end = data.find(b"\n", start) + 1
+    try:
+        return msgspec.json.decode(data[start:end], type=BackupHeader), data[:end], data[end:-SUM_BYTES]
+    except (msgspec.MsgspecError, ValueError):
+        raise BackupError("its header cannot be read") from None
+
+
+def _purpose(head: bytes) -> str:
+    return f"key of backup {hashlib.sha256(head).hexdigest()}"
+
+
+def _cut(data: bytes, size: int) -> list[bytes]:
+    return [data[start : start + size] for start in range(0, len(data), size)]

@@ -1,0 +1,140 @@
+"""`backup restore`: looks for the hosts of a backup, shows what will happen, and becomes the new host's daemon.
+
+Nothing is written, and no host is changed, before the user has agreed and this machine has passed its checks.
+"""
+
+import dataclasses
+import time
+from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from random import SystemRandom
+from typing import Any, Literal
+
+import trio
+
+from node.backups.file import BackupError
+from node.backups.keys import CA
+from node.backups.restore import OpenedBackup, RestoredCluster, restore_cluster
+from node.cli.client import STALE_SINCE, Client
+from node.cli.commands.start import check_host, plan_cluster
+from node.cli.errors import CliError
+from node.cli.hosting import DaemonSettings, become_daemon, held_folder, load_identity, split_flags
+from node.cli.output import clean, render_moment
+from node.cli.reach import Target
+from node.cli.session import ApiSession
+from node.joining.bootstrap import ClusterSettings
+from node.model import Cluster, Host, State
+from node.state.host_removal import summarize_data
+from node.state.secrets import secret_rows
+from node.store.errors import StoreFailedError
+from protocol.pki import certificate_from_der, certificate_to_pem
+
+Sign = Literal["silent", "leaderless", "working", "other CA"]
+ASK_TIMEOUT = 5.0
+WELCOME = "The cluster is restored, and paused.  When `node status` shows its hosts, run `node backup resume`.\n"
+
+
+def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: dict[str, Any]) -> None:
+    """Run the command with its options."""
+    place, chosen = split_flags(flags)
+    _refuse_member(place)
+    backup = open_()
+    state, cluster = backup.state, backup.state.cluster
+    hosts = [host for host in state.hosts.values() if host.removed is None and host.address]
+    if unknown := {*flags["keep"]} - {host.name for host in hosts}:
+        raise CliError(f"the backup has no host {clean(min(unknown))}", clean(", ".join(each.name for each in hosts)))
+    with ThreadPoolExecutor(32) as pool:
+        signs = dict(zip((host.id for host in hosts), pool.map(lambda host: _ask(host, cluster), hosts), strict=True))
+    able = (host for host in hosts if CA in backup.keys and signs[host.id] != "other CA")
+    kept = {host.node for host in able if signs[host.id] != "silent" or host.name in flags["keep"]}
+    bits, environment_id = cluster.overlay_subnet_bits, _environment(state, flags["host_env"])
+    settings = plan_cluster(chosen, cluster.overlay_mode, cluster.overlay_network, bits, is_open=cluster.open_access)
+
+    def make(settings: ClusterSettings) -> RestoredCluster:
+        try:
+            return restore_cluster(backup, settings, environment_id, kept, round(time.time() * 1000), SystemRandom())
+        except BackupError as error:
+            raise CliError("this machine cannot become a host; nothing was changed", clean(str(error))) from None
+
+    lines = [clean(line) for line in _effects(backup, make(settings), signs, kept)]
+    if flags["dry_run"]:
+        session.printer.one({"dryRun": True, "effects": lines}, "\n".join(lines))
+        return
+    session.note("\n".join(lines))
+    if "working" in signs.values():
+        try_ = "to go back in time all the same, first stop the nodes of a majority of its voters"
+        raise CliError("the old cluster still works; nothing was changed", "its hosts have a leader", try_)
+    session.confirm("Restore the cluster on this machine?", yes=flags["yes"])
+    _write(place, make(dataclasses.replace(settings, facts=trio.run(check_host, place, settings))))
+    become_daemon(place, "" if session.printer.json else WELCOME)
+
+
+def _refuse_member(place: DaemonSettings) -> None:
+    if (identity := load_identity(place)) is not None:
+        what = f"this host is {identity.name} of cluster {identity.cluster_id[:12]} already; nothing was changed"
+        try_ = "restore on a new machine; `node start` starts this host, and `node recover` replaces a lost majority"
+        raise CliError(what, f"{place.folders.data} is in use", try_)
+
+
+def _write(place: DaemonSettings, restored: RestoredCluster) -> None:
+    with held_folder(place) as folder:
+        _refuse_member(place)  # The question may have waited for long.
+        try:
+            restored.write(folder)
+        except (OSError, StoreFailedError) as error:
+            raise CliError("the cluster could not be written", str(error), "make room, and run this again") from None
+
+
+def _environment(state: State, name: str | None) -> int:
+    active = [row for row in state.environments.values() if row.state == "active"]
+    found = [row.id for row in active if name in (None, row.name, f"1a{row.id}")]
+    if not found:
+        raise CliError("the backup has no such environment", clean(f"it has {', '.join(row.name for row in active)}"))
+    return min(found)
+
+
+def _ask(host: Host, cluster: Cluster) -> Sign:
+    """Ask as a stranger.  The answer is not proven, and need not be: only a real host can follow the new group."""
+    client = Client(Target(f"http://{host.address}:{host.api_port}"))
+    try:
+        answer = client.send("GET", "/v1/join", timeout=ASK_TIMEOUT, is_patient=False)
+        said = answer.json()
+        if said["cluster_id"] != cluster.id:
+            return "silent"
+        if certificate_to_pem(certificate_from_der(cluster.ca)).decode() not in said["ca"]:
+            return "other CA"
+        return "leaderless" if STALE_SINCE in answer.headers else "working"
+    except (CliError, ValueError, KeyError, TypeError):
+        return "silent"
+    finally:
+        client.close()
+
+
+def _effects(
+    backup: OpenedBackup, restored: RestoredCluster, signs: Mapping[int, Sign], kept: Collection[str]
+) -> list[str]:
+    state, me = backup.state, restored.identity
+    made = render_moment(backup.header.created / 1000, time.time())
+    lines = [
+        f"Cluster {me.cluster_id[:12]} goes back to {made}.  Later changes are lost; keys, accounts and hosts that were"
+        " removed since count again.",
+        f"This machine becomes {me.name} at {me.address}, in {state.environments[me.environment_id].name}.",
+    ]
+    for host_id, sign in signs.items():
+        host = state.hosts[host_id]
+        why = "does not answer" if sign == "silent" else "trusts another CA"
+        data = f"; services wait for its data: {found}" if (found := summarize_data(state, host_id)) else ""
+        fate = "is taken back, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
+        lines.append(f"{host.name} at {host.address} {fate}.")
+    had, has = (sum(row.secret is not None for row in secret_rows(each)) for each in (state, restored.state))
+    if backup.header.missing:
+        lines.append(f"THE BACKUP LACKS {'; '.join(backup.header.missing)}.  Secrets that are lost: {had - has}.")
+    if "working" in signs.values():
+        lines.append("THE OLD CLUSTER STILL WORKS: no restore is possible while it has a leader.")
+    elif "other CA" in signs.values():
+        lines.append("THE OLD CLUSTER IS STILL THERE, with a newer CA and state: stop it, or both run the services.")
+    elif "leaderless" in signs.values():
+        lines.append("HOSTS WITH A NEWER STATE ARE ALIVE: `node recover` on one of them would keep it.")
+    if "silent" in signs.values():
+        lines.append("Make sure that the hosts that are given up are off, or two clusters will run the same services.")
+    return lines

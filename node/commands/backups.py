@@ -1,0 +1,23 @@
+"""Commands about backups of the state."""
+
+from node.commands.command import Command
+from protocol.ids import NodeId
+
+
+class RecordBackup(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host has made a backup, or has tried to; the fields are those of StateBackup."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    place: str = ""
+    size_bytes: int = 0
+    problem: str = ""
+
+
+class ResumeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """End the pause after a restore: hosts make their containers match the restored state."""
+
+    BY = "people"
+    SINCE = 4

@@ -1,0 +1,25 @@
+"""What the state remembers of its backups, and of its restore."""
+
+import msgspec
+
+
+class StateBackup(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A backup of the state, or an attempt at one."""
+
+    at: int
+    host: str
+    place: str = ""
+    """Where the schedule has put it; empty if a person has downloaded it."""
+    size_bytes: int = 0
+    problem: str = ""
+    """Why it has failed or is incomplete."""
+    tries: int = 1
+    """Scheduled attempts in a row that had a problem."""
+
+
+class Restore(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The latest restore of the cluster from a backup."""
+
+    at: int
+    is_paused: bool = False
+    """Until an administrator resumes the cluster, no container is started, stopped, moved or removed."""

@@ -1,0 +1,128 @@
+"""The schedule of the state's backups: its settings, whose turn it is, which files go, and what is wrong.  Pure."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+
+import msgspec
+
+from node.model import State, StateBackup
+from node.state.jobs import has_ended
+from protocol.ids import NodeId
+
+EVERY, RECIPIENT, TO, KEEP = "backup.every", "backup.recipient", "backup.to", "backup.keep"
+DEFAULTS = {EVERY: "24h", RECIPIENT: "", TO: "", KEEP: "14"}
+FORMATS = {
+    EVERY: (re.compile(r"[1-9][0-9]{0,2}[mhd]"), "a span such as 30m, 6h or 1d"),
+    KEEP: (re.compile(r"[1-9][0-9]{0,2}"), "a number from 1 to 999"),
+    TO: (re.compile(r"/[ -~]{0,300}|restic:1a[0-9]{1,9}"), "a folder such as /mnt/backups, or restic:1a5"),
+}
+"""What each setting may be, also in words."""
+UNITS_MS = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
+RETRY_MS = 600_000
+TURN_MS = 120_000
+"""What each host gets before the next one makes the backup."""
+OVERDUE_MS = 1_800_000
+MAX_NAMED = 50
+
+
+class StateSchedule(msgspec.Struct, frozen=True):
+    """The settings, as values."""
+
+    to: str
+    recipient: str
+    every_ms: int
+    keep: int
+
+    @property
+    def environment_id(self) -> int | None:
+        """The environment in whose repository the backups are; None if `to` is a folder."""
+        return None if self.to.startswith("/") else int(self.to.removeprefix("restic:1a"))
+
+
+def read_schedule(settings: Mapping[str, str]) -> StateSchedule | None:
+    """Return the schedule, None if there is none."""
+    valid = {name: text for name, (form, _) in FORMATS.items() if form.fullmatch(text := settings.get(name, ""))}
+    if TO not in valid:
+        return None
+    every, keep = valid.get(EVERY, DEFAULTS[EVERY]), valid.get(KEEP, DEFAULTS[KEEP])
+    return StateSchedule(valid[TO], settings.get(RECIPIENT, ""), int(every[:-1]) * UNITS_MS[every[-1]], int(keep))
+
+
+def _scheduled(state: State, schedule: StateSchedule) -> list[StateBackup]:
+    return [each for each in state.cluster.backups if each.place == schedule.to]
+
+
+def backup_turn(state: State, schedule: StateSchedule, me: NodeId, now: int) -> int | None:
+    """Return how many hosts may make the backup before `me`; None if none is due, or `me` cannot make it.
+
+    The oldest host that is up comes first, so that a folder of its own has all backups.  After a failure the next does.
+    """
+    last = next(reversed(_scheduled(state, schedule)), None)
+    has_failed = last is not None and bool(last.problem)
+    pause = min(schedule.every_ms, RETRY_MS) if has_failed else schedule.every_ms
+    if state.cluster.is_paused or not schedule.recipient or (last is not None and abs(now - last.at) < pause):
+        return None
+    hosts = [host for _, host in sorted(state.hosts.items()) if host.removed is None and host.up]
+    able = [host.node for host in hosts if schedule.environment_id in (None, host.environment_id)]
+    if me not in able:
+        return None
+    return (able.index(me) - (last.tries if last is not None and has_failed else 0)) % len(able)
+
+
+def file_name(cluster_id: str, at: int, mark: str = "") -> str:
+    """Return the name of a backup's file; only the complete ones of the schedule have no `mark`."""
+    stamp = datetime.fromtimestamp(at // 1000, UTC).strftime("%Y%m%dT%H%M%SZ")
+    return f"corral-{cluster_id[:12]}-{stamp}{f'-{mark}' if mark else ''}.backup"
+
+
+def surplus_files(names: Iterable[str], cluster_id: str, keep: int, newest: str) -> list[str]:
+    """Return the files that `newest` makes unnecessary.  An incomplete backup replaces only other incomplete ones."""
+    own = re.compile(rf"corral-{cluster_id[:12]}-[0-9]{{8}}T[0-9]{{6}}Z(-incomplete)?\.backup")
+    others = sorted((name for name in names if name != newest and own.fullmatch(name)), reverse=True)
+    complete = [] if "incomplete" in newest else [name for name in others if "incomplete" not in name]
+    return [*complete[keep - 1 :], *(name for name in others if "incomplete" in name)]
+
+
+def state_backup_alarms(state: State, now: int) -> list[str]:
+    """Return what an administrator has to know of backups, and of a restore."""
+    if state.cluster.is_paused:
+        what = "no container is started, stopped or replaced until `node backup resume`"
+        return [f"THE CLUSTER IS PAUSED after a restore: {what}"]
+    if (schedule := read_schedule(state.settings)) is None:
+        return []
+    if not schedule.recipient:
+        return [f"no backups are made, since {RECIPIENT} is not set: see `node backup keygen --help`"]
+    last = next(reversed(_scheduled(state, schedule)), None)
+    if last is None:
+        return [f"no backup of the state has been made in {schedule.to} yet: see `node backup ls` in a moment"]
+    if last.problem:
+        return [f"the backup of the state by {last.host} has a problem, and will be tried again: {last.problem}"]
+    if now - last.at > schedule.every_ms + OVERDUE_MS:
+        return ["the backup of the state is overdue: see `node backup ls`, and make one with `node backup create`"]
+    return []
+
+
+def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> list[str]:
+    """Return what the end of the pause does; `unknown` has the containers without a row of each host that answers."""
+    rows = [row for row in state.containers.values() if row.removed is None]
+    lines = []
+    for host in (host for host in state.hosts.values() if host.removed is None):
+        own = [row for row in rows if row.host_id == host.id]
+        if host.id not in unknown:
+            lines.append(f"{host.name} is not back: its services move to other hosts, unless they have data there")
+            continue
+        differing = [row for row in own if (row.desired == "running") != (row.seen.status == "running")]
+        effects = {
+            "stops and keeps what the backup does not know": unknown[host.id],
+            "stops": [row.title for row in differing if row.desired != "running"],
+            "starts, with the image and settings of the backup": [
+                row.title for row in differing if row.desired == "running" and not has_ended(row)
+            ],
+        }
+        lines += [f"{host.name} {what}: {_some(names)}" for what, names in effects.items() if names]
+    return lines
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
