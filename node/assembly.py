@@ -598,7 +598,9 @@ class Node:
         """Return the address that a node gossips, or else the one in the state."""
         if (address := self.gossip.address_of(node)) is not None:
             return address
-        return (host.address, host.peer_port) if (host := self._host_of(node)) else self._restored.introduced.get(node)
+        if (host := self._host_of(node)) is None:
+            return self._restored.introduced.get(node)
+        return (host.address, host.peer_port) if host.address else None
 
     def _now(self) -> float:
         return self._adapters.now_ms() / 1000

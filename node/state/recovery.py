@@ -19,6 +19,7 @@ from node.state.secrets import drop_lost
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
 from node.state.tables.key_rotations import make_keys_due
 from node.state.tables.keys import note_former_holder
+from node.state.tables.keys import note_former_holder
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import SnapshotMeta, make_config
@@ -62,7 +63,9 @@ def recovered_state(
         txn.note_removed_node(node, REMEMBER_REMOVED_MS)
         if node in txn.sealed:
             note_former_holder(txn, node)
-        txn.set_sealed(node, None)
+        if node in txn.sealed:
+            txn.set_sealed(node, None)
+            note_former_holder(txn, node)
     if lost:
         make_keys_due(txn, "removal")
     drop_lost(txn)

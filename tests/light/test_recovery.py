@@ -62,6 +62,7 @@ def test_one_of_three_voters_goes_on_and_the_old_majority_is_refused(light: Ligh
     assert names(left, "hosts") == {left.name, learner.name}
     for node in lost:
         eventually(lambda node=node: f"{node.name} was given up" in alarms(node), "it is told")  # type: ignore[misc]
+    assert "rotate ca" in on(left, "status").out
     assert "node leave --force" in alarms(lost[0])
     light.kill(lost[1])
     says(on(lost[0], "recover", "--confirm", cluster_id), 1, "was given up")
@@ -94,6 +95,11 @@ def test_second_of_two_hosts_goes_on_and_the_data_of_the_first_is_not_given_up(l
     assert "node host rm h1 --lose-data`" in ran.out
     write(second, "after")
     says(on(second, "host", "rm", "h1", "--force", "--yes"), 1, "holds data")
+    assert on(second, "cluster", "rotate", "ca", "--yes").code == 0
+    third, token = light.host(), on(second, "token", "create", "-q").out.strip()
+    light.launch(third, ["join", second.url, "--token", token, *third.flags()])
+    light.wait_active(third)
+    assert "after" in names(third)
     light.stop(second)
     light.start(second)
     assert on(second, "host", "rm", "h1", "--lose-data", "--yes").code == 0
