@@ -246,6 +246,11 @@ class Consensus(LocalReplica):
             except (StoreFailedError, OSError) as error:
                 raise Unavailable(f"no copy of the old data can be kept: {error}") from None
 
+    @property
+    def is_founding(self) -> bool:
+        """Whether `found_group` is writing; that goes on if its caller is cancelled."""
+        return self._founding is not None
+
     async def found_group(self, snapshot: Snapshot, is_still_wanted: Callable[[Raft], bool]) -> None:
         """Replace log and state by the first snapshot of a new group, in one write; `fence` tells whether it was done.
 
@@ -291,7 +296,7 @@ class Consensus(LocalReplica):
         """Replace the core by one made from the disk: it is broken, or this node founds a new group."""
         self._group.read_index.fail()
         await trio.sleep(self._core.pause)
-        founding, self._founding = self._founding, None
+        founding = self._founding
         try:
             if founding is not None:
                 await self._storage.write(replacing_all(founding[0]), founding[0].meta.index)
@@ -299,6 +304,7 @@ class Consensus(LocalReplica):
         except StoreFailedError as error:
             raft = await self._recover(raft, error)
         if founding is not None:
+            self._founding = None
             founding[1].set()
         notify(self._group_listeners)  # Without a leader until one is heard.
         return raft

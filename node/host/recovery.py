@@ -225,7 +225,7 @@ class Recoverer:
             voters=raft.config.voters,
             leader=raft.leader,
             is_fit=self.takes_part() and consensus.why_disk_fails is None and not consensus.crash_loop.bars(),
-            is_founding=self._founding.locked(),
+            is_founding=self._founding.locked() or consensus.is_founding,
             alive=tuple(filter(self._is_alive, asked)),
         )
 

@@ -272,6 +272,7 @@ class Link:
         """Close all connections with nodes that are no longer members."""
         for node in [node for node in self._peers if not self._hooks.may_speak(node)]:
             self._peers.pop(node).scope.cancel()
+            self.refusals.pop(node, None)
         for node, scopes in self._incoming.items():
             if not self._hooks.may_speak(node):
                 for scope in scopes:
