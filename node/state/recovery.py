@@ -19,7 +19,6 @@ from node.state.secrets import drop_lost
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
 from node.state.tables.key_rotations import make_keys_due
 from node.state.tables.keys import note_former_holder
-from node.state.tables.keys import note_former_holder
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import SnapshotMeta, make_config

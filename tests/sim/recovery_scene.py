@@ -8,7 +8,6 @@ alone must keep the groups apart.
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from hashlib import sha256
 from itertools import count
 from random import Random
@@ -146,8 +145,8 @@ class RecoveringHost:
             keep_old=self._keep_old,
         )
         # In a task of its own, since the errors of listeners are only logged.
-        check = partial(self.world.nursery.start_soon, self.world.check_state, self)
-        consensus.listen(lambda state, changes: check(state, consensus.applied_index))
+        start, check = self.world.nursery.start_soon, self.world.check_state
+        consensus.listen(lambda state, changes: start(check, self, state, consensus.applied_index))
         await tasks.start(consensus.run)
         await trio.lowlevel.checkpoint()
         self.consensus = consensus
