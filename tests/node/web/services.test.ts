@@ -23,7 +23,7 @@ test("what a rollback makes is old", () => {
 });
 
 test("addresses of IPv6 are in brackets", () => {
-  const at = (ipAddress: string) => endpointUrl({ ipAddress, port: 80 } as PublicEndpoint);
+  const at = (ipAddress: string) => endpointUrl(undefined, { ipAddress, port: 80 } as PublicEndpoint);
   assert.equal(at("10.0.0.1"), "http://10.0.0.1:80");
   assert.equal(at("fd00::1"), "http://[fd00::1]:80");
 });
