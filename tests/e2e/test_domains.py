@@ -7,21 +7,10 @@ import pytest
 from scripts.demolib.cluster import Cluster, Json, eventually
 from scripts.lablib.pebble import Pebble, pebble_in_lab
 from tests.e2e.day import SPARE, Day, deploy
+from tests.e2e.traffic import visit
 
 SHOP, ELSEWHERE = "shop.example.com", "old.example.com"
 HOSTS = ("h1", "h2")
-VISIT = """
-import hashlib, http.client, socket, ssl, sys
-address, name = sys.argv[1:]
-secure = http.client.HTTPConnection(name)
-context = ssl.create_default_context(cadata=sys.stdin.read())
-secure.sock = context.wrap_socket(socket.create_connection((address, 443), 10), server_hostname=name)
-shown = hashlib.sha256(secure.sock.getpeercert(True)).hexdigest()
-secure.request("GET", "/")
-plain = http.client.HTTPConnection(address, timeout=10)
-plain.request("GET", "/cart?a=1", headers={"Host": name})
-print(secure.getresponse().status, plain.getresponse().headers["Location"], shown)
-"""
 
 
 @pytest.fixture
@@ -44,28 +33,17 @@ def domain(cluster: Cluster, name: str) -> Json:
     return next(row for row in cluster.rows("h1", "domains") if row["name"] == name)
 
 
-def visit(cluster: Cluster, host: str, name: str, trusted: str) -> str:
-    """Return the status over HTTPS, the target of the redirect and the certificate's digest, once it is accepted."""
-    argv = ["python3", "-c", VISIT, cluster.lab.address(host), name]
-
-    def look() -> str | None:
-        seen = cluster.lab.exec(SPARE, argv, input=trusted, check=False).stdout
-        return seen if seen.startswith("200 ") else None
-
-    return eventually(look, f"{host} serves {name} with a certificate of that authority")
-
-
 def test_domain_is_ordered_once_and_served_by_every_host(cluster: Cluster, pebble: Pebble) -> None:
     # Pebble asks the first address, and h1 orders: so another host has to answer its challenge.
     pebble.point(SHOP, [cluster.lab.address(host) for host in reversed(HOSTS)])
     pebble.point(ELSEWHERE, ["203.0.113.9"])
     deploy(cluster, "site/web", "nginx:1.8-alpine", "--domain", f"{SHOP}:80", "--domain", f"{ELSEWHERE}:80")
     eventually(lambda: domain(cluster, SHOP)["certificateState"] == "issued", "pebble has issued a certificate")
-    (seen,) = {visit(cluster, host, SHOP, pebble.root()) for host in HOSTS}
+    (seen,) = {visit(cluster, SPARE, host, SHOP, pebble.root()) for host in HOSTS}
     assert seen.split()[1] == f"https://{SHOP}/cart?a=1"
     eventually(lambda: domain(cluster, ELSEWHERE)["certificateFailure"], "the other name has failed its check")
     assert f"{ELSEWHERE} points to 203.0.113.9, which is no host of this environment" in cluster.node(
         "h2", "domain", "ls"
     )
-    visit(cluster, "h2", ELSEWHERE, cluster.node("h2", "domain", "authority"))
+    visit(cluster, SPARE, "h2", ELSEWHERE, cluster.node("h2", "domain", "authority"))
     assert pebble.orders() == 1

@@ -4,6 +4,7 @@ import re
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 
 import pytest
@@ -16,6 +17,7 @@ from protocol.tokens import new_join_token, render_token
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.image import corral, load_image, log_of, run_node, wait_until_active
 from tests.e2e.traces import traces
+from tests.e2e.traffic import check_traffic
 from tests.labs import own_lab
 
 HOSTS = ("h1", "h2")
@@ -165,6 +167,11 @@ def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(stor
 
 
 @pytest.mark.tier(4)
+@pytest.mark.tier(4)
+def test_domains_stable_addresses_and_metadata_work(story: Story) -> None:
+    check_traffic(story.cluster, "h2", partial(story.corral, "h1"))
+
+
 def test_member_with_the_token_of_another_cluster_is_told_lines_that_it_can_run(story: Story) -> None:
     token = render_token(new_join_token("1a5", bytes(32), Random(5)))
     line = run_line(["join", "h2", "--token", token], Folders()).replace("-d --name corral --restart=always", "--rm")

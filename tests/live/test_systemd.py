@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib.systemd import SystemdHost
 from tests.e2e.traces import LOOK
+from tests.e2e.traffic import check_traffic
 from tests.labs import own_lab
 
 pytestmark = pytest.mark.tier(4)
@@ -99,6 +101,7 @@ def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_tra
     assert "FAIL" not in host.run("corral doctor").stdout
     sizes = "corral volume ls --format '{{.name}} {{.sizeBytes}}'"
     eventually(lambda: "kept 4" in host.run(sizes).stdout, "the size of the volume is known")
+    check_traffic(cluster, "h2", partial(cluster.node, "h1"))
 
     fail_and_hang(host)
     install_as_the_daemon_would(host)
