@@ -285,7 +285,7 @@ class Link:
             if not is_accepted(certificate):
                 channel.cut()
 
-    def _watch(self, channel: Channel) -> Channel:
+    def _note_certificate(self, channel: Channel) -> Channel:
         """Remember the other side's certificate: TLS does not tell it any more once a connection has failed."""
         if certificate := channel.certificate():
             self._certificates[channel] = certificate
@@ -337,7 +337,7 @@ class Link:
                 channel = Channel(tcp, self._credentials.client, server_hostname=server_name(node))
                 await channel.do_handshake()
                 self.with_other_ca.discard(node)
-                return self._watch(channel)
+                return self._note_certificate(channel)
             except (ValueError, *NETWORK_ERRORS) as error:  # ValueError: an invalid address.
                 (self.with_other_ca.add if is_of_other_ca(error) else self.with_other_ca.discard)(node)
                 self._invalid_inputs.note_error(error, f"node {node[:8]} at {where[0]}", trio.current_time())
@@ -415,7 +415,7 @@ class Link:
                 await self._turns.take()
                 channel = Channel(tcp, self._credentials.server, server_side=True, begun=begun)
                 await channel.do_handshake(self._turns)
-                return self._watch(channel)
+                return self._note_certificate(channel)
         except (trio.TooSlowError, *NETWORK_ERRORS) as error:
             if not isinstance(error.__cause__, ssl.SSLError):  # TLS has failed in a turn already.
                 await self._turns.take()
