@@ -16,12 +16,17 @@ WRITER = (
 
 @pytest.fixture
 def cluster(day: Day) -> Iterator[Cluster]:
+    """Afterwards all is as before."""
+    listing = ["docker", "volume", "ls", "-q"]
+    before = {host: set(day.lab.exec(host, listing).stdout.split()) for host in ("h1", "h2")}
     yield day.cluster
     day.cluster.node("h1", "stack", "rm", "ledger", "--yes", "--env", "dev")
     for row in day.cluster.rows("h1", "volumes"):
         if row["name"] == "ledger" or row["copy"]:
             day.cluster.node("h1", "volume", "rm", row["id"], "--yes", "--env", "dev", check=False)
-    for host in ("h1", "h2"):
+    for host, had in before.items():
+        made = set(day.lab.exec(host, listing).stdout.split()) - had
+        day.lab.exec(host, ["docker", "volume", "rm", *made], check=False)
         day.cluster.node("h1", "host", "activate", host, check=False)
 
 
