@@ -133,7 +133,8 @@ def test_schedule_fills_a_repository_whose_password_the_restored_cluster_has(
     light: LightCluster, tmp_path: Path
 ) -> None:
     first, repository, (key, recipient) = light.found(), tmp_path / "repository", make_key(tmp_path)
-    do(first, "volume", "repository", "set", str(repository), "--password-stdin", stdin=f"{PASSPHRASE}\n")
+    (tmp_path / "password").write_text(PASSPHRASE)
+    do(first, "volume", "repository", "set", str(repository), "--password-file", str(tmp_path / "password"))
     for name, value in {"recipient": recipient, "every": "1m", "keep": "1", "to": "restic:1a5"}.items():
         do(first, "setting", "set", f"backup.{name}", value)
     eventually(lambda: len(first.cluster()["backups"]) > 1, "two backups are made", timeout=240)

@@ -547,8 +547,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "removed host answered",
         "node.peers.link",
-        "        if caller.node is not None and not self._hooks.is_host(caller.node):\n",
-        "        if False:\n",
+        "if caller.node is not None and frame.kind != Kind.INTRODUCE and not self._hooks.is_host(caller.node):\n",
+        "if False:\n",
         ENTRY,
     ),
     Bug(
