@@ -47,7 +47,7 @@ def start_elsewhere(light: LightCluster, node: LightNode, *flags: str) -> None:
 
 
 def write_until(stop: Event, node: LightNode) -> set[int]:
-    statuses = set()
+    statuses: set[int] = set()
     while not stop.wait(0.02) or not statuses:
         statuses.add(node.ask("PUT", "/v1/hosts/1h1", {"description": str(len(statuses))}).status)
     return statuses
