@@ -23,7 +23,8 @@ def pair() -> Iterator[Cluster]:
 
 
 def test_containers_go_on_after_new_keys_and_new_addresses(pair: Cluster) -> None:
-    pair.node("h1", "service", "create", "meta/web", "nginx:1.8-alpine", "--create-stack", "--host", "h1", "-q")
+    pair.node("h1", "stack", "create", "meta")
+    deploy(pair, "web", requestedHostId="1h1")
     deploy(pair, "keyed", labels=KEY_LABELS)
     token = shell(pair, KEYED, "wget -qO- http://rancher-metadata/latest/self/service/token")
     pair.node("h2", "cluster", "rotate", "sessions", "--yes")
