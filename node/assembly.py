@@ -533,7 +533,9 @@ class Node:
             replica=consensus,
             now_ms=now_ms,
             rng=rng,
-            access=Access(consensus, lambda: keys.signing, now_ms=now_ms, clock=trio.current_time, rng=rng),
+            access=Access(
+                consensus, lambda: keys.signing, lasting=keys.lasting, now_ms=now_ms, clock=trio.current_time, rng=rng
+            ),
             keys=keys,
             join_info=self._admission.join_info,
             operations=self.operations,

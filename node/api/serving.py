@@ -66,7 +66,7 @@ def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathR
 
     def is_container(request: Request) -> bool:
         given = Credentials(request.header("authorization"), enforce=True)
-        return decide(given, context.replica.state, context.access.keys).container_id is not None
+        return decide(given, context.replica.state, lasting=context.access.lasting()).container_id is not None
 
     async def handle(request: Request) -> Response:
         return await api.handle(request) if is_container(request) else _refuse()

@@ -251,7 +251,8 @@ class Api:
         return await send_package() if has_ticket(audited, self._node.keys, self._node.now_ms()) else None
 
     def _caller_or_stranger(self, request: Request, query: Mapping[str, str]) -> Caller:
-        return caller_of(request, query, self._replica.state, self._node.access.keys, self._node.now_ms())
+        access = self._node.access
+        return caller_of(request, query, self._replica.state, access.keys, self._node.now_ms(), access.lasting())
 
     def _caller(self, request: Request, query: Mapping[str, str]) -> Caller:
         caller = self._caller_or_stranger(request, query)

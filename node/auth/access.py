@@ -70,11 +70,16 @@ class Caller:
 ANONYMOUS = Caller("anonymous")
 
 
-def decide(credentials: Credentials, state: State, keys: Sequence[bytes] = (), now_ms: int = 0) -> Caller:
-    """Return the caller.  A wrong secret takes as long as an unknown key.  `keys` verify sessions."""
+def decide(
+    credentials: Credentials, state: State, keys: Sequence[bytes] = (), now_ms: int = 0, *, lasting: bytes = b""
+) -> Caller:
+    """Return the caller.  A wrong secret takes as long as an unknown key.
+
+    `keys` verify sessions, and `lasting` the keys of containers.
+    """
     if credentials.is_local:
         return Caller("admin", is_local=True)
-    proven = _proven(credentials, state, keys, now_ms)
+    proven = _proven(credentials, state, keys, now_ms, lasting)
     if proven is not None:
         return proven
     if state.cluster.open_access and not credentials.enforce:
@@ -97,7 +102,9 @@ def still(caller: Caller, state: State, now_ms: int) -> Caller:
     return caller if state.cluster.open_access else ANONYMOUS
 
 
-def _proven(credentials: Credentials, state: State, keys: Sequence[bytes], now_ms: int) -> Caller | None:
+def _proven(
+    credentials: Credentials, state: State, keys: Sequence[bytes], now_ms: int, lasting: bytes
+) -> Caller | None:
     scheme, _, value = (credentials.authorization or "").partition(" ")
     if len(value) > MAX_AUTHORIZATION_CHARS:
         return None
@@ -110,7 +117,7 @@ def _proven(credentials: Credentials, state: State, keys: Sequence[bytes], now_m
             return None
         if not pair[0].startswith(BEARER_USER):
             holder = _holder(_proven_key(pair, state), state)
-            return holder or _container(proven_container(*pair, state, keys), state)
+            return holder or _container(proven_container(*pair, state, lasting), state)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
     if not token or len(token) > MAX_TOKEN_CHARS:
         return None

@@ -5,7 +5,6 @@ A key names its container, and works as long as that is to run.  Pure.
 
 import hmac
 import re
-from collections.abc import Sequence
 
 from node.auth.keys import SECRET_CHARS
 from node.model import Container, State
@@ -34,10 +33,10 @@ def key_holder(state: State, container_id: int) -> Container | None:
     return row if asks_for_key(row.launch.labels) and not is_over(row) else None
 
 
-def proven_container(access: str, secret: str, state: State, keys: Sequence[bytes]) -> Container | None:
+def proven_container(access: str, secret: str, state: State, key: bytes) -> Container | None:
     """Return the container whose key this is, or None."""
     named = _ACCESS.fullmatch(access)
-    row = None if named is None else key_holder(state, int(named[1]))
+    row = None if named is None or not key else key_holder(state, int(named[1]))
     given = secret.encode(errors="replace")
-    is_right = row is not None and any(hmac.compare_digest(container_secret(k, row.uuid).encode(), given) for k in keys)
+    is_right = row is not None and hmac.compare_digest(container_secret(key, row.uuid).encode(), given)
     return row if is_right else None

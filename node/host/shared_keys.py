@@ -6,12 +6,13 @@ come from the state alone.
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import get_args
 
 import msgspec
 
-from node.auth.ring import SIGNING, Ring, RingOwner, open_ring, ring_of
+from node.auth.ring import SIGNING, RingOwner, open_ring, ring_of
 from node.consensus.local_replica import LocalReplica
 from node.model import KeyRotation, KeyStep
 from node.store.files import CorruptFileError, read_checked
@@ -26,6 +27,16 @@ def progress_of_rotation(rotation: KeyRotation) -> tuple[int, int]:
     return rotation.number, _STEPS.index(rotation.step)
 
 
+@dataclass(frozen=True, slots=True, repr=False)
+class _Derived:
+    """The signing keys in the box of one rotation."""
+
+    box: bytes
+    newest: bytes
+    fading: tuple[tuple[bytes, int], ...]
+    lasting: bytes
+
+
 class SharedKeys:
     """Opens each rotation once."""
 
@@ -35,7 +46,7 @@ class SharedKeys:
         self._owner, self._replica, self._now_ms = owner, replica, now_ms
         self._ahead = NO_ROTATION
         self._gossip: tuple[KeyRotation, Keyring] | None = None
-        self._opened: tuple[bytes, Ring, bytes] | None = None
+        self._opened: _Derived | None = None
         with suppress(OSError, CorruptFileError, msgspec.MsgspecError):  # The log has it too.
             self.offer(msgspec.msgpack.decode(read_checked(path), type=KeyRotation))
 
@@ -69,16 +80,18 @@ class SharedKeys:
     @property
     def signing(self) -> tuple[bytes, ...]:
         """Sign with the first, verify with each."""
-        (_, ring, newest), now = self._open(), self._now_ms()
-        return (newest, *(key for key, ends in ring.fading if now < ends))
+        opened, now = self._open(), self._now_ms()
+        return (opened.newest, *(key for key, ends in opened.fading if now < ends))
 
     def lasting(self) -> bytes:
         """Return the key from which containers get their API keys, and services their tokens."""
-        return derive_key(self._open()[1].first, SIGNING)
+        return self._open().lasting
 
-    def _open(self) -> tuple[bytes, Ring, bytes]:
+    def _open(self) -> _Derived:
         rotation = self.applied
-        if self._opened is None or self._opened[0] != rotation.box:
+        if self._opened is None or self._opened.box != rotation.box:
             ring = ring_of(self._owner, rotation)
-            self._opened = rotation.box, ring, derive_key(ring.newest, SIGNING)
+            self._opened = _Derived(
+                rotation.box, derive_key(ring.newest, SIGNING), ring.fading, derive_key(ring.first, SIGNING)
+            )
         return self._opened

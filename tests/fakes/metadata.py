@@ -22,7 +22,8 @@ from tests.fakes.states import node_id
 from tests.node.api.client import context_of
 from tests.node.api.sockets.test_streaming import NoLink
 
-SIGNING_KEY = b"k" * 32
+SIGNING_KEY = b"l" * 32
+"""Not the one of sessions, as after a rotation."""
 
 
 class Silence(trio.abc.Listener[trio.abc.Stream]):

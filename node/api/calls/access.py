@@ -51,11 +51,14 @@ class Access:
         replica: Replica,
         keys: Callable[[], Sequence[bytes]],
         *,
+        lasting: Callable[[], bytes],
         now_ms: Callable[[], int],
         clock: Callable[[], float],
         rng: Random,
     ) -> None:
         self._keys = keys
+        self.lasting = lasting
+        """Returns the key from which containers get their API keys; no rotation changes it."""
         self._replica = replica
         self._now_ms = now_ms
         self._clock = clock

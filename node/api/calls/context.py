@@ -30,13 +30,13 @@ class Scope(msgspec.Struct, frozen=True):
 
 
 def caller_of(
-    request: Request, query: Mapping[str, str], state: State, keys: Sequence[bytes] = (), now_ms: int = 0
+    request: Request, query: Mapping[str, str], state: State, keys: Sequence[bytes], now_ms: int, lasting: bytes
 ) -> Caller:
-    """Authenticate a request with this query; `keys` verify sessions."""
+    """Authenticate a request with this query; `keys` verify sessions, and `lasting` the keys of containers."""
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"
     cookie, authorization = session_cookie(request), request.header("authorization")
     given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"))
-    caller = decide(given, state, keys, now_ms)
+    caller = decide(given, state, keys, now_ms, lasting=lasting)
     if caller.session is None and cookie is not None and _repeats_key(request):
         person = decide(Credentials(enforce=True, token=cookie), state, keys, now_ms)
         return caller if person.session is None else person

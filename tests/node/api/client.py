@@ -66,7 +66,12 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
         "now_ms": replica.now_ms,
         "rng": replica.rng,
         "access": Access(
-            replica, lambda: (b"k" * 32,), now_ms=replica.now_ms, clock=lambda: replica.now / 1000, rng=replica.rng
+            replica,
+            lambda: (b"k" * 32,),
+            lasting=lambda: b"l" * 32,
+            now_ms=replica.now_ms,
+            clock=lambda: replica.now / 1000,
+            rng=replica.rng,
         ),
         "keys": KEYS,
         "join_info": lambda: b'{"cluster_id":"x"}',

@@ -301,7 +301,7 @@ async def test_key_ends_with_its_container_also_in_open_websockets(
     autojump_clock: MockClock, host: MetadataHost, end: dict[str, Any]
 ) -> None:
     state, credentials = host.replica.state, Credentials(key_of(host))
-    caller = decide(credentials, state, [SIGNING_KEY])
+    caller = decide(credentials, state, lasting=SIGNING_KEY)
     assert still(caller, state, 0).kind == "environment"
     ended = replace(state, containers={3: replace(state.containers[3], **end)})
-    assert decide(credentials, ended, [SIGNING_KEY]).kind == still(caller, ended, 0).kind == "anonymous"
+    assert decide(credentials, ended, lasting=SIGNING_KEY).kind == still(caller, ended, 0).kind == "anonymous"
