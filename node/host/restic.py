@@ -56,6 +56,14 @@ class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 
 @dataclass(frozen=True, slots=True)
+class WorkFolder:
+    """An open folder in which restic runs, and what snapshots call it."""
+
+    path: Path
+    descriptor: int
+
+
+@dataclass(frozen=True, slots=True)
 class Restic:
     """A repository, and how to get into it."""
 
@@ -77,7 +85,7 @@ class Restic:
         *words: str,
         timeout: float,
         stdin: bytes = b"",
-        cwd: Path | None = None,
+        cwd: WorkFolder | None = None,
         on_line: Callable[[bytes], None] | None = None,
         most_bytes: int = MAX_OUTPUT,
     ) -> bytes:
@@ -93,13 +101,17 @@ class Restic:
                 await trio.sleep(LOCK_RETRY)
         raise ResticError(f"restic has not finished in {timeout:.0f} s: is {self.location} reachable, and not locked?")
 
-    async def _run_once(self, words: tuple[str, ...], stdin: bytes, cwd: Path | None, out: "_ResticOutput") -> bytes:
+    async def _run_once(
+        self, words: tuple[str, ...], stdin: bytes, cwd: WorkFolder | None, out: "_ResticOutput"
+    ) -> bytes:
         with ExitStack() as files:
             cache = ("--no-cache",) if self.cache is None else ("--cache-dir", str(self.cache), "--cleanup-cache")
             argv, pipe = ["restic", *cache, *self._ssh_options(files), *words], subprocess.PIPE
+            path, kept = (cwd.path, (cwd.descriptor,)) if cwd else (None, ())
+            inside = f"/proc/self/fd/{cwd.descriptor}" if cwd else None
             try:
                 process = await trio.lowlevel.open_process(
-                    argv, stdin=pipe, stdout=pipe, stderr=pipe, cwd=cwd, env=self._variables(cwd)
+                    argv, stdin=pipe, stdout=pipe, stderr=pipe, cwd=inside, pass_fds=kept, env=self._variables(path)
                 )
             except OSError as error:
                 is_missing = isinstance(error, FileNotFoundError) and error.filename == "restic"
@@ -124,7 +136,7 @@ class Restic:
             "AWS_ACCESS_KEY_ID": self.keys.access_key,
             "AWS_SECRET_ACCESS_KEY": self.keys.secret_key,
             "AWS_DEFAULT_REGION": self.keys.region,
-            # The kernel has no name for a folder that is reached through /proc/1/root.
+            # The kernel has no name for a folder that is reached through /proc.
             "PWD": str(cwd or ""),
         }
         return {name: value for name, value in ({name: os.getenv(name) for name in _INHERITED} | own).items() if value}

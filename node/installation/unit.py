@@ -42,6 +42,8 @@ RestrictRealtime=yes
 LockPersonality=yes
 SystemCallArchitectures=native
 SystemCallFilter=@system-service
+# A backup reads through a mount that follows no links.
+SystemCallFilter=open_tree mount_setattr
 SystemCallErrorNumber=EPERM
 """
 

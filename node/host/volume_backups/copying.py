@@ -1,7 +1,8 @@
 """One backup or restore, from its first step to its last."""
 
+import os
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -9,7 +10,8 @@ from pathlib import Path
 import msgspec
 import trio
 
-from node.host.restic import Restic, ResticError
+from node.host.restic import Restic, ResticError, WorkFolder
+from node.host.volume_backups.confining import open_without_links
 from node.host.volume_backups.quiescing import Quiescer
 from node.host.volume_backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
 from node.model import State, TaskVolume, VolumeTask
@@ -26,6 +28,7 @@ STEP_TIMEOUT = 3600.0
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
 MAX_SAID = 300
+NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
 
 
 class _ResticLine(msgspec.Struct):
@@ -110,18 +113,13 @@ class VolumeCopy:
             saved, self.progress = line if line.snapshot_id else saved, f"{volume.title}: {line.percent_done:.0%}"
 
         # From the folder above, so that the snapshot has the owner and the mode of the volume itself.
-        words = (
-            "backup",
-            "--json",
-            *self._selection(volume),
-            "--tag",
-            tag_of("mode", self.task.mode),
-            "--",
-            place.name,
-        )
+        marks = (*self._selection(volume), "--tag", tag_of("mode", self.task.mode))
+        words = ("backup", "--json", *marks, "--", place.name)
         try:
             timeout = COPY_TIMEOUT if is_live else HELD_TIMEOUT
-            await self.restic.run(*words, cwd=place.parent, on_line=note, timeout=timeout)
+            with ExitStack() as stack:
+                stack.callback(os.close, above := await self.offload(self._open, place.parent))
+                await self.restic.run(*words, cwd=WorkFolder(place.parent, above), on_line=note, timeout=timeout)
         except ResticError as error:
             if error.status != INCOMPLETE or not saved.snapshot_id:
                 raise
@@ -132,6 +130,15 @@ class VolumeCopy:
         self._said.append(
             f"{volume.title}: snapshot {saved.snapshot_id[:8]}, {saved.total_bytes_processed} bytes{warning}"
         )
+
+    def _open(self, folder: Path) -> int:
+        """Restic follows no link there; on a host that cannot see to that, no container may run meanwhile."""
+        try:
+            return open_without_links(folder)
+        except OSError as error:
+            if self.task.mode != "live":
+                return os.open(folder, os.O_PATH)
+            raise OSError(f"this host cannot keep restic inside the data ({error.strerror}): {NOT_LIVE}") from None
 
     async def _forget_old(self, volume: TaskVolume) -> None:
         self.progress = f"{volume.title}: removing old snapshots"

@@ -1,7 +1,9 @@
 """A host backs up and restores with real restic; its containers are those of the engine in memory."""
 
+import fcntl
 import os
 import shutil
+import signal
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, closing
@@ -180,3 +182,23 @@ def test_volumes_of_one_restore_are_replaced_all_or_none(tmp_path: Path) -> None
     with pytest.raises(OSError, match="not empty"):
         swap_all([(tmp_path / f"new{n}", tmp_path / f"live{n}", tmp_path / f"kept{n}") for n in (1, 2)])
     assert all((tmp_path / name / name).exists() for name in ("live1", "live2", "kept2"))
+
+
+async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(site: Site, tmp_path: Path) -> None:
+    """The folder is swapped once restic has listed it: a lease on its first file makes restic wait there."""
+    folder, outside = site.files.locate("db") / "folder", tmp_path / "outside"
+    for each in (folder, outside):
+        each.mkdir()
+        (each / "identity").write_text(f"of {each.name}")
+    (folder / "first").touch()
+    async with site.daemon():
+        with (folder / "first").open("rb") as first:
+            fcntl.fcntl(first, fcntl.F_SETSIG, signal.SIGURG)
+            fcntl.fcntl(first, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            task_id = site.replica.apply(task(mode="live")).id
+            await until(lambda: fcntl.fcntl(first, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
+            folder.rename(tmp_path / "away")
+            folder.symlink_to(outside)
+        ended = await site.ends(task_id)
+    assert b"of outside" not in await site.restic.run("dump", "latest", "/", timeout=60)
+    assert "without files that went away" in ended.message

@@ -1,0 +1,57 @@
+"""A view of a folder in which the kernel follows no symbolic link.  It blocks.
+
+Restic reads as root, and by paths.  A container that swaps a folder for a link meanwhile would lead it to the files of
+the host.  The view is a mount that is attached nowhere (open_tree(2)), so it ends with its last descriptor.
+"""
+
+import ctypes
+import os
+import struct
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from node.installation.container import HOST_ROOT
+
+_OPEN_TREE, _MOUNT_SETATTR = 428, 442
+_AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE, _OPEN_TREE_CLONE = -100, 0x1000, 0x8000, 1
+_RDONLY, _NODEV, _NOSYMFOLLOW, _MS_PRIVATE = 0x1, 0x4, 0x200000, 0x40000
+_CLONE_FS, _CLONE_NEWNS = 0x200, 0x20000
+
+
+def open_without_links(folder: Path, root: Path = HOST_ROOT) -> int:
+    """Return a descriptor of the view, for a folder that `on_host` has found; raises OSError."""
+    if root == Path("/"):
+        return _open_view(folder)
+    with ThreadPoolExecutor(1) as thread:  # It ends here, since it is in the host's namespace afterwards.
+        return thread.submit(_open_view_of_host, folder, root).result()
+
+
+def _open_view_of_host(folder: Path, root: Path) -> int:
+    """Only the mounts of one's own namespace can be cloned."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with (root.parent / "ns/mnt").open("rb") as namespace:
+        _checked(libc.unshare(_CLONE_FS))
+        _checked(libc.setns(namespace.fileno(), _CLONE_NEWNS))
+    return _open_view("/" / folder.relative_to(root))
+
+
+def _open_view(folder: Path) -> int:
+    view = _call(_OPEN_TREE, _AT_FDCWD, bytes(folder), _OPEN_TREE_CLONE | _AT_RECURSIVE | os.O_CLOEXEC)
+    wanted = struct.pack("4Q", _RDONLY | _NODEV | _NOSYMFOLLOW, 0, _MS_PRIVATE, 0)
+    try:
+        _call(_MOUNT_SETATTR, view, b"", _AT_EMPTY_PATH | _AT_RECURSIVE, wanted, len(wanted))
+    except OSError:
+        os.close(view)
+        raise
+    return view
+
+
+def _call(*words: int | bytes) -> int:
+    arguments = (ctypes.c_long(each) if isinstance(each, int) else each for each in words)
+    return _checked(ctypes.CDLL(None, use_errno=True).syscall(*arguments))
+
+
+def _checked(result: int) -> int:
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
