@@ -16,7 +16,7 @@ import msgspec
 from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
-from node.state.rules.backups import BACKUP_LABEL, backup_labels
+from node.state.rules.backups import BACKUP_LABEL, backup_labels, origin_of
 from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.rules.published import wanted_ports
 from node.state.traffic.balancers import certificate_ids
@@ -105,7 +105,7 @@ def _shared(row: Service | Container) -> Iterator[Asset]:
     if row.stack_id is not None:
         yield "stack", row.stack_id, ""
     for launch in launches_in(row):
-        yield from (("volume", row.environment_id, name) for name in launch.named_volumes)
+        yield from (("volume", row.environment_id, origin_of(name)) for name in launch.named_volumes)
 
 
 def _labels(row: Service | Container) -> Iterator[Asset]:

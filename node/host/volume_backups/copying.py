@@ -18,6 +18,7 @@ from node.model import State, TaskVolume, VolumeTask
 from node.plan.host.snapshots import TAG, tag_of
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
 from node.state.resources.volumes import is_folder
+from node.state.rules.backups import KEPT, MAX_KEPT_NAME
 from node.state.tables.volume_tasks import REPLACING
 
 COPY_TIMEOUT = 24 * 3600.0
@@ -171,7 +172,7 @@ class VolumeCopy:
 
     async def _replace(self, moves: list[tuple[Path, Path]]) -> None:
         volumes = self.task.volumes
-        names = [f"{each.name[:200]}{kept_suffix(self.task)}" for each in volumes]
+        names = [f"{each.name[:MAX_KEPT_NAME]}{kept_suffix(self.task)}" for each in volumes]
         async with self.quiescer.holding([each.name for each in volumes], "stopped", readers=True):
             kept = [
                 live.with_name(f"{live.name}{kept_suffix(self.task)}")
@@ -197,4 +198,4 @@ class VolumeCopy:
 
 def kept_suffix(task: VolumeTask) -> str:
     """Return what is added to the name of the data that a restore replaces."""
-    return f".before-{task.uuid[:8]}"
+    return f"{KEPT}{task.uuid[:8]}"

@@ -13,6 +13,9 @@ BACKUP_LABEL = "corral.backup"
 KEEP_LABEL, MODE_LABEL, COMMAND_LABEL = (f"{BACKUP_LABEL}.{each}" for each in ("keep", "mode", "command"))
 DEFAULT_KEEP = "last=3,daily=7,weekly=4,monthly=6"
 MAX_COMMAND = 1024
+KEPT = ".before-"
+"""Follows the name of a volume, before eight characters, in the name of the data that a restore has replaced."""
+MAX_KEPT_NAME = 200
 _UNITS = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
 _KEEP = re.compile(r"(?:(last|hourly|daily|weekly|monthly|yearly)=)?([1-9]\d{0,3})", re.ASCII)
 
@@ -50,3 +53,8 @@ def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
     every_ms = int(every[1]) * _UNITS[every[2]] if every else 0
     counts = {each[1] or "last": int(each[2]) for each in keep if each}
     return BackupSchedule(every_ms, counts, cast(BackupMode, mode), command)
+
+
+def origin_of(name: str) -> str:
+    """Return what the name of a volume has in common with those of its data from before restores."""
+    return name.partition(KEPT)[0][:MAX_KEPT_NAME]

@@ -1,5 +1,6 @@
 """Backups and restores in the state: their bounds, the rescue of a dead host's data, schedules and their alarms."""
 
+from contextlib import nullcontext
 from random import Random
 from typing import Any
 
@@ -177,3 +178,13 @@ def test_restricted_members_have_no_say_in_backups() -> None:
         with pytest.raises(RefusedError, match="your role restricted"):
             replica.apply(replace(command, is_restricted=True))
     replica.apply(c.UpdateService(id=1, scale=2, is_restricted=True))
+
+
+def test_what_a_restore_keeps_of_a_protected_volume_is_protected_too() -> None:
+    replica = with_database()
+    replica.apply(c.CreateService(uuid="p", stack_id=1, name="vault", launch=launch(privileged=True)))
+    state = with_stack(replica.state, "own")
+    for name, is_refused in (("db.before-0123abcd", True), ("other.before-0123abcd", False)):
+        reader = c.CreateService(uuid="s", stack_id=2, name="a", launch=launch(data_volumes=(f"{name}:/data",)))
+        with pytest.raises(RefusedError, match="volume db can influence") if is_refused else nullcontext():
+            FakeReplica(state).apply(replace(reader, is_restricted=True))
