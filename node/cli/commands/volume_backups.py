@@ -42,13 +42,17 @@ def _taken(snapshot: Json) -> str:
     return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}"
 
 
-def _latest(
-    session: ApiSession, snapshots: Sequence[Json], known: Sequence[Json], title: str, host: str
-) -> Json | None:
+def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
     """Prefer those of this environment.  Where several hosts have a volume of this name, each has its own."""
+    title, host = volume["volume"], volume["host"]
     is_per_host = sum(each["volume"] == title for each in known) > 1
     own = [each for each in snapshots if each["volume"] == title and (each["host"] == host or not is_per_host)]
-    return max(own, key=lambda each: (each["environment"] == session.environment["uuid"], each["time"]), default=None)
+    return max(own, key=lambda each: (each["environment"] == environment, each["time"]), default=None)
+
+
+def rescued_from(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
+    """Return the last backup of a volume.  One of that name in another environment is other data."""
+    return _latest([each for each in snapshots if each["environment"] == environment], known, volume, environment)
 
 
 def _carry_out(session: ApiSession, bodies: Sequence[Json], *, detaches: bool) -> None:
@@ -165,12 +169,13 @@ def restore(
         fitting = [each for each in listed if each["id"].startswith(snapshot)]
         chosen = fitting[0] if len(fitting) == 1 else None
     else:
-        chosen = _latest(session, listed, known, title, target["host"])
+        chosen = _latest(listed, known, target, session.environment["uuid"])
     if chosen is None:
         raise CliError(f"there is no such backup of {clean(title)}", None, "see `node volume snapshots`")
     lines = [
         f"{title} on {target['host']} gets the files of {chosen['volume']} from {chosen['host']}, {_taken(chosen)}"
     ]
+    lines += ["That is of ANOTHER environment"] if chosen["environment"] != session.environment["uuid"] else []
     lines += [f"What it has now is kept as {target.get('name', title)}.before-…"]
     lines += [f"These restart: {', '.join(target['users'])}"] if target["users"] else []
     body = {"operation": "restore", "hostId": target["hostId"], "volumes": [title], "snapshots": {title: chosen["id"]}}
@@ -211,7 +216,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     chosen, lines, lost = {}, [], []
     for each in (each for each in known if each["hostId"] == dead.id and not each["isShared"]):
         title = each["volume"]
-        if title not in taken and (latest := _latest(session, listed, known, title, each["host"])):
+        if title not in taken and (latest := rescued_from(listed, known, each, session.environment["uuid"])):
             chosen[title] = latest["id"]
             lines.append(f"{title} comes to {heir.names[0]} from {_taken(latest)}; what was written since is lost")
         else:
