@@ -36,6 +36,9 @@ ProtectClock=yes
 ProtectHostname=yes
 DevicePolicy=closed
 DeviceAllow=/dev/net/tun rw
+# Any container can put a device file into its volume.  A restore may make these, but not open them.
+DeviceAllow=char-* m
+DeviceAllow=block-* m
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
 RestrictNamespaces=net
 RestrictRealtime=yes

@@ -167,6 +167,16 @@ def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(stor
 
 
 @pytest.mark.tier(4)
+def test_a_volume_is_backed_up_live_and_restored(story: Story) -> None:
+    story.corral("h1", "volume", "repository", "set", str(story.cluster.lab.log_path("h1").parent / "backups"))
+    story.corral("h1", "exec", BOXES["h1"], "sh", "-c", "echo old >/data/file")
+    story.corral("h1", "volume", "backup", "shop/a")
+    story.corral("h1", "exec", BOXES["h1"], "rm", "/data/file")
+    kept = story.corral("h1", "volume", "restore", "shop/a", "--yes")
+    assert "is restored" in kept
+    assert story.sh("h1", f"docker exec r-{BOXES['h1']} sh -c 'cat /data/file; rm /data/file'") == "old"
+
+
 @pytest.mark.tier(4)
 def test_domains_stable_addresses_and_metadata_work(story: Story) -> None:
     check_traffic(story.cluster, "h2", partial(story.corral, "h1"))

@@ -40,6 +40,19 @@ def wait_active(host: SystemdHost) -> None:
     eventually(lambda: shown(host, "StatusText") == "this host is active", "the service says that it is active")
 
 
+def restore_special_files(host: SystemdHost) -> None:
+    """Each kind of file that a container can make comes back from a live backup."""
+    inside = "cd $(docker volume inspect -f '{{.Mountpoint}}' kept)"
+    look = f"{inside}; stat -c '%n %A %u:%g %t:%T' *; python3 -c \"import os; print(os.listxattr('ping'))\""
+    capable = "import os; os.setxattr('ping', 'security.capability', bytes.fromhex('010000020020') + bytes(14))"
+    host.run(f'{inside}; touch ping set; chown 3:4 set; chmod 6755 set; mknod disk b 8 0; python3 -c "{capable}"')
+    before, folder = host.run(look).stdout, host.lab.log_path("h1").parent / "backups"
+    host.run(f"corral volume repository set {folder} && corral volume backup kept && {inside} && rm ping set disk")
+    kept = host.run("corral volume restore kept --yes").stdout.split()[-1]
+    assert host.run(look).stdout == before
+    host.run(f"docker volume rm {kept}")
+
+
 def fail_and_hang(host: SystemdHost) -> None:
     """A unit that fails is an error, one that hangs is replaced, and names and tunnel outlive both."""
     helpers = host.run(HELPERS).stdout
@@ -103,6 +116,7 @@ def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_tra
     eventually(lambda: "kept 4" in host.run(sizes).stdout, "the size of the volume is known")
     check_traffic(cluster, "h2", partial(cluster.node, "h1"))
 
+    restore_special_files(host)
     fail_and_hang(host)
     install_as_the_daemon_would(host)
     keep_options(host)
