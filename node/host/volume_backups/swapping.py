@@ -5,10 +5,12 @@ Only the staging folder is ever deleted, and the old data never gets into it.
 
 import ctypes
 import os
+import re
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
+from node.installation.container import HOST_ROOT, IS_IMAGE
 from node.store.files import sync_directory
 
 STAGING = ".corral-restore-"
@@ -19,8 +21,8 @@ _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 def make_staging(live: Path, mark: str, size: int) -> Path:
     """Return an empty folder beside the data, and delete those of interrupted restores; raises OSError."""
-    if os.path.ismount(live):
-        raise OSError(f"{live.name} is a mount point, so it cannot be replaced: restore into a folder in it")
+    if _has_mounts(live):
+        raise OSError(f"{live.name} is or has a mount point, so it cannot be replaced: restore into another folder")
     live.parent.mkdir(parents=True, exist_ok=True)
     for old in live.parent.glob(f"{STAGING}*"):
         if not old.name.startswith(f"{STAGING}{mark.partition('.')[0]}."):
@@ -30,6 +32,14 @@ def make_staging(live: Path, mark: str, size: int) -> Path:
     staging = live.parent / f"{STAGING}{mark}"
     staging.mkdir(mode=0o700)
     return staging
+
+
+def _has_mounts(live: Path) -> bool:
+    """A disk that is mounted in a folder would go with it, and be taken for old data."""
+    folder = "/" / live.relative_to(HOST_ROOT)
+    lines = Path(f"/proc/{1 if IS_IMAGE else 'self'}/mounts").read_bytes().splitlines()
+    points = (re.sub(rb"\\([0-7]{3})", lambda found: bytes([int(found[1], 8)]), each.split(b" ")[1]) for each in lines)
+    return any(Path(os.fsdecode(each)).is_relative_to(folder) for each in points)
 
 
 def remove_staging(staging: Path) -> None:

@@ -94,6 +94,10 @@ def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> No
         )
     if command.operation == "restore" and is_within(name, shared_folders(txn.settings)):
         raise RefusedError("Conflict", f"other hosts may use {name}: restore its snapshot into another folder")
+    repository = repository_of(txn, command.environment_id)
+    place = repository.location if repository and command.operation == "restore" else ""
+    if is_folder(name) and is_folder(place) and (is_within(name, [place]) or is_within(place, [name])):
+        raise RefusedError("Conflict", f"{name} has files of the repository: restore its snapshot into another folder")
 
 
 def _check_not_moved(command: CreateVolumeTask, host: Host, name: str) -> None:

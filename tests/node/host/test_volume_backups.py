@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import sqlite3
+import subprocess
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
@@ -21,7 +22,7 @@ from node.host.repositories import list_snapshots
 from node.host.restic import RepositoryKeys, Restic
 from node.host.volume_backups.part import VolumeBackups
 from node.host.volume_backups.quiescing import Quiescer
-from node.host.volume_backups.swapping import swap_all
+from node.host.volume_backups.swapping import make_staging, swap_all
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
 from node.ports import MountingContainer
@@ -202,3 +203,15 @@ async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(
         ended = await site.ends(task_id)
     assert b"of outside" not in await site.restic.run("dump", "latest", "/", timeout=60)
     assert "without files that went away" in ended.message
+
+
+def test_no_restore_takes_a_mounted_disk_away_with_the_old_data(tmp_path: Path) -> None:
+    """Who then removes the old data would empty that disk."""
+    (disk := tmp_path / "my site" / "a" / "disk").mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", disk], check=True)
+    try:
+        with pytest.raises(OSError, match="mount point"):
+            make_staging(tmp_path / "my site", "a.0", 0)
+        make_staging(tmp_path / "my", "a.0", 0)
+    finally:
+        subprocess.run(["umount", disk], check=True)

@@ -188,3 +188,10 @@ def test_what_a_restore_keeps_of_a_protected_volume_is_protected_too() -> None:
         reader = c.CreateService(uuid="s", stack_id=2, name="a", launch=launch(data_volumes=(f"{name}:/data",)))
         with pytest.raises(RefusedError, match="volume db can influence") if is_refused else nullcontext():
             FakeReplica(state).apply(replace(reader, is_restricted=True))
+
+
+@pytest.mark.parametrize("name", ["/srv", "/srv/backups", "/srv/backups/data"])
+def test_no_restore_replaces_the_repository(name: str) -> None:
+    volume = TaskVolume(title=name, name=name, snapshot="0123abcd")
+    with pytest.raises(RefusedError, match="files of the repository"):
+        with_database("/srv/backups").apply(task(operation="restore", volumes=(volume,)))
