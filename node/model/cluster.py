@@ -14,7 +14,9 @@ from protocol.ids import NodeId
 OverlayMode = Literal["wireguard", "vxlan"]
 
 
-class ClusterRecovery(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True):
+class ClusterRecovery(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
     """The latest time that a new Raft group was formed, after a lost majority or from a backup."""
 
     generation: int

@@ -61,8 +61,6 @@ def recovered_state(
     for node in sorted(lost):
         txn.note_removed_node(node, REMEMBER_REMOVED_MS)
         if node in txn.sealed:
-            note_former_holder(txn, node)
-        if node in txn.sealed:
             txn.set_sealed(node, None)
             note_former_holder(txn, node)
     if lost:

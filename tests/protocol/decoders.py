@@ -6,6 +6,7 @@ A new decoder goes in here; tests/protocol/test_decoders_fuzz.py says which one 
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from random import Random
@@ -25,7 +26,7 @@ from node.model import Done, Refused
 from node.peers import stream_messages as streams
 from node.ports import ERR, OUT, LogLine
 from node.state import decode_state, encode_state
-from protocol import claim, join, messages, pki, probe, seal, tokens, wire
+from protocol import claim, join, messages, pki, probe, readmission, seal, tokens, wire
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId, Term, parse_node_id
 from protocol.raft import messages as raft
@@ -39,6 +40,11 @@ KEY = bytes(range(32))
 NONCE = bytes(range(12))
 NODE = NodeId("a" * 32)
 CLAIM = claim.Claim(NODE, "s1", "here", ("s0",))
+
+READMISSIONS: tuple[Any, ...] = (
+    readmission.ReadmitRequest(b"certificate", b"request", b"proof", "192.0.2.1"),
+    readmission.ReadmitReply("challenge", b"challenge", b"certificate", 3),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +157,14 @@ def _wire_decoders() -> tuple[Decoder, ...]:
             "joining.admission.decode_renewal",
             decode_renewal,
             tuple(encode_renewal(Renewal(b"csr", for_api=each)) for each in (False, True)),
+        ),
+        *(
+            Decoder(
+                f"{type(each).__name__}.decode_readmit",
+                partial(readmission.decode_readmit, kind=type(each)),
+                (readmission.encode_readmit(each),),
+            )
+            for each in READMISSIONS
         ),
         Decoder("claim.decode_claim", claim.decode_claim, (claim.encode_claim(CLAIM),)),
         Decoder(

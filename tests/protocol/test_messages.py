@@ -78,8 +78,8 @@ def test_submit_whose_id_all_replicas_would_have_to_remember_is_refused_when_tha
         decode_submit(encode(Submit("p" * (MAX_PROPOSAL + 1), b"c")))
 
 
-def test_strangers_may_only_ask_to_join() -> None:
-    assert {Kind.PREFLIGHT, Kind.JOIN} == OPEN_TO_STRANGERS
+def test_strangers_may_only_ask_to_join_or_to_return() -> None:
+    assert {Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT} == OPEN_TO_STRANGERS
 
 
 def test_kinds_keep_their_numbers() -> None:

@@ -21,6 +21,7 @@ FIRST_RETRY, LAST_RETRY = 5.0, 60.0
 
 GOES_ON = frozenset(
     {
+        c.CreateVolumeTask,
         c.DeactivateService,
         c.DrainHost,
         c.EndSession,
@@ -42,7 +43,7 @@ GOES_ON = frozenset(
     }
 )
 """Requests that are accepted all the same: they make the state smaller, end an access, or take a host out.  Or planners
-use them as well, to stop and restart containers and to change scales: a plan is refused as a whole."""
+use them as well, to stop and restart containers, to change scales and for backups: a plan is refused as a whole."""
 
 
 @dataclass(slots=True, eq=False)
