@@ -101,9 +101,10 @@ def _ask(host: Host, cluster: Cluster) -> Sign:
         said = answer.json()
         if said["cluster_id"] != cluster.id:
             return "silent"
-        if certificate_to_pem(certificate_from_der(cluster.ca)).decode() not in said["ca"]:
-            return "other CA"
-        return "leaderless" if STALE_SINCE in answer.headers else "working"
+        if STALE_SINCE not in answer.headers:
+            return "working"
+        is_same = certificate_to_pem(certificate_from_der(cluster.ca)).decode() in said["ca"]
+        return "leaderless" if is_same else "other CA"
     except (CliError, ValueError, KeyError, TypeError):
         return "silent"
     finally:
