@@ -497,7 +497,7 @@ class Node:
             me, identity.seal_private, lambda: consensus.state, link, folder.path / "restic", adapters.offload
         )
         self._backups = StateBackups(self.identity, consensus, link, adapters.now_ms, adapters.rng, adapters.offload)
-        self._restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload)
+        self._restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload, self.gossip.join)
 
     def _make_container_path(self) -> ContainerPath | None:
         adapters = self._adapters
@@ -597,12 +597,10 @@ class Node:
         return host_of_node(self.consensus.state, node) if self.consensus.has_state else None
 
     def _address_of(self, node: NodeId) -> tuple[str, int] | None:
-        """Return the address that a node gossips, or else the one in the state."""
-        if (address := self.gossip.address_of(node)) is not None:
+        """Return the address that a node gossips, or has told this one, or else the one in the state."""
+        if (address := self.gossip.address_of(node) or self._restored.introduced.get(node)) is not None:
             return address
-        if (host := self._host_of(node)) is None:
-            return self._restored.introduced.get(node)
-        return (host.address, host.peer_port) if host.address else None
+        return (host.address, host.peer_port) if (host := self._host_of(node)) and host.address else None
 
     def _now(self) -> float:
         return self._adapters.now_ms() / 1000

@@ -79,7 +79,7 @@ class Kind(IntEnum):
     UNKNOWN_CONTAINERS = 43
     """Ask a host which of its running containers the restored state does not know; the reply is a list of names."""
     INTRODUCE = 44
-    """Also from a node with a certificate that is no known host: the leader of a restored cluster tells its address."""
+    """Also from a node with a certificate that is no known host: a leader or candidate tells its address."""
 
 
 SINCE: Mapping[Kind, int] = {

@@ -1,9 +1,10 @@
-"""After a restore: tells the hosts of the backup where their new leader is, and asks them what they run.
+"""Tells hosts that cannot hear gossip where their leader is; after a restore, also asks them what they run.
 
-They do not know the new host, and cannot hear its gossip if the key was rotated after the backup.
+A host that has missed a rotation of the gossip key, or is taken back by a restore, may not know who leads or campaigns.
+Without that one's address it could not answer, and so never get the log with the new key.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address
@@ -18,13 +19,15 @@ from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.agent import pick_own
 from node.plan.host.backups import describe_resuming
 from node.ports import AsksPeers, Engine, EngineError, Offload, Replica
+from node.tasks.wakeup import Wakeup
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
 CALL_EVERY, CHECK_EVERY = 1.0, 60.0
-"""While the cluster is paused, and at other times."""
+"""While there are hosts to call, and at other times."""
+MAX_INTRODUCED = 16
 
 
 @dataclass(slots=True, eq=False)
@@ -36,29 +39,41 @@ class RestoredHosts:
     engine: Engine
     link: AsksPeers
     offload: Offload
+    join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
-    """The last node that has told its address."""
+    """The last nodes that have told their addresses."""
+    wakeup: Wakeup = field(default_factory=Wakeup)
 
     @property
     def part(self) -> Part:
         handlers = {Kind.INTRODUCE: self.answer_introduce, Kind.UNKNOWN_CONTAINERS: self.answer_unknown}
-        return Part("restored hosts", self.run, handlers=handlers)
+        topics = ("cluster", "hosts", "group")
+        return Part("restored hosts", self.run, wakes_on=topics, wake=self.wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Call the hosts that gossip does not hear, while this one leads a restored cluster."""
+        """Call the hosts that may be unable to find this one, until cancelled."""
         task_status.started()
         while True:
-            state = self.replica.state
-            own = None if state.cluster.restore is None else host_of_node(state, self.me)
-            if own is not None and self.replica.consensus.leader == self.me:
-                heard = {node for node, member in self.replica.members.items() if member.status == "alive"}
-                async with trio.open_nursery() as nursery:
-                    for host in state.hosts.values():
-                        if host.removed is None and host.address and host is not own and host.node not in heard:
-                            nursery.start_soon(self._introduce, host, own)
-            await trio.sleep(CALL_EVERY if state.cluster.is_paused else CHECK_EVERY)
+            hosts = self._unheard()
+            async with trio.open_nursery() as nursery:
+                for host in hosts:
+                    nursery.start_soon(self._introduce, host)
+            await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, apart=CALL_EVERY)
 
-    async def _introduce(self, host: Host, own: Host) -> None:
+    def _unheard(self) -> list[Host]:
+        """Return the hosts that gossip does not hear: all for the leader, and the voters for one that may campaign."""
+        state, view = self.replica.state, self.replica.consensus
+        if state.cluster.restore is None and state.cluster.key_rotation is None:
+            return []
+        if view.leader != self.me and (view.leader is not None or self.me not in view.voters):
+            return []
+        heard = {self.me, *(node for node, member in self.replica.members.items() if member.status == "alive")}
+        hosts = (host for host in state.hosts.values() if host.removed is None and host.address)
+        return [host for host in hosts if host.node not in heard and (view.leader or host.node in view.voters)]
+
+    async def _introduce(self, host: Host) -> None:
+        if (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)) is None:
+            return
         with suppress(LinkDownError, RequestFailedError):
             payload = msgspec.json.encode((own.address, own.peer_port))
             await self.link.request(host.node, Kind.INTRODUCE, payload, timeout=REPLY_TIMEOUT)
@@ -68,9 +83,13 @@ class RestoredHosts:
         await trio.lowlevel.checkpoint()
         try:
             address, port = msgspec.json.decode(payload, type=tuple[str, Annotated[int, msgspec.Meta(gt=0, lt=65536)]])
-            self.introduced = {} if caller.node is None else {caller.node: (str(ip_address(address)), port)}
+            where = (str(ip_address(address)), port)
         except (msgspec.MsgspecError, ValueError):
             raise DecodeError("expected an address and a port") from None
+        if caller.node is not None:
+            others = [each for each in self.introduced.items() if each[0] != caller.node]
+            self.introduced = dict([*others, (caller.node, where)][-MAX_INTRODUCED:])
+            self.join_gossip([where])  # All hosts that this one knows may be gone.
         return b""
 
     async def effects_of_resuming(self) -> list[str]:
