@@ -348,7 +348,8 @@ class Node:
 
     def _make_recoverer(self) -> Recoverer:
         now_ms, rng, offload = self._adapters.now_ms, self._adapters.rng, self._adapters.offload
-        return Recoverer(self.me, self.consensus, self.link, lambda: self.claims.takes_part, now_ms, rng, offload)
+        takes_part, met = lambda: self.claims.takes_part, lambda: bool(self._rejoiner and self._rejoiner.has_met_leader)
+        return Recoverer(self.me, self.consensus, self.link, takes_part, now_ms, rng, offload, met)
 
     def _make_overlay_loop(self, identity: Identity) -> OverlayLoop | None:
         if self._adapters.overlay is None:

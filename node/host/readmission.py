@@ -136,6 +136,8 @@ class Rejoiner:
     renewal: CertificateRenewal
     connect: Connect
     wakeup: Wakeup = field(default_factory=Wakeup)
+    has_met_leader: bool = False
+    """Whether a leader has turned down the latest request."""
     _named: tuple[str, tuple[Endpoint, ...]] | None = None
     """The CA that root on this host has named, and where members are."""
     _alarm: str = ""
@@ -154,7 +156,7 @@ class Rejoiner:
         task_status.started()
         while True:
             if self.consensus.raft.leader is not None:
-                self._alarm, self._named = "", None
+                self._alarm, self._named, self.has_met_leader = "", None, False
                 await self.wakeup.wait(at_most=AT_REST)
                 await trio.sleep(PATIENCE)
                 continue
@@ -190,7 +192,7 @@ class Rejoiner:
                 nursery.start_soon(ask, peer)
         if (alarm := self._describe(verdicts)) not in ("", self._alarm):
             log.error("%s", alarm)
-        self._alarm = alarm
+        self._alarm, self.has_met_leader = alarm, not verdicts.isdisjoint(("waiting", "removed", "unknown"))
 
     async def _ask(self, peer: Endpoint, ca_pem: str) -> str:
         try:

@@ -33,6 +33,7 @@ from node.plan.host.recovery import (
     host_names,
     lost_voters,
     pick_founder,
+    why_locked_out,
     why_no_recovery,
 )
 from node.ports import Offload, Unavailable
@@ -76,6 +77,7 @@ class SurvivorLink(Protocol):
     """The part of the peer link that a recovery needs."""
 
     refusals: dict[NodeId, str]
+    with_other_ca: set[NodeId]
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
 
@@ -94,6 +96,8 @@ class Recoverer:
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
+    has_met_leader: Callable[[], bool] = lambda: False
+    """Whether a leader has answered this host's request to be readmitted."""
     _founding: trio.Lock = field(default_factory=trio.Lock)
 
     @property
@@ -198,7 +202,9 @@ class Recoverer:
             for node in sorted({*known, *consensus.raft.config.members} - {self.me}):
                 nursery.start_soon(self._ask, node, voters, survey)
         survey[self.me] = self._report(voters)
+        refusing = {*self.link.refusals, *self.link.with_other_ca} & (known - survey.keys())
         why = next(iter(given_up_alarms(self.link.refusals)), None)
+        why = why or why_locked_out(refusing, self.has_met_leader(), host_names(state))
         if why := why or why_no_recovery(survey, self.me, host_names(state)):
             raise RefusedError("Conflict", why)
         return survey

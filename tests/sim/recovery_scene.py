@@ -62,6 +62,7 @@ class RecoveringHost:
     recoverer: Recoverer | None = None
     tasks: trio.Nursery | None = None
     refusals: dict[NodeId, str] = field(default_factory=dict)
+    with_other_ca: set[NodeId] = field(default_factory=set)
     copies: set[int] = field(default_factory=set)
     """The generations from before which it keeps its data."""
     generation: int = 0

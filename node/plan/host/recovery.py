@@ -108,6 +108,18 @@ def why_no_recovery(survey: Survey, me: NodeId, names: Mapping[NodeId, str]) -> 
     return None
 
 
+def why_locked_out(refusing: Collection[NodeId], has_met_leader: bool, names: Mapping[NodeId, str]) -> str | None:
+    """Return why the silence of the others proves nothing; None if no host that is alive refuses this one.
+
+    Gossip does not tell: a host that has missed a rotation of its key hears nobody.
+    """
+    if not (refusing or has_met_leader):
+        return None
+    who = min((names.get(node, node[:8]) for node in refusing), default="a leader")
+    advice = "see `node status` here and there; if that host is of no use, turn it off and restart this daemon"
+    return f"this host is locked out: {who} is alive, but refuses it or has another CA; {advice}"
+
+
 def _can_be_elected(candidate: NodeId, survey: Survey) -> bool:
     """Each candidate counts by the configuration in its own log, which may be an older one."""
     own = survey[candidate]
