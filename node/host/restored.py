@@ -47,8 +47,9 @@ class RestoredHosts:
     @property
     def part(self) -> Part:
         handlers = {Kind.INTRODUCE: self.answer_introduce, Kind.UNKNOWN_CONTAINERS: self.answer_unknown}
-        topics = ("cluster", "hosts", "group")
-        return Part("restored hosts", self.run, wakes_on=topics, wake=self.wakeup.set, handlers=handlers)
+        return Part(
+            "restored hosts", self.run, wakes_on=("cluster", "hosts", "group"), wake=self.wakeup.set, handlers=handlers
+        )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Call the hosts that may be unable to find this one, until cancelled."""
