@@ -103,7 +103,7 @@ def test_volume_is_listed_with_the_container_that_uses_it(page: Page, cluster: L
     # Volumes are read again only now and then.
     wait_state(node, f"containers/{container}", "running")
     page.goto(address_of(node, "/env/1a5/infra/volumes"))
-    row = page.get_by_role("row").filter(has_text="files")
+    row = page.get_by_role("row").filter(has=page.get_by_text("files", exact=True))
     expect(row.get_by_role("link", name="db")).to_be_visible()
     expect(row).to_contain_text("/data read-only")
     row.get_by_role("link", name="h1").click()

@@ -58,20 +58,34 @@ export async function request<T>(
   isLogin = false,
   key?: string,
 ): Promise<Answer<T>> {
+  const response = await accepted(method, path, body, isLogin, key);
+  return { body: (await contentOf(response)) as T, index: Number(response.headers.get("X-Corral-Index") ?? 0) };
+}
+
+async function accepted(method: Method, path: string, body: unknown, isLogin = false, key?: string): Promise<Response> {
   for (;;) {
     const response = await send(method, localPath(path), body, key);
-    if (response.status === 401 && !isLogin) {
-      isSignedOut.value = true;
-      await new Promise<void>((resolve) => waiting.push(resolve));
-      continue;
-    }
-    const content: unknown = await response
-      .text()
-      .then(parseAnswer)
-      .catch(() => null);
-    if (!response.ok) throw marked(errorOf(response, content), method, path);
-    return { body: content as T, index: Number(response.headers.get("X-Corral-Index") ?? 0) };
+    if (response.ok) return response;
+    if (response.status !== 401 || isLogin) throw marked(errorOf(response, await contentOf(response)), method, path);
+    isSignedOut.value = true;
+    await new Promise<void>((resolve) => waiting.push(resolve));
   }
+}
+
+const contentOf = (response: Response): Promise<unknown> =>
+  response
+    .text()
+    .then(parseAnswer)
+    .catch(() => null);
+
+/** Have the browser save the answer to an action, under the name that the node gives it. */
+export async function download(path: string, body: unknown): Promise<void> {
+  const response = await accepted("POST", path, body);
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(await response.blob());
+  link.download = /filename="(.*)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "";
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
 export const get = async <T>(path: string): Promise<T> => (await request<T>("GET", path)).body;

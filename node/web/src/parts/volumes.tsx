@@ -1,21 +1,29 @@
-/** A list of volumes, of an environment or of a host, with their sizes and users; those without users can be deleted. */
+/** A list of volumes, of an environment or of a host, with their sizes and users; they are backed up, moved and deleted here. */
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
 import { nameOf as hostNameOf, isAway } from "../api/hosts.ts";
-import type { Mount, Volume } from "../api/types.ts";
-import { clock, inEnvironment, listUrl, store } from "../context.ts";
+import type { BackupRepository, Mount, Volume } from "../api/types.ts";
+import { clock, inEnvironment, listUrl, mayCreate, store } from "../context.ts";
 import { common } from "../words/common.ts";
 import { count, formatBytes, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { useLoaded } from "./loaded.ts";
-import { RowMenu } from "./row-menu.tsx";
+import { type RowItem, RowMenu } from "./row-menu.tsx";
 import { State, type Stateful, wordOf } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
+import { VolumeBackups } from "./volume-backups.tsx";
+import { MoveVolume, mayMove } from "./volume-move.tsx";
+import { VolumeTasks } from "./volume-tasks.tsx";
 
 const words = speak(
   {
     anonymous: "without a name",
+    backUp: "Back up now",
+    snapshots: "Snapshots",
+    move: "Move to host",
+    incomplete: "incomplete copy",
+    outdated: "outdated copy",
     deleteTitle: (n: number) => `Delete ${count(n, "volume")}?`,
     deleteSays: "Nothing uses this data. It cannot be brought back.",
     folder: "folder of the host",
@@ -33,6 +41,11 @@ const words = speak(
   },
   {
     anonymous: "未命名",
+    backUp: "立即备份",
+    snapshots: "快照",
+    move: "迁移到主机",
+    incomplete: "不完整的副本",
+    outdated: "过期的副本",
     deleteTitle: (n: number) => `删除 ${n} 个卷？`,
     deleteSays: "这些数据没有使用者。删除后无法恢复。",
     folder: "主机目录",
@@ -65,6 +78,7 @@ interface User {
 
 /** People know an anonymous volume that a container has left by its description: that container, and the path in it. */
 const nameOf = ({ volume }: Used): string => (volume.name && (volume.description ?? volume.name)) ?? "";
+const titleOf = (row: Used): string => nameOf(row) || (row.volume.path ?? "");
 const hostOf = ({ volume }: Used): string => {
   const host = store.value?.row("hosts", volume.hostId);
   return host ? hostNameOf(host) : "";
@@ -73,12 +87,14 @@ function stateOf({ volume }: Used): Stateful {
   const host = store.value?.row("hosts", volume.hostId);
   return host && isAway(host) ? { state: "active", condition: "unknown" } : volume;
 }
-const kindOf = ({ volume }: Used): string =>
-  volume.isHostPath ? words.folder : volume.driver === "local" ? words.volume : volume.driver;
+function kindOf({ volume }: Used): string {
+  if (volume.copy === "incomplete" || volume.copy === "outdated") return words[volume.copy];
+  return volume.isHostPath ? words.folder : volume.driver === "local" ? words.volume : volume.driver;
+}
 const usersOf = ({ volume }: Used): readonly User[] => volume.usedBy as unknown as readonly User[];
 const sizeOf = ({ volume }: Used): string => (volume.sizeBytes === null ? "" : formatBytes(volume.sizeBytes));
 
-function columnsOf(isOfHost: boolean, askDelete: (row: Used) => void): readonly Column<Used>[] {
+function columnsOf(isOfHost: boolean, itemsOf: (row: Used) => readonly RowItem[]): readonly Column<Used>[] {
   return [
     {
       id: "name",
@@ -105,13 +121,7 @@ function columnsOf(isOfHost: boolean, askDelete: (row: Used) => void): readonly 
       id: "tools",
       head: "",
       class: "tools",
-      cell: (row) =>
-        row.volume.actions["remove"] && (
-          <RowMenu
-            name={nameOf(row)}
-            items={[{ label: `${common.delete}…`, act: () => askDelete(row), isBad: true }]}
-          />
-        ),
+      cell: (row) => itemsOf(row).length > 0 && <RowMenu name={titleOf(row)} items={itemsOf(row)} />,
     },
   ];
 }
@@ -169,13 +179,32 @@ function join(volumes: readonly Volume[], mounts: readonly Mount[]): readonly Us
 
 export function Volumes({ hostId }: { hostId?: string }) {
   const [chosen, setChosen] = useState<readonly Used[] | null>(null);
+  const [open, setOpen] = useState<{ readonly what: "backUp" | "snapshots" | "move"; readonly row: Used } | null>(null);
   // The cluster tells no changes of volumes; they come and go with containers.
   const versions = [store.value?.rows("containers"), clock.value, chosen];
+  const repositories = useLoaded<{ data: BackupRepository[] }>(`${listUrl("backuprepositories")}?removed_null=true`, [
+    clock.value,
+  ]);
+  const repository = repositories.value?.data[0];
   const volumes = useLoaded<{ data: Volume[] }>(`${listUrl("volumes")}?limit=-1`, versions);
   const mounts = useLoaded<{ data: Mount[] }>(`${listUrl("mounts")}?limit=-1`, versions);
   const all = join(volumes.value?.data ?? [], mounts.value?.data ?? []);
   const rows = hostId ? all.filter((row) => row.volume.hostId === hostId) : all;
   const unused = rows.filter(({ volume }) => volume.isPrunable && volume.actions["remove"]);
+  const itemsOf = (row: Used): readonly RowItem[] => {
+    const { volume } = row;
+    const offer = (what: "backUp" | "snapshots" | "move") => ({
+      label: `${words[what]}…`,
+      act: () => setOpen({ what, row }),
+    });
+    const hasBackups = repositories.value !== null && !volume.copy && mayCreate("volumeTask");
+    return [
+      ...(hasBackups ? [offer("backUp"), offer("snapshots")] : []),
+      ...(mayMove(volume) ? [offer("move")] : []),
+      ...(volume.actions["remove"] ? [{ label: `${common.delete}…`, act: () => setChosen([row]), isBad: true }] : []),
+    ];
+  };
+  const asked = open && { volume: open.row.volume, name: titleOf(open.row), onClose: () => setOpen(null) };
   return (
     <>
       <Problem error={volumes.error ?? mounts.error} />
@@ -184,7 +213,7 @@ export function Volumes({ hostId }: { hostId?: string }) {
         name={hostId ? "volumes-" : ""}
         rows={rows}
         isLoaded={(volumes.value ?? volumes.error) !== null}
-        columns={columnsOf(hostId !== undefined, (row) => setChosen([row]))}
+        columns={columnsOf(hostId !== undefined, itemsOf)}
         keyOf={(row) => row.volume.id}
         textOf={(row) => [nameOf(row), hostOf(row), kindOf(row), ...usersOf(row).map((each) => each.name)].join("\n")}
         tools={
@@ -201,6 +230,9 @@ export function Volumes({ hostId }: { hostId?: string }) {
           </div>
         }
       />
+      <VolumeTasks hostId={hostId} version={open} />
+      {asked && open.what === "move" && <MoveVolume {...asked} all={all.map((row) => row.volume)} />}
+      {asked && open.what !== "move" && <VolumeBackups {...asked} what={open.what} repository={repository} />}
       {chosen && <DeleteVolumes rows={chosen} onClose={() => setChosen(null)} />}
     </>
   );

@@ -13,6 +13,8 @@ import { formatSpan } from "../../parts/timeline.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { common } from "../../words/common.ts";
 import { formatNumber, speak } from "../../words/index.ts";
+import { StateBackups } from "./cluster-backups.tsx";
+import { Rotations } from "./cluster-rotations.tsx";
 import { UpgradeProgress } from "./cluster-upgrade.tsx";
 
 const words = speak(
@@ -102,6 +104,7 @@ export default function ClusterPage() {
   if (!cluster) return error ? <Problem error={error} /> : <p class="soft">{common.loading}</p>;
   const nameOf = (node: string | null) => cluster.members.find((member) => member.nodeId === node)?.hostName;
   const leader = cluster.leader === cluster.nodeId ? undefined : nameOf(cluster.leader);
+  const reload = () => setTurn((known) => known + 1);
   const voters = cluster.voters.length;
   const silent = Math.floor((voters - 1) / 2) - cluster.spareVoters;
   return (
@@ -126,18 +129,14 @@ export default function ClusterPage() {
         <Table
           label={words.title}
           rows={cluster.members}
-          columns={columns(cluster, () => setTurn((known) => known + 1))}
+          columns={columns(cluster, reload)}
           keyOf={(row) => row.nodeId}
         />
         {leader && <p class="soft">{words.onlyLeader(leader)}</p>}
       </section>
-      {cluster.upgrade && (
-        <UpgradeProgress
-          upgrade={cluster.upgrade}
-          actions={cluster.actions}
-          reload={() => setTurn((known) => known + 1)}
-        />
-      )}
+      {cluster.upgrade && <UpgradeProgress upgrade={cluster.upgrade} actions={cluster.actions} reload={reload} />}
+      <StateBackups cluster={cluster} reload={reload} />
+      <Rotations cluster={cluster} reload={reload} />
       {cluster.actions["doctor"] && (
         <Doctor url={cluster.actions["doctor"]} host={nameOf(cluster.nodeId) ?? location.host} />
       )}

@@ -84,8 +84,8 @@ const OWN = [
   "acme.email",
   "acme.ca",
 ] as const;
-/** Access control has a page of its own. */
-const ELSEWHERE = /^api\.(auth|security)\./;
+/** Access control has a page of its own, and backups are on that of the cluster. */
+const ELSEWHERE = /^(api\.auth|api\.security|backup)\./;
 
 export default function Settings() {
   const [turn, setTurn] = useState(0);
@@ -103,7 +103,9 @@ export default function Settings() {
       {!value && !error && <p class="soft">{common.loading}</p>}
       {OWN.map((name) => {
         const row = rows.get(name);
-        return row && <One key={name} row={row} label={words[name]} hint={words[`${name}Says`]} after={after} />;
+        return (
+          row && <SettingForm key={name} row={row} label={words[name]} hint={words[`${name}Says`]} after={after} />
+        );
       })}
       {value && (
         <section class="stack">
@@ -111,7 +113,7 @@ export default function Settings() {
           <Fold title={words.others}>
             <p class="soft">{words.othersSay}</p>
             {others.map((row) => (
-              <One key={row.name} row={row} label={row.name ?? ""} after={after} />
+              <SettingForm key={row.name} row={row} label={row.name ?? ""} after={after} />
             ))}
           </Fold>
         </section>
@@ -127,7 +129,7 @@ interface OneProps {
   readonly after: () => void;
 }
 
-function One({ row, label, hint, after }: OneProps) {
+export function SettingForm({ row, label, hint, after }: OneProps) {
   const known = row.activeValue ?? "";
   const [typed, setTyped] = useState<string | null>(null);
   const [isSaved, setSaved] = useState(false);

@@ -1,0 +1,137 @@
+/** Backups, restores and moves of volumes: those under way with their progress, and how the latest have ended. */
+import { useEffect, useState } from "preact/hooks";
+import { post } from "../api/client.ts";
+import { nameOf } from "../api/hosts.ts";
+import type { Host, VolumeTask } from "../api/types.ts";
+import { clock, listUrl, store } from "../context.ts";
+import { common } from "../words/common.ts";
+import { formatAgo, formatBytes, speak } from "../words/index.ts";
+import { ActionButton, Problem } from "./action.tsx";
+import { useLoaded } from "./loaded.ts";
+import { type Column, Table } from "./table.tsx";
+import { listVolumes } from "./volume-move.tsx";
+
+const words = speak(
+  {
+    title: "Backups and moves",
+    task: "Task",
+    backup: (names: string, host: string) => `Backup of ${names} on ${host}`,
+    restore: (names: string, host: string) => `Restore of ${names} on ${host}`,
+    move: (names: string, from: string, to: string) => `Move of ${names} from ${from} to ${to}`,
+    details: "Details",
+    sent: (size: string) => `${size} sent`,
+    waiting: "waits",
+    running: "runs",
+    copying: "copies",
+    stopping: "copies the rest",
+    done: "done",
+    failed: "failed",
+  },
+  {
+    title: "备份和迁移",
+    task: "任务",
+    backup: (names: string, host: string) => `备份 ${host} 上的 ${names}`,
+    restore: (names: string, host: string) => `恢复 ${host} 上的 ${names}`,
+    move: (names: string, from: string, to: string) => `将 ${names} 从 ${from} 迁移到 ${to}`,
+    details: "详情",
+    sent: (size: string) => `已发送 ${size}`,
+    waiting: "等待中",
+    running: "进行中",
+    copying: "复制中",
+    stopping: "复制剩余部分",
+    done: "已完成",
+    failed: "失败",
+  },
+);
+
+const TONES = { waiting: "busy", running: "busy", copying: "busy", stopping: "busy", done: "good", failed: "bad" };
+const STEPS = { requested: "waiting", activating: "running", active: "done", error: "failed" } as const;
+const EVERY = 1500;
+type Step = keyof typeof TONES;
+type Move = Record<"uuid" | "toHostId", string> & {
+  volumes: string[];
+  step: Step;
+  sentBytes: number;
+  error: string | null;
+};
+
+interface Line {
+  readonly id: string;
+  readonly hostIds: readonly string[];
+  readonly title: string;
+  readonly step: Step;
+  readonly says: string;
+  readonly cancel: (() => Promise<unknown>) | null;
+}
+
+function hostName(id: string): string {
+  const host = store.value?.row("hosts", id);
+  return host ? nameOf(host) : id;
+}
+
+const ofTask = ({ actions: { cancel }, ...task }: VolumeTask): Line => ({
+  id: task.id,
+  hostIds: [task.hostId],
+  title: words[task.operation](listVolumes(task.volumes), hostName(task.hostId)),
+  step: STEPS[task.state],
+  says: [task.finishedTS && formatAgo(task.finishedTS, clock.value), task.transitioningMessage]
+    .filter(Boolean)
+    .join(" · "),
+  cancel: cancel ? () => post(cancel) : null,
+});
+
+const ofHost = ({ id, actions: { cancelvolumemove: cancel }, volumeMoves }: Host): Line[] =>
+  (volumeMoves as readonly Move[]).toReversed().map(({ uuid, step, ...move }) => ({
+    id: uuid,
+    hostIds: [id, move.toHostId],
+    title: words.move(listVolumes(move.volumes), hostName(id), hostName(move.toHostId)),
+    step,
+    says: move.error ?? words.sent(formatBytes(move.sentBytes)),
+    cancel: cancel && TONES[step] === "busy" ? () => post(cancel, { uuid }) : null,
+  }));
+
+const columns = (): readonly Column<Line>[] => [
+  { id: "task", head: words.task, class: "main", cell: (row) => row.title },
+  {
+    id: "state",
+    head: common.state,
+    cell: ({ step }) => (
+      <span class={`state is-${TONES[step]}`}>
+        <i class="post" aria-hidden="true" />
+        <span>{words[step]}</span>
+      </span>
+    ),
+  },
+  { id: "details", head: words.details, cell: (row) => row.says },
+  {
+    id: "tools",
+    head: "",
+    class: "tools",
+    cell: ({ cancel }) => cancel && <ActionButton act={cancel}>{common.cancel}</ActionButton>,
+  },
+];
+
+/** The cluster tells no changes of tasks: they are read again when `version` changes, and often while one runs. */
+export function VolumeTasks({ hostId, version }: { hostId: string | undefined; version: unknown }) {
+  const [turn, setTurn] = useState(0);
+  const url = `${listUrl("volumetasks")}?limit=-1`;
+  const { value, error } = useLoaded<{ data: VolumeTask[] }>(url, [version, turn, clock.value]);
+  const tasks = (value?.data ?? []).toReversed().map(ofTask);
+  const isBusy = (row: Line) => TONES[row.step] === "busy";
+  useEffect(() => {
+    if (!tasks.some(isBusy)) return;
+    const timer = setTimeout(() => setTurn((known) => known + 1), EVERY);
+    return () => clearTimeout(timer);
+  }, [value]);
+  const rows = [...(store.value?.rows("hosts") ?? []).flatMap(ofHost), ...tasks]
+    .filter((row) => !hostId || row.hostIds.includes(hostId))
+    .sort((one, other) => Number(isBusy(other)) - Number(isBusy(one)));
+  if (rows.length === 0) return <Problem error={error} />;
+  return (
+    <div class="stack volume-tasks">
+      <h2>{words.title}</h2>
+      <Problem error={error} />
+      <Table label={words.title} name="tasks-" rows={rows} columns={columns()} keyOf={(row) => row.id} />
+    </div>
+  );
+}
