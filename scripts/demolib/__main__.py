@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Result, Stage, render_summary
-from scripts.demolib.steps import STEPS
+from scripts.demolib.steps import DRILL, STEPS
 from scripts.demolib.worlds import LabWorld, LightWorld
 from scripts.lablib import Lab, LabError, ground, pebble
 
@@ -28,6 +28,7 @@ def main() -> int:
     world = _choose(is_light=arguments.light)
     if world is None:
         return 1
+    steps = STEPS if arguments.keep else (*STEPS, DRILL)
     started_at, results = time.monotonic(), list[Result]()
     try:
         _say(
@@ -39,7 +40,7 @@ def main() -> int:
         if world.has_kernel:
             _say("images are stand-ins made from Debian packages, loaded under the public names")
         stage = Stage(world, colour=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
-        results += stage.play(STEPS)
+        results += stage.play(steps)
     except LabError as error:
         _say(str(error))
     except KeyboardInterrupt:
@@ -51,7 +52,7 @@ def main() -> int:
         else:
             world.close()
     print(render_summary(results), f"in {time.monotonic() - started_at:.0f} s", flush=True)
-    is_whole = len(results) == len(STEPS)
+    is_whole = len(results) == len(steps)
     return 0 if is_whole and not any(result.failure for result in results) else 1
 
 
@@ -60,7 +61,7 @@ def _arguments() -> argparse.Namespace:
         prog="scripts/demo", description="Plays a first day with Corral: prints each command and its real output."
     )
     parser.add_argument("--light", action="store_true", help=f"no hosts: {_LIGHT}")
-    parser.add_argument("--keep", action="store_true", help="keep the hosts running, and print how to enter them")
+    parser.add_argument("--keep", action="store_true", help="skip the drill, and keep the hosts running")
     return parser.parse_args()
 
 
@@ -78,7 +79,7 @@ def _choose(*, is_light: bool) -> LabWorld | LightWorld | None:
         try:
             ground.install(SITE_PROGRAMS, _say)
         except LabError as error:
-            _say(f"the last step will fail: {error}")
+            _say(f"the step with HTTPS will fail: {error}")
         return LabWorld(Lab(LAB, say=_say))
     _say("this machine cannot make hosts:")
     for line in missing:

@@ -1,6 +1,6 @@
 """The list of steps of the walk-through, and which of them need lab hosts."""
 
-from scripts.demolib import acts, composing, faults, people, site, upgrades
+from scripts.demolib import acts, composing, drill, faults, people, site, upgrades
 from scripts.demolib.stage import Act, Step
 
 
@@ -164,3 +164,14 @@ STEPS = (
         ),
     ),
 )
+
+DRILL = Step(
+    19,
+    "Two of three voters are lost for good",
+    (
+        _kernel("the host that is left says what to do", drill.lose_the_majority),
+        _kernel("after `node recover` it takes changes, and its containers notice nothing", drill.recover),
+        _kernel("it starts the containers of the lost hosts", drill.serve_again),
+    ),
+)
+"""The last step.  It leaves one host, so it is not for hosts that are kept."""
