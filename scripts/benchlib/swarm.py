@@ -11,16 +11,22 @@ SERVICE = "bench-swarm"
 LABEL = f"com.docker.swarm.service.name={SERVICE}"
 
 
+def form(lab: Lab, managers: Sequence[str], workers: Sequence[str] = ()) -> None:
+    """Make a swarm, which the first manager leads."""
+    first, *others = managers
+    lab.exec(first, ["docker", "swarm", "init", "--advertise-addr", lab.address(first)])
+    for role, hosts in (("manager", others), ("worker", workers)):
+        token = lab.exec(first, ["docker", "swarm", "join-token", "--quiet", role]).stdout.strip()
+        for host in hosts:
+            join = ["docker", "swarm", "join", "--token", token, "--advertise-addr", lab.address(host)]
+            lab.exec(host, [*join, f"{lab.address(first)}:2377"])
+
+
 @contextmanager
 def swarm(lab: Lab, hosts: Sequence[str]) -> Iterator[None]:
     """Make all hosts managers of a swarm, and end it."""
-    first, *others = hosts
-    lab.exec(first, ["docker", "swarm", "init", "--advertise-addr", lab.address(first)])
-    token = lab.exec(first, ["docker", "swarm", "join-token", "--quiet", "manager"]).stdout.strip()
     try:
-        for host in others:
-            join = ["docker", "swarm", "join", "--token", token, "--advertise-addr", lab.address(host)]
-            lab.exec(host, [*join, f"{lab.address(first)}:2377"])
+        form(lab, hosts)
         yield
     finally:
         for host in reversed(hosts):
