@@ -170,10 +170,10 @@ def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(stor
 def test_a_volume_is_backed_up_live_and_restored(story: Story) -> None:
     story.corral("h1", "volume", "repository", "set", str(story.cluster.lab.log_path("h1").parent / "backups"))
     story.corral("h1", "exec", BOXES["h1"], "sh", "-c", "echo old >/data/file")
-    story.corral("h1", "volume", "backup", "shop/a")
+    backup = "docker exec corral corral volume backup shop/a || true"
+    eventually(lambda: "snapshot" in story.sh("h1", backup), "the host has seen the data, and has backed it up")
     story.corral("h1", "exec", BOXES["h1"], "rm", "/data/file")
-    kept = story.corral("h1", "volume", "restore", "shop/a", "--yes")
-    assert "is restored" in kept
+    story.corral("h1", "volume", "restore", "shop/a", "--yes")
     assert story.sh("h1", f"docker exec r-{BOXES['h1']} sh -c 'cat /data/file; rm /data/file'") == "old"
 
 

@@ -110,7 +110,8 @@ def _check_not_moved(command: CreateVolumeTask, host: Host, name: str) -> None:
 def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     dead, view = _host_in(txn, command.environment_id, command.dead_host_id), txn.view()
     if dead.up or command.operation != "restore":
-        raise RefusedError("Conflict", f"{dead.name} is up, and has newer data than a backup: see `node volume move`")
+        way = "see `node volume move`; if it has only just died, try again in a moment"
+        raise RefusedError("Conflict", f"{dead.name} is up, and has newer data than a backup: {way}")
     if host.state != "active":
         raise RefusedError("Conflict", f"{host.name} takes no containers: activate it, or choose another host")
     names = {each.name for each in command.volumes}
