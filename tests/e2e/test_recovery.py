@@ -1,4 +1,4 @@
-"""The drill of docs/recovery.md: two of three voters lose their power, and a connection between the others stays."""
+"""The drills of docs/recovery.md for a lost majority: voters lose their power, and the other hosts go on."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -58,3 +58,24 @@ def test_hosts_that_are_left_go_on_without_a_broken_connection() -> None:
         so_far = pongs()
         eventually(lambda: pongs() > so_far, "the same connection still answers")
         assert not client("ls /ended")
+
+
+def test_second_of_two_hosts_goes_on_and_admits_a_third() -> None:
+    with own_lab("two", 3) as lab:
+        cluster = Cluster(lab)
+        cluster.start("h1")
+        cluster.join("h2", "h1", cluster.node("h1", "token", "create", "-q").strip())
+        cluster.node("h1", "container", "create", "kept", "corral-test/glibc", "--host", "h2", "-q")
+        started = ["docker", "inspect", "-f", "{{.State.StartedAt}}", "r-kept"]
+        before = lab.exec("h2", started).stdout
+        lab.kill("h1")
+        eventually(lambda: cluster.node("h2", "recover", "--dry-run", check=False), "a recovery is possible")
+        for words in runbook_commands(cluster.cluster("h2")["uuid"]):
+            cluster.node("h2", *words)
+
+        eventually(lambda: "join token" in cluster.node("h2", "status", check=False), "the status tells of the new CA")
+        eventually(lambda: "being replaced" not in cluster.node("h2", "status", check=False), "the new CA signs")
+        cluster.join("h3", "h2", cluster.node("h2", "token", "create", "-q").strip())
+        cluster.node("h3", "container", "create", "new", "corral-test/glibc", "--host", "h3", "-q")
+        assert " 0% packet loss" in cluster.inside("h3", "new", "ping", "-c1", "-W20", "kept").stdout
+        assert lab.exec("h2", started).stdout == before
