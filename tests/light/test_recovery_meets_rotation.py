@@ -110,6 +110,7 @@ def test_voter_that_has_missed_a_rotation_votes_for_a_host_that_it_does_not_know
     do(first, "host", "rm", second.name, "--force", "--yes")
     wanted = {node.cluster()["nodeId"] for node in (first, new)} | {identity_of(off).node}
     eventually(lambda: {*new.cluster()["voters"]} == wanted, "the new host votes")
+    light.kill(second)  # It has the old key, and would tell the address.
     rotate(new, "gossip")
     light.kill(first)
     light.start(off)
