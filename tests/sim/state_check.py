@@ -94,6 +94,7 @@ class StateChecker:
         state = applied.state
         assert state is not None
         self.require(before is None or goes_on(before.last_at, state.last_at), "time runs backwards")
+        is_retry = proposal.id in self._first
         known = self._first.setdefault(proposal.id, applied.result)
         self.require(known == applied.result, f"{proposal.id} was retried and came to {applied.result}, not {known}")
         self.states.append(state)
@@ -103,7 +104,8 @@ class StateChecker:
         for command, came in zip(commands, applied.results, strict=True):
             if isinstance(came, Done):
                 self.effective[type(command).__name__] += 1
-                self._end_sessions(command, before)
+                if not is_retry:
+                    self._end_sessions(command, before)
                 untold = self.history.find_untold(proposal, command, came, before, state)
                 self.require(untold is None, str(untold))
                 if command.is_restricted and before is not None and len(commands) == 1:
@@ -128,7 +130,8 @@ class StateChecker:
         self._check_sessions(state, earliest)
         for row in state.containers.values():
             is_quiet = row.host_id is not None and runs_nothing(state.hosts[row.host_id])
-            if row.desired != "running" or row.removed is not None or row.restarts_wanted or is_quiet:
+            is_interrupted = row.restarts_wanted or row.killed_start is not None
+            if row.desired != "running" or row.removed is not None or is_interrupted or is_quiet:
                 self._given_up.add(row.uuid)
             if row.host_id is not None and row.removed is None:
                 is_new = row.uuid not in self._places

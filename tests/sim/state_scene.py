@@ -13,7 +13,7 @@ from typing import get_args
 import msgspec
 from msgspec.structs import replace
 
-from node.auth.sessions import SESSION_MS, Session
+from node.auth.sessions import SESSION_MS, Session, times_ended
 from node.commands import (
     AnyCommand,
     Batch,
@@ -252,7 +252,9 @@ class StateStory:
                 len(self.check.sessions),
                 self.now + seat.skew_ms + self.rng.choice([10_000, 10_000, 60_000, SESSION_MS]),
             )
-            self.check.sessions.append(Session(account.id, account.sessions, f"s{number}", ends))
+            assert seat.state is not None
+            counter = account.sessions + times_ended(seat.state)
+            self.check.sessions.append(Session(account.id, counter, f"s{number}", ends))
 
     def _plan(self, _: Seat) -> None:
         """The leader plans from what it has applied, and does not wait for what it has planned before."""
