@@ -425,6 +425,7 @@ class Node:
             bridge_addresses=lambda: self._agent.bridge_addresses,
             forwarder=adapters.forwarder,
             heard=lambda: self.gossip.members,
+            on_lost=lambda nodes: self._feed.note_reach(self.consensus.state, nodes),
         )
 
     def _make_streams(self, identity: Identity) -> None:

@@ -140,6 +140,8 @@ class Names:
     forwarder: Forwarder | None = None
     heard: Callable[[], Collection[NodeId]] | None = None
     """Returns the members that gossip knows, dead or alive."""
+    on_lost: Callable[[frozenset[NodeId]], None] = lambda nodes: None
+    """Gets the nodes that have entered or left `lost`."""
     _unheard: frozenset[NodeId] | None = None
     """The hosts that were in the state at the start, and of which gossip has not heard since."""
     _unheard_at: float = inf
@@ -255,7 +257,10 @@ class Names:
         unheard = self._find_unheard()
         is_early = trio.current_time() < self._unheard_at
         dead = (self.dead() if is_early else self.dead() | unheard) - {self.me}
-        lost = self.lost = dead if self.unreachable is None else await self.unreachable(dead)
+        lost = dead if self.unreachable is None else await self.unreachable(dead)
+        changed, self.lost = lost ^ self.lost, lost
+        if changed:
+            self.on_lost(changed)
         self._doubtful = lost != dead or (is_early and bool(unheard))
         return lost
 

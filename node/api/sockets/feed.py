@@ -9,7 +9,7 @@ or one subscriber is logged, and does not affect the others.
 import logging
 import uuid
 import weakref
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
@@ -24,7 +24,7 @@ from node.api.resources.output import MAX_ANSWER_BYTES, ResourceWriter, embed, i
 from node.api.sockets.affected import Changed, Key, affected, differences, find_gone
 from node.model import Change, State, Table
 from node.parts import Part
-from protocol.ids import Index
+from protocol.ids import Index, NodeId
 
 log = logging.getLogger(__name__)
 
@@ -191,6 +191,11 @@ class Feed:
         self._is_whole = self._is_whole or not changes
         self._pending.update(dict.fromkeys(changes))
         self._wakeup.set()
+
+    def note_reach(self, state: State, nodes: Collection[NodeId]) -> None:
+        """Send hosts again that this node has lost or found: that changes what they show, but not their rows."""
+        if changes := [Change("hosts", row.id) for row in state.hosts.values() if row.node in nodes]:
+            self.note(state, changes)
 
     def add(self, subscriber: Subscriber) -> None:
         """Add a subscriber, for changes after the state of its call."""

@@ -160,6 +160,8 @@ async def test_host_that_was_gone_before_the_start_is_lost_until_gossip_hears_it
         running(make_consensus(disk)) as consensus,
         publishing(consensus, server, None, forwarder, heard) as names,
     ):
+        told: list[frozenset[NodeId]] = []
+        names.on_lost = told.append
         await trio.sleep(UNHEARD_AFTER - 1)
         assert names.lost == set()
         await trio.sleep(3)
@@ -168,6 +170,7 @@ async def test_host_that_was_gone_before_the_start_is_lost_until_gossip_hears_it
             change(OTHER)
             await trio.sleep(AT_LEAST_EVERY + 1)
             assert names.lost == set()
+        assert told == [{OTHER}, {OTHER}]
 
 
 async def test_forwarding_comes_before_names_and_its_failure_is_an_alarm(autojump_clock: MockClock) -> None:
