@@ -91,7 +91,8 @@ def s3_server(weed: str, lab: Lab, host: str) -> Iterator[str]:
 @pytest.mark.tier(4)
 def test_the_database_of_a_dead_host_starts_on_another_from_its_scheduled_backup() -> None:
     """Its data is in an anonymous volume, and the repository at a real S3 server."""
-    weed = shutil.which("weed") or pytest.skip("needs `weed` of seaweedfs on the PATH")
+    weed = shutil.which("weed")
+    assert weed, "`weed` is missing: run `micromamba create -p DIR -c conda-forge seaweedfs`, and add DIR/bin to PATH"
     with own_lab("rescue", 3) as lab, s3_server(weed, lab, "h1") as location:
         cluster = Cluster(lab)
         cluster.start("h1")
