@@ -54,6 +54,7 @@ PURE_NODE = (
     "node/commands",
     "node/config.py",
     "node/compose",
+    "node/catalog",
     "node/state",
     "node/plan",
 )
