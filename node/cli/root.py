@@ -34,6 +34,7 @@ ENTRIES = {
     "host": _entry("hosts", "List, label, drain, deactivate and remove hosts."),
     "stack": _entry("stacks", "List, create, export and remove stacks."),
     "compose": _entry("compose", "Run the services of compose files as a stack."),
+    "catalog": _entry("catalog", "Find applications in catalogs, launch and upgrade them."),
     "service": _entry("services", "List, create, scale, upgrade, start, stop and remove services."),
     "lb": _entry("balancers", "Create, list, change and remove load balancers."),
     "container": _entry("containers", "List, create, start, stop and remove containers."),
