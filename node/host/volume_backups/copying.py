@@ -28,6 +28,9 @@ STEP_TIMEOUT = 3600.0
 """For the command, for old snapshots, and for a lock that another host has."""
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
+SCHEDULED, PARTIAL = "scheduled", "incomplete"
+"""The tags of two series of scheduled snapshots.  Each is thinned by itself, so that snapshots which lack files never
+push out complete ones."""
 MAX_SAID = 300
 NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
 
@@ -78,10 +81,9 @@ class VolumeCopy:
         if self.task.command:
             await self._run_command()
         async with self.quiescer.holding([each.name for each in volumes], self.task.mode):
-            for volume, place in zip(volumes, places, strict=True):
-                await self._save(volume, place)
-        for volume in volumes if self.task.keep else ():
-            await self._forget_old(volume)
+            series = [await self._save(volume, place) for volume, place in zip(volumes, places, strict=True)]
+        for volume, tag in zip(volumes, series, strict=True) if self.task.keep else ():
+            await self._forget_old(volume, tag)
 
     async def _run_command(self) -> None:
         self.progress, row, said = "running the command", self.state.containers.get(self.task.container_id), b""
@@ -98,14 +100,15 @@ class VolumeCopy:
             raise EngineError("failed", f"the command has ended with {code} in {row.title}: {last}")
         raise EngineError("failed", f"the command has not ended in {STEP_TIMEOUT:.0f} s")
 
-    def _selection(self, volume: TaskVolume) -> tuple[str, ...]:
+    def _selection(self, volume: TaskVolume, series: str = SCHEDULED) -> tuple[str, ...]:
         """Return the options that mark the snapshots of a volume, and that find them again."""
         environment = self.state.environments[self.task.environment_id].uuid
         tags = [TAG, tag_of("volume", volume.title), tag_of("environment", environment)]
-        tags += ["scheduled"] if self.task.keep else []
+        tags += [series] if self.task.keep else []
         return "--host", self.state.hosts[self.task.host_id].name, "--tag", ",".join(tags)
 
-    async def _save(self, volume: TaskVolume, place: Path) -> None:
+    async def _save(self, volume: TaskVolume, place: Path) -> str:
+        """Return the series of the new snapshot."""
         saved, is_live, warning = _ResticLine(), self.task.mode == "live", ""
 
         def note(text: bytes) -> None:
@@ -128,9 +131,15 @@ class VolumeCopy:
                 await self.restic.run("forget", saved.snapshot_id, timeout=60.0)
                 raise
             warning = ", without files that went away or could not be read"
-        self._said.append(
-            f"{volume.title}: snapshot {saved.snapshot_id[:8]}, {saved.total_bytes_processed} bytes{warning}"
-        )
+        # Restic gives a snapshot with other tags another id.
+        is_set_apart = bool(warning and self.task.keep)
+        name = "a snapshot" if is_set_apart else f"snapshot {saved.snapshot_id[:8]}"
+        self._said.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
+        if is_set_apart:
+            with suppress(ResticError):  # A repository that refuses this refuses to forget, too.
+                words = ("tag", "--remove", SCHEDULED, "--add", PARTIAL, saved.snapshot_id)
+                await self.restic.run(*words, timeout=STEP_TIMEOUT)
+        return PARTIAL if is_set_apart else SCHEDULED
 
     def _open(self, folder: Path) -> int:
         """Restic follows no link there; on a host that cannot see to that, no container may run meanwhile."""
@@ -141,10 +150,10 @@ class VolumeCopy:
                 return os.open(folder, os.O_PATH)
             raise OSError(f"this host cannot keep restic inside the data ({error.strerror}): {NOT_LIVE}") from None
 
-    async def _forget_old(self, volume: TaskVolume) -> None:
+    async def _forget_old(self, volume: TaskVolume, series: str) -> None:
         self.progress = f"{volume.title}: removing old snapshots"
         keep = (f"--keep-{name}={count}" for name, count in self.task.keep.items())
-        words = ("forget", "--quiet", "--prune", "--group-by", "host", *self._selection(volume), *keep)
+        words = ("forget", "--quiet", "--prune", "--group-by", "host", *self._selection(volume, series), *keep)
         try:
             await self.restic.run(*words, timeout=STEP_TIMEOUT)
         except ResticError as error:  # As in a repository that allows no deletions.

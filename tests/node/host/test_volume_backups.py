@@ -185,24 +185,39 @@ def test_volumes_of_one_restore_are_replaced_all_or_none(tmp_path: Path) -> None
     assert all((tmp_path / name / name).exists() for name in ("live1", "live2", "kept2"))
 
 
-async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(site: Site, tmp_path: Path) -> None:
-    """The folder is swapped once restic has listed it: a lease on its first file makes restic wait there."""
-    folder, outside = site.files.locate("db") / "folder", tmp_path / "outside"
+async def _backs_up_while_swapped(site: Site, outside: Path, **fields: Any) -> VolumeTask:
+    """A folder becomes a link once restic has listed it: a lease on its first file makes restic wait there."""
+    folder = site.files.locate("db") / "folder"
     for each in (folder, outside):
         each.mkdir()
         (each / "identity").write_text(f"of {each.name}")
     (folder / "first").touch()
+    with (folder / "first").open("rb") as first:
+        fcntl.fcntl(first, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(first, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        task_id = site.replica.apply(task(mode="live", **fields)).id
+        await until(lambda: fcntl.fcntl(first, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
+        folder.rename(outside.with_name("away"))
+        folder.symlink_to(outside)
+    return await site.ends(task_id)
+
+
+async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(site: Site, tmp_path: Path) -> None:
     async with site.daemon():
-        with (folder / "first").open("rb") as first:
-            fcntl.fcntl(first, fcntl.F_SETSIG, signal.SIGURG)
-            fcntl.fcntl(first, fcntl.F_SETLEASE, fcntl.F_WRLCK)
-            task_id = site.replica.apply(task(mode="live")).id
-            await until(lambda: fcntl.fcntl(first, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
-            folder.rename(tmp_path / "away")
-            folder.symlink_to(outside)
-        ended = await site.ends(task_id)
+        ended = await _backs_up_while_swapped(site, tmp_path / "outside")
     assert b"of outside" not in await site.restic.run("dump", "latest", "/", timeout=60)
     assert "without files that went away" in ended.message
+
+
+@pytest.mark.tier(4)
+async def test_a_snapshot_that_lacks_files_pushes_out_no_complete_one(site: Site, tmp_path: Path) -> None:
+    async with site.daemon():
+        await site.does(keep={"last": 1})
+        (complete,) = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+        await _backs_up_while_swapped(site, tmp_path / "outside", keep={"last": 1})
+        lacking, kept = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+    assert kept == complete
+    assert lacking.id.encode() in await site.restic.run("snapshots", "--json", "--tag", "incomplete", timeout=60)
 
 
 def test_no_restore_takes_a_mounted_disk_away_with_the_old_data(tmp_path: Path) -> None:
