@@ -1,6 +1,7 @@
 """A real database is backed up and restored with restic, and its keys are counted."""
 
 import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -69,6 +70,17 @@ def test_a_database_gets_its_keys_back_and_the_newer_files_are_kept(ledger: Clus
     assert said.split()[-1] in volumes_on(ledger.lab, home)
 
 
+@pytest.fixture
+def weed(tmp_path: Path) -> str:
+    """The program of seaweedfs, which Debian lacks."""
+    if found := shutil.which("weed"):
+        return found
+    assert shutil.which("micromamba"), "install micromamba, which fetches seaweedfs from conda-forge"
+    words = ["micromamba", "create", "--yes", "--quiet", "-p", f"{tmp_path}/weed", "-c", "conda-forge", "seaweedfs"]
+    subprocess.run(words, check=True, timeout=280)
+    return f"{tmp_path}/weed/bin/weed"
+
+
 @contextmanager
 def s3_server(weed: str, lab: Lab, host: str) -> Iterator[str]:
     """Yield the location of a bucket at seaweedfs, which takes only the key `id` with the secret `secret`."""
@@ -89,10 +101,8 @@ def s3_server(weed: str, lab: Lab, host: str) -> Iterator[str]:
 
 
 @pytest.mark.tier(4)
-def test_the_database_of_a_dead_host_starts_on_another_from_its_scheduled_backup() -> None:
+def test_the_database_of_a_dead_host_starts_on_another_from_its_scheduled_backup(weed: str) -> None:
     """Its data is in an anonymous volume, and the repository at a real S3 server."""
-    weed = shutil.which("weed")
-    assert weed, "`weed` is missing: run `micromamba create -p DIR -c conda-forge seaweedfs`, and add DIR/bin to PATH"
     with own_lab("rescue", 3) as lab, s3_server(weed, lab, "h1") as location:
         cluster = Cluster(lab)
         cluster.start("h1")
