@@ -429,7 +429,8 @@ class EntryStory:
         async def active_ones_vote() -> bool:
             hosts = (row for row in council.state.hosts.values() if row.removed is None)
             resting = {row.node for row in hosts if f"1a{row.environment_id}" in self.check.ended}
-            return not (resting & {*council.config.voters} and {*council.config.learners} - resting)
+            voters, learners = set(council.config.voters), set(council.config.learners)
+            return len(voters) == 1 or not (resting & voters and learners - resting)
 
         await self._until(active_ones_vote, "hosts of an inactive environment vote though others could")
         await self._until(only_voters_sign, "others than the voters hold the CA's key")
