@@ -303,8 +303,19 @@ class Cluster:
             snapshot_every=SNAPSHOT_EVERY,
         )
         self.raft_watch.starts(host.node)
-        node.consensus.listen(lambda state, changes: self._watch.saw_state(host, state))
+        node.consensus.listen(lambda state, changes: self._show_state(host, state))
         return Life(node, to_gossip)
+
+    def _show_state(self, host: SimHost, state: State) -> None:
+        """A node only logs the error of a listener, so a task of the scene raises it."""
+
+        async def fail(error: Exception) -> None:
+            raise error
+
+        try:
+            self._watch.saw_state(host, state)
+        except Exception as error:
+            self.nursery.start_soon(fail, error)
 
     async def _live(self, host: SimHost, life: Life) -> None:
         with life.scope:

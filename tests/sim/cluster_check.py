@@ -97,7 +97,7 @@ class Checker(Watcher):
 
     def saw_state(self, host: SimHost, state: State) -> None:
         self.states += 1
-        self.keys.saw_state(host, state)
+        self.keys.saw_state(host, state, self.require)
         if host.life is not None:
             before = self._last_at.get(host.life, 0)
             self.require(goes_on(before, state.last_at), f"time runs backwards on {host.name}")
@@ -177,7 +177,6 @@ class Checker(Watcher):
 
     def why_not_settled(self, cluster: Cluster) -> str | None:
         """Return what the cluster still lacks, None if it is as it should be."""
-        self.require(not self.keys.broken, self.keys.broken)
         leader = cluster.leader()
         if leader is None or leader.life is None or not leader.life.consensus.leads_currently:
             return "nobody leads"

@@ -1,6 +1,6 @@
 """What must hold for the keys of gossip and sessions in a simulated cluster."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 import trio
@@ -20,28 +20,23 @@ Progress = tuple[int, int]
 class KeyWatch:
     """Sees each state that any host applies."""
 
-    broken: str = ""
-    """The first rule that did not hold; a node would only log the error of a listener."""
     _reached: dict[NodeId, Progress] = field(default_factory=dict)
     _steps: dict[Progress, tuple[float, set[NodeId]]] = field(default_factory=dict)
     """When each step was first seen, and the hosts that were down in it."""
 
-    def saw_state(self, host: SimHost, state: State) -> None:
+    def saw_state(self, host: SimHost, state: State, require: Callable[[bool, str], None]) -> None:
         rotation = state.cluster.key_rotation or NO_ROTATION
         for row in state.hosts.values():
             has_key = row.removed is not None and (not rotation.number or row.node in rotation.copies)
-            self._require(not has_key or bool(rotation.due), f"{row.name} was removed, and keeps the gossip key")
+            require(not has_key or bool(rotation.due), f"{row.name} was removed, and keeps the gossip key")
         progress, now = progress_of_rotation(rotation), trio.current_time()
         self._reached[host.node] = max(progress, self._reached.get(host.node, progress))
         before = (progress[0], progress[1] - 1)
         if progress not in self._steps and before in self._steps and now < self._steps[before][0] + PATIENCE:
             for node in rotation.copies.keys() - self._steps[before][1]:
-                self._require(self._reached.get(node, (0, 0)) >= before, f"{node[:8]} is up, and lacks the new key")
+                require(self._reached.get(node, (0, 0)) >= before, f"{node[:8]} is up, and lacks the new key")
         down = self._steps.setdefault(progress, (now, set()))[1]
         down.update(row.node for row in state.hosts.values() if not row.up)
-
-    def _require(self, holds: bool, what: str) -> None:
-        self.broken = self.broken or ("" if holds else what)
 
 
 def why_keys_differ(members: Sequence[SimHost], state: State) -> str | None:
