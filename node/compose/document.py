@@ -30,7 +30,7 @@ class ComposeError(Exception):
 
     def __init__(self, file: str, line: int, column: int, message: str) -> None:
         super().__init__(f"{file}:{line}:{column}: {message}")
-        self.file = file
+        self.file, self.message = file, message
 
 
 @dataclass(slots=True)
@@ -43,6 +43,8 @@ class Reading:
     spent: int = 0
     warnings: dict[str, str] = field(default_factory=dict)
     """Each message with the first place that it is about."""
+    is_lenient: bool = False
+    """Whether the files are a catalog's: their user is not their author, and cannot mend what Rancher let pass."""
 
 
 @dataclass(slots=True, eq=False)
@@ -95,6 +97,12 @@ class Value:
         if len(warnings) >= MAX_WARNINGS and message not in warnings:
             message = f"there are more than {MAX_WARNINGS} warnings: the others are not shown"
         warnings.setdefault(message[:400], f"{self.source.name}:{line}:{column}")
+
+    def tolerate(self, error: ComposeError, outcome: str = "it is ignored") -> None:
+        """Raise an error, or in a catalog's files warn of it."""
+        if not self.source.reading.is_lenient:
+            raise error
+        self.warn(f"{error.message} ({outcome})")
 
     def spend(self, values: int) -> None:
         """Count work against the budget of the project."""

@@ -108,9 +108,10 @@ class _Parser:
                 for each in value.content if isinstance(value.content, list) else [value]:
                     listed |= {name: entry for name, entry in each.entries().items() if name not in listed}
                 merged |= listed
-            elif name in own:
-                raise key.error(f"key {name[:60]} is there twice: see line {(own[name].key_at or key.at)[0]}")
             else:
+                if name in own:
+                    twice = key.error(f"key {name[:60]} is there twice: see line {(own[name].key_at or key.at)[0]}")
+                    key.tolerate(twice, "the later one counts")
                 own[name] = value
         return merged | own
 

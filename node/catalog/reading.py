@@ -1,0 +1,56 @@
+"""Reads the templates of a catalog.  The folder at its top that a template is in says which format it has."""
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from typing import NamedTuple
+
+from node.catalog import rancher
+from node.catalog.template import Files, Template, TemplateError, Version
+from node.compose.document import ComposeError
+
+_PATH = re.compile(r"([^/]+)/(\w[\w.+ -]{0,99})/((?:\w[\w.+-]{0,99}/)*[^/]+)", re.ASCII)
+"""The names of the folders become parts of ids."""
+
+
+class Layout(NamedTuple):
+    """A format; each of its templates has a folder `ROOT/NAME`."""
+
+    is_wanted: Callable[[str], bool]
+    """Takes a path below that folder."""
+    read_template: Callable[[Files, str, Collection[str]], Template]
+    """Takes the path of that folder, and the wanted paths below it.  Raises TemplateError and ComposeError."""
+    read_version: Callable[[Files, Template, str], Version]
+
+
+LAYOUTS: Mapping[str, Layout] = {
+    rancher.ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
+}
+"""By ROOT."""
+
+
+def is_wanted(path: str) -> bool:
+    """Whether a file of a repository matters."""
+    match = _PATH.fullmatch(path)
+    return match is not None and match[1] in LAYOUTS and LAYOUTS[match[1]].is_wanted(match[3])
+
+
+def read_catalog(files: Files) -> list[Template]:
+    """Return the templates by their folders; one that cannot be read has a `problem`."""
+    folders: dict[tuple[str, str], list[str]] = {}
+    for path in filter(is_wanted, files):
+        root, folder, name = path.split("/", 2)
+        folders.setdefault((root, folder), []).append(name)
+    found: dict[str, Template] = {}
+    for (root, folder), names in sorted(folders.items()):
+        try:
+            found[folder] = LAYOUTS[root].read_template(files, f"{root}/{folder}", names)
+        except (TemplateError, ComposeError) as error:
+            found.setdefault(folder, Template(folder, f"{root}/{folder}", folder, problem=str(error)))
+    return sorted(found.values(), key=lambda each: (each.folder.lower(), each.folder))
+
+
+def read_version(files: Files, template: Template, revision: str) -> Version:
+    """Return one version of a template.  Raises TemplateError."""
+    if revision not in dict(template.versions):
+        raise TemplateError(template.problem or f"{template.folder} has no version {revision[:60]}")
+    return LAYOUTS[template.path.partition("/")[0]].read_version(files, template, revision)

@@ -1,0 +1,186 @@
+"""The `.catalog` of a template's compose files: its questions, and the check of answers (docs/catalog.md).
+
+The section is cut out of its file by lines, as Rancher does: the rest may be a Go template, and so no YAML yet.
+Nothing in it is expanded.  Errors never quote an answer, which may be a password.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from node.compose import values
+from node.compose.document import Reading, Source, Value
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles
+from node.compose.syntax import parse_yaml
+
+TYPES = (
+    *("string", "multiline", "password", "int", "float", "boolean", "enum"),
+    *("service", "certificate", "secret", "host", "domain"),
+)
+MAX_QUESTIONS = 500
+MAX_VALUES = 20_000
+"""Of a `.catalog`, or of a config.yml."""
+
+_SECTION = re.compile(r"""^(["']?)(\.?)catalog\1[ \t]*:(?=\s).*\n(?:(?:[ \t#].*|\r)?\n)*+""", re.MULTILINE)
+_OTHER_NAMES = {"integer": "int", "number": "float", "bool": "boolean"}
+_LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+_FORMS = {
+    "int": (r"[-+]?[0-9]{1,18}", "a whole number"),
+    "float": (r"[-+]?(?:[0-9]{1,18}(?:\.[0-9]{0,18})?|\.[0-9]{1,18})", "a number such as 0.5"),
+    "boolean": ("true|false", "true or false"),
+    "service": (r"(?:[\w.-]{1,63}/)?[\w.-]{1,63}", "SERVICE or STACK/SERVICE"),
+    "domain": (rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL}){{0,20}}", "a domain such as app.example.com"),
+}
+
+
+class AnswerError(Exception):
+    """An answer is missing or does not fit; the text names the question."""
+
+    def __init__(self, question: "Question", message: str) -> None:
+        label = f" ({question.label[:80]})" if question.label != question.variable else ""
+        super().__init__(f"{question.variable[:80]}{label}: {message}")
+        self.variable = question.variable
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Question:
+    """Its answer is the value of a variable."""
+
+    variable: str
+    label: str = ""
+    description: str = ""
+    type: str = "string"
+    """One of TYPES."""
+    required: bool = False
+    default: str = ""
+    options: tuple[str, ...] = ()
+    min: int | None = None
+    max: int | None = None
+    min_length: int | None = None
+    max_length: int | None = None
+    valid_chars: str = ""
+    """Characters and ranges, such as `a-z0-9_`."""
+    invalid_chars: str = ""
+    generate: str = ""
+    """How a fresh default is made: node.catalog.generating."""
+
+
+def read_mapping(content: bytes, name: str) -> dict[str, Value]:
+    """Return the top of a YAML file that describes a template.  Raises ComposeError."""
+    source = Source(name, "/", {}, Reading(None, MAX_VALUES, is_lenient=True))
+    return {key: each for document in parse_yaml(content, source) for key, each in document.entries().items()}
+
+
+def text_of(said: Mapping[str, Value], key: str) -> str:
+    """Return a scalar as it is written; anything else is empty."""
+    value = said.get(key)
+    return value.holding(value.content).text() if value is not None and isinstance(value.content, str) else ""
+
+
+def split_catalog(text: str, name: str) -> tuple[dict[str, Value] | None, str]:
+    """Return the `.catalog` of a file, if it has one, and the file with empty lines in its place."""
+    for match in _SECTION.finditer(f"{text}\n"):
+        # In version 1, `catalog` without the dot may be a service.
+        if match[2] or re.search(r"\b(?:questions|version)[\"']? *:", match[0]):
+            above = "\n" * text.count("\n", 0, match.start())
+            said = next(iter(read_mapping((above + match[0]).encode(errors="replace"), name).values())).entries()
+            if match[2] or not said.keys() & {"image", "build", "scale", "extends"}:
+                return said, text[: match.start()] + "\n" * match[0].count("\n") + text[match.end() :]
+    return None, text
+
+
+def find_catalog(files: ComposeFiles) -> dict[str, Value] | None:
+    """Return the `.catalog` of the files; None: they are no template.  Raises ComposeError."""
+    found = split_catalog(files.rancher.removeprefix("\ufeff"), RANCHER_FILE)[0]
+    return split_catalog(files.docker.removeprefix("\ufeff"), DOCKER_FILE)[0] if found is None else found
+
+
+def read_questions(files: ComposeFiles) -> tuple[Question, ...]:
+    """Return the questions of a template's files; other files have none.  Raises ComposeError."""
+    return questions_of(find_catalog(files) or {})
+
+
+def questions_of(catalog: Mapping[str, Value]) -> tuple[Question, ...]:
+    """Return the questions of a `.catalog`; of two for one variable the later counts.  Raises ComposeError."""
+    items = catalog["questions"].items() if "questions" in catalog else []
+    if len(items) > MAX_QUESTIONS:
+        raise catalog["questions"].error(f"expected at most {MAX_QUESTIONS} questions")
+    found = (_question(each.entries()) for each in items)
+    return tuple({each.variable: each for each in found if each.variable}.values())
+
+
+def _question(said: Mapping[str, Value]) -> Question:
+    kind = text_of(said, "type").strip().lower()
+    kind, default = _OTHER_NAMES.get(kind, kind), text_of(said, "default")
+    listed = said["options"].content if "options" in said else None
+    options = tuple(text_of({"": each}, "") for each in listed) if isinstance(listed, list) else ()
+    if kind and kind not in TYPES:
+        said["type"].warn(f"there is no type {kind[:40]}: the answer is a string")
+    if kind == "boolean":
+        default = "true" if default.lower() in ("true", "yes", "on") else "false"
+
+    def number(*keys: str) -> int | None:
+        return next((values.integer(said[key]) for key in keys if re.fullmatch(r"-?[0-9]+", text_of(said, key))), None)
+
+    return Question(
+        variable=text_of(said, "variable").strip(),
+        label=text_of(said, "label") or text_of(said, "variable"),
+        description=text_of(said, "description").strip(),
+        type=kind if kind in TYPES and (options or kind != "enum") else "string",
+        required=text_of(said, "required").lower() in ("true", "yes", "on"),
+        default=default,
+        options=options,
+        min=number("min"),
+        max=number("max"),
+        min_length=number("min_length", "minLength"),
+        max_length=number("max_length", "maxLength"),
+        valid_chars=text_of(said, "valid_chars") or text_of(said, "validChars"),
+        invalid_chars=text_of(said, "invalid_chars") or text_of(said, "invalidChars"),
+        generate=text_of(said, "generate"),
+    )
+
+
+def defaults(questions: Iterable[Question]) -> dict[str, str]:
+    """Return what the variables are without answers."""
+    return {each.variable: each.default for each in questions}
+
+
+def check_answers(questions: Iterable[Question], answers: Mapping[str, str]) -> None:
+    """Raise AnswerError for the first question whose answer, or else default, does not fit.
+
+    A default is the author's word, and always fits.  Leave out the questions whose answers are sealed.
+    """
+    for each in questions:
+        answer = answers.get(each.variable, each.default)
+        if not answer and each.required and not (each.type == "enum" and "" in each.options):
+            raise AnswerError(each, "this question needs an answer")
+        if answer not in ("", each.default) and (expected := _find_expected(each, answer)):
+            raise AnswerError(each, f"expected {expected}")
+
+
+def _find_expected(question: Question, answer: str) -> str | None:
+    if question.type in _FORMS and not re.fullmatch(_FORMS[question.type][0], answer):
+        return _FORMS[question.type][1]
+    if question.type == "enum" and answer not in question.options:
+        return f"one of {', '.join(question.options)[:300]}"
+    bounds: list[tuple[float, int | None, int | None, str]]
+    bounds = [(len(answer), question.min_length, question.max_length, " characters")]
+    bounds += [(float(answer), question.min, question.max, "")] if question.type in ("int", "float") else []
+    for amount, least, most, unit in bounds:
+        if least is not None and amount < least:
+            return f"at least {least}{unit}"
+        if most is not None and amount > most:
+            return f"at most {most}{unit}"
+    if question.valid_chars and not re.fullmatch(f"{_one_of(question.valid_chars)}*", answer):
+        return f"only the characters {question.valid_chars[:100]}"
+    if question.invalid_chars and re.search(_one_of(question.invalid_chars), answer):
+        return f"none of the characters {question.invalid_chars[:100]}"
+    return None
+
+
+def _one_of(characters: str) -> str:
+    """Return a character class in which only ranges have a meaning: the text is a stranger's."""
+    pieces = re.findall(r"(.)(?:-(.))?", characters[:200], re.DOTALL)
+    return "[{}]".format(
+        "".join(("-" if a < b else r"\-").join(map(re.escape, filter(None, (a, b)))) for a, b in pieces)
+    )
