@@ -260,6 +260,8 @@ def _read_labels(entry: ServiceEntry) -> None:
     if (backup := known(entry.said.get("x-corral"), "service.x-corral").get("backup")) is not None:
         for key, each in known(backup, "service.x-corral.backup").items():
             entry.labels[BACKUP_LABEL if key == "every" else f"{BACKUP_LABEL}.{key}"] = each.text()
+        if entry.labels.get(BACKUP_LABEL) == "never":
+            del entry.labels[BACKUP_LABEL]
     try:
         read_schedule(entry.labels)
     except ValueError as error:
