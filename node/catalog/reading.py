@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
-from node.catalog import rancher
+from node.catalog import dokploy, rancher
 from node.catalog.template import Files, Template, TemplateError, Version
 from node.compose.document import ComposeError
 
@@ -24,6 +24,7 @@ class Layout(NamedTuple):
 
 LAYOUTS: Mapping[str, Layout] = {
     rancher.ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
+    dokploy.ROOT: Layout(dokploy.is_wanted, dokploy.read_template, dokploy.read_version),
 }
 """By ROOT."""
 
@@ -31,13 +32,15 @@ LAYOUTS: Mapping[str, Layout] = {
 def is_wanted(path: str) -> bool:
     """Whether a file of a repository matters."""
     match = _PATH.fullmatch(path)
-    return match is not None and match[1] in LAYOUTS and LAYOUTS[match[1]].is_wanted(match[3])
+    if match is None:
+        return path == dokploy.META_FILE
+    return match[1] in LAYOUTS and LAYOUTS[match[1]].is_wanted(match[3])
 
 
 def read_catalog(files: Files) -> list[Template]:
     """Return the templates by their folders; one that cannot be read has a `problem`."""
     folders: dict[tuple[str, str], list[str]] = {}
-    for path in filter(is_wanted, files):
+    for path in (each for each in files if "/" in each and is_wanted(each)):
         root, folder, name = path.split("/", 2)
         folders.setdefault((root, folder), []).append(name)
     found: dict[str, Template] = {}
