@@ -1,0 +1,6 @@
+name: Gitea
+description: Git repositories with issues and pull requests.
+version: "1.24.2"
+category: Development
+maintainer: Corral
+projectURL: https://about.gitea.com

@@ -1,0 +1,6 @@
+name: Memcached
+description: A cache in memory.
+version: "1.6.38"
+category: Databases
+maintainer: Corral
+projectURL: https://memcached.org
