@@ -19,6 +19,7 @@ from node.catalog.template import Files, Template, TemplateError, Version
 from node.compose.document import ComposeError, Reading, Source, Value, decode
 from node.compose.project import DOCKER_FILE, ComposeFiles
 from node.compose.syntax import parse_yaml, render_yaml
+from node.state.traffic.domains import parse_domain
 
 ROOT = "blueprints"
 TOML_FILE, META_FILE = "template.toml", "meta.json"
@@ -79,7 +80,8 @@ def read_template(files: Files, path: str, names: Collection[str]) -> Template:
         raise TemplateError(f"{META_FILE}: {error}") from None
     # Dokploy keeps no history.  A digest of what is converted changes with the template, and not with our release.
     digests = (hashlib.sha256(files[f"{path}/{name}"]).digest() for name in (DOCKER_FILE, TOML_FILE))
-    revision = hashlib.sha256(b"".join(digests)).hexdigest()[:10]
+    # The letter keeps it from being ordered as a number.
+    revision = "r" + hashlib.sha256(b"".join(digests)).hexdigest()[:10]
     return Template(
         folder=folder,
         path=path,
@@ -147,7 +149,12 @@ class _Conversion:
             names.setdefault(host, name)
             routes.add(route)
             port = self._variables.fill(as_text(each.get("port", 80)), "port")
-            found.setdefault(each["serviceName"], []).append(self._variables.for_compose(f"{name}:{port}{path}"))
+            domain = self._variables.for_compose(f"{name}:{port}{path}")
+            try:
+                parse_domain(self._variables.proposed(domain))
+                found.setdefault(each["serviceName"], []).append(domain)
+            except ValueError as error:
+                self._warn(f"the domain {host} of {each['serviceName']} is left out: {error}")
         return found
 
     def _read_files(self, mounts: list[Json]) -> Iterator[tuple[str, str]]:
@@ -179,6 +186,10 @@ class _Conversion:
                 del each["file"]
             elif "environment" in each:
                 each["content"] = self._variables.rewrite(f"${{{each.pop('environment')}}}")
+        for name, service in top["services"].items():
+            # A sidekick has no domains: they belong to the service whose network it shares.
+            if name in self._domains and (mode := service.get("network_mode") or "").startswith("service:"):
+                self._domains.setdefault(mode.removeprefix("service:"), []).extend(self._domains.pop(name))
         for name, service in top["services"].items():
             self._convert_service(name, service)
         for name in sorted(self._domains.keys() - top["services"].keys()):

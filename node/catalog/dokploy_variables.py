@@ -188,9 +188,8 @@ class Variables:
 
     def proposed(self, value: str) -> str:
         """Return what a value of the converted compose file is if no answer is changed."""
-        defaults = {
-            name: each.get("default", "1" if "required" in each else "") for name, each in self.questions.items()
-        }
+        asked = (self.questions[name] for name in names_in(value) if name in self.questions)
+        defaults = {each["variable"]: _example(each) for each in asked}
         return self._spend(expand(value, defaults, lambda _: None))
 
     def with_defaults(self, marked: str) -> str:
@@ -202,6 +201,12 @@ class Variables:
         if self._spent > MAX_CHARACTERS:
             raise TemplateError(f"template.toml: the variables expand to more than {MAX_CHARACTERS} characters")
         return text
+
+
+def _example(question: Mapping[str, Any]) -> str:
+    if "default" in question or "required" not in question:
+        return str(question.get("default", ""))
+    return "app.internal" if question["type"] == "domain" else "1"
 
 
 def _lines(entries: object) -> Iterator[str]:

@@ -54,6 +54,7 @@ def test_the_revision_changes_with_either_file_and_with_nothing_else() -> None:
     others = (first | {"blueprints/shop/meta.json": b'{"name": "New"}'}, files_of("A", "b"), files_of("a", "B"))
     same = [read_catalog(each)[0].default_revision == read_catalog(first)[0].default_revision for each in others]
     assert same == [True, False, False]
+    assert not any(read_catalog(files_of(str(n), ""))[0].default_revision.isdecimal() for n in range(500))
 
 
 def test_variables_that_are_used_become_questions_and_derived_ones_are_filled_in() -> None:
@@ -161,6 +162,26 @@ def test_domains_are_questions_and_take_the_place_of_traefik() -> None:
     ]
     assert launch.labels.keys() == {"a", HASH}
     assert "whether it needs a login" in version.warnings[0]
+
+
+def test_the_domain_of_a_sidekick_goes_to_its_service() -> None:
+    services = {"tunnel": {"image": "a:1"}, "web": {"image": "b:1", "network_mode": "service:tunnel"}}
+    assert [
+        each.port for each in planned(convert(DOMAIN, {"services": services})).services["tunnel"].config.domains
+    ] == [8000]
+
+
+def test_a_wildcard_is_left_out_and_the_other_domains_stay() -> None:
+    version = convert(f'{DOMAIN}host = "${{domain}}"\n{DOMAIN}host = "*.${{domain}}"')
+    assert len(planned(version).services["web"].config.domains) == 1
+    assert "*.${domain} of web is left out" in version.warnings[0]
+
+
+def test_files_of_the_template_are_also_env_files_and_configs() -> None:
+    toml = 'variables.pw = "${password}"\nconfig.mounts = [{filePath = "a.env", content = "A=${pw}"}]'
+    version = convert(toml, {"configs": {"a": {"file": "../files/a.env"}}}, env_file="../files/a.env", configs=["a"])
+    assert web_of(version, pw="pw").environment == {"A": "pw"}
+    assert planned(version, pw="pw").secrets == {"app_a": b"A=pw"}
 
 
 def test_only_ports_that_are_meant_for_the_world_stay() -> None:
