@@ -3,24 +3,20 @@
 A file has its final name only after its digest was checked.  There is one wheel at a time.
 """
 
-import hashlib
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import trio
 
+from node.host.file_transfer import answer_part, file_digest, request_parts
 from node.installation.offered_wheel import describe_wheel
 from node.model import RefusedError, Wheel
 from node.peers.link import PeerCaller
 from node.ports import AsksPeers, Offload
 from node.state.tables.cluster_upgrades import DIGEST, MAX_WHEEL_BYTES
-from protocol.errors import DecodeError
-from protocol.ids import Index, NodeId
-from protocol.messages import Kind, decode_index, encode_index
-
-PART_BYTES = 128 * 1024
-"""Between hosts; small, since heartbeats share the connection."""
-PART_TIMEOUT = 10.0
+from protocol.ids import NodeId
+from protocol.messages import Kind
 
 
 @dataclass(slots=True, eq=False)
@@ -56,25 +52,13 @@ class WheelStore:
 
     async def fetch(self, wheel: Wheel, node: NodeId) -> None:
         """Copy a wheel from another host; raises the errors of the link, and RefusedError for other bytes."""
-        for offset in range(0, wheel.size, PART_BYTES):
-            asked = encode_index(Index(offset)) + wheel.digest.encode()
-            await self.add(wheel.digest, offset, await self.link.request(node, Kind.WHEEL, asked, timeout=PART_TIMEOUT))
+        write = partial(self.add, wheel.digest)
+        await request_parts(self.link, node, Kind.WHEEL, wheel.digest, size=wheel.size, write=write)
         await self.complete(wheel.digest)
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.WHEEL: the payload is an offset of 8 bytes and the digest."""
-        offset = min(decode_index(payload[:8]), MAX_WHEEL_BYTES)
-        try:
-            part: bytes = await self.offload(_read, self.path(payload[8:].decode("latin-1")), offset)
-        except (OSError, RefusedError):
-            raise DecodeError("this host does not have that wheel") from None
-        return part
-
-
-def _read(path: Path, offset: int) -> bytes:
-    with path.open("rb") as file:
-        file.seek(offset)
-        return file.read(PART_BYTES)
+        """Handler of Kind.WHEEL."""
+        return await answer_part(payload, self.path, self.offload)
 
 
 def _write(path: Path, offset: int, part: bytes) -> None:
@@ -93,8 +77,7 @@ def _write(path: Path, offset: int, part: bytes) -> None:
 def _complete(path: Path) -> Wheel:
     found = path if path.exists() else path.with_suffix(".part")
     try:
-        with found.open("rb") as file:
-            digest = hashlib.file_digest(file, "sha256").hexdigest()
+        digest = file_digest(found)
     except OSError:
         raise RefusedError("Conflict", "this host has no wheel with this digest: upload it first", "digest") from None
     if digest != path.stem:

@@ -13,8 +13,9 @@ import pytest
 import trio
 
 from node import commands as c
+from node.host.file_transfer import PART_BYTES
 from node.host.upgrader import PROVEN_AFTER, Upgrader
-from node.host.wheel_store import PART_BYTES, WheelStore
+from node.host.wheel_store import WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir
 from node.installation.offered_wheel import MAX_FILES, MAX_UNPACKED_BYTES, describe_wheel
 from node.model import RefusedError

@@ -1,0 +1,47 @@
+"""Copies a file from another host in parts.  A request is an offset of 8 bytes and the file's name."""
+
+import hashlib
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from node.model import RefusedError
+from node.ports import AsksPeers, Offload
+from protocol.errors import DecodeError
+from protocol.ids import Index, NodeId
+from protocol.messages import Kind, decode_index, encode_index
+
+PART_BYTES = 128 * 1024
+"""Small, since heartbeats share the connection."""
+PART_TIMEOUT = 10.0
+_MAX_OFFSET = 1 << 40
+
+
+async def request_parts(
+    link: AsksPeers, node: NodeId, kind: Kind, name: str, *, size: int, write: Callable[[int, bytes], Awaitable[None]]
+) -> None:
+    """Give each part and its offset to `write`; raises the errors of the link.  The caller checks the digest."""
+    for offset in range(0, size, PART_BYTES):
+        asked = encode_index(Index(offset)) + name.encode()
+        await write(offset, await link.request(node, kind, asked, timeout=PART_TIMEOUT))
+
+
+async def answer_part(payload: bytes, path_of: Callable[[str], Path], offload: Offload) -> bytes:
+    """Return the part that a host asks for; `path_of` raises RefusedError for a name that it does not serve."""
+    offset = min(decode_index(payload[:8]), _MAX_OFFSET)
+    try:
+        part: bytes = await offload(_read, path_of(payload[8:].decode("latin-1")), offset)
+    except (OSError, RefusedError):
+        raise DecodeError("this host does not have that file") from None
+    return part
+
+
+def file_digest(path: Path) -> str:
+    """Return the SHA-256 of a file; it blocks."""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _read(path: Path, offset: int) -> bytes:
+    with path.open("rb") as file:
+        file.seek(offset)
+        return file.read(PART_BYTES)
