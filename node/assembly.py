@@ -32,8 +32,11 @@ from node.host.authority import CaRotator
 from node.host.backups import StateBackups
 from node.host.balancers.counters import BalancerCounters
 from node.host.balancers.part import Balancers
+from node.host.catalogs.part import Catalogs
+from node.host.catalogs.store import ArchiveStore
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
+from node.host.cluster_secrets import ClusterSecrets
 from node.host.container_path import ContainerPath
 from node.host.disk_watch import DiskWatch
 from node.host.doctor import Doctor
@@ -111,6 +114,7 @@ class Node:
         self._make_streams(identity)
         self._make_for_api(identity, folder)
         self._make_backups(identity, folder)
+        self._catalogs = self._make_catalogs(identity, folder)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -158,11 +162,8 @@ class Node:
             self._usages.part,
             self._counters.part,
             *self._list_volume_parts(identity),
-            self._backups.part,
-            self._restored.part,
-            self._lookups.part,
-            self._join_secrets.part,
-            self._comparer.part,
+            *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
+            self._catalogs.part,
             self._api_certificate.part,
             self._feed.part,
             self.upgrader.part,
@@ -501,6 +502,10 @@ class Node:
         self._backups = StateBackups(self.identity, consensus, link, adapters.now_ms, adapters.rng, adapters.offload)
         self._restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload, self.gossip.join)
 
+    def _make_catalogs(self, identity: Identity, folder: DataFolder) -> Catalogs:
+        store, rng = ArchiveStore(folder.path / "catalogs", self.link, self._adapters.offload), self._adapters.rng
+        return Catalogs(self.me, self.consensus, store, ClusterSecrets(identity.seal_private, self.consensus, rng), rng)
+
     def _make_container_path(self) -> ContainerPath | None:
         adapters = self._adapters
         if adapters.stand_in is None:
@@ -552,6 +557,8 @@ class Node:
             usages=self._usages,
             volumes=self._volumes,
             repositories=self._repositories,
+            catalogs=self._catalogs,
+            cluster_secrets=self._catalogs.secrets,
             balancers=self._counters,
             wheels=self._wheels,
             rejoin=self._rejoiner.rejoin if self._rejoiner else None,

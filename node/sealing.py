@@ -49,6 +49,11 @@ def repository_purpose(location: str) -> str:
     return f"keys of repository {location}"
 
 
+def git_purpose(url: str) -> str:
+    """Return the purpose of the password of a git repository; it can be opened only for that URL."""
+    return f"password of git repository {url}"
+
+
 def seal_secret(key: EnvironmentKey, text: str | bytes, purpose: str, rng: Random) -> SealedSecret:
     """Encrypt `text` with the environment's public key; `rng` must be the system's."""
     return SealedSecret(key.id, seal_text(key.public, text, purpose, rng))

@@ -80,6 +80,10 @@ class Kind(IntEnum):
     """Ask a host which of its running containers the restored state does not know; the reply is a list of names."""
     INTRODUCE = 44
     """Also from a node with a certificate that is no known host: a leader or candidate tells its address."""
+    CATALOG_PART = 54
+    """Ask a host for a part of the archive of a catalog: node.host.catalogs.store."""
+    CATALOG_FETCH = 55
+    """Ask a host to fetch a catalog with git: node.host.catalogs.part."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -96,6 +100,8 @@ SINCE: Mapping[Kind, int] = {
     Kind.BACKUP_KEY: 4,
     Kind.UNKNOWN_CONTAINERS: 4,
     Kind.INTRODUCE: 4,
+    Kind.CATALOG_PART: 4,
+    Kind.CATALOG_FETCH: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT})

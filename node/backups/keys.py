@@ -9,7 +9,7 @@ from random import Random
 import msgspec
 
 from node.joining.admission import CA_CONTEXT
-from node.model import Host, State
+from node.model import CLUSTER_WIDE, Host, State
 from node.sealing import open_copy, seal_text
 from protocol.errors import AuthenticityError
 from protocol.seal import open_sealed
@@ -44,7 +44,8 @@ def held_keys(state: State) -> list[HeldKey]:
     found = [HeldKey(CA, "the key of the cluster's authority", voters)]
     for key in state.environment_keys.values():
         copies = tuple((host, key.copies[host.seal_name]) for host in hosts if host.seal_name in key.copies)
-        found.append(HeldKey(str(key.id), f"the secrets of {state.environments[key.environment_id].name}", copies))
+        owner = "the cluster" if key.environment_id == CLUSTER_WIDE else state.environments[key.environment_id].name
+        found.append(HeldKey(str(key.id), f"the secrets of {owner}", copies))
     return found
 
 

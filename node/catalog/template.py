@@ -55,3 +55,13 @@ class Template:
     default_revision: str = ""
     problem: str = ""
     """Why it cannot be read; then it has no versions."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OpenCatalog:
+    """One commit of a source, as a host serves it."""
+
+    commit: str
+    files: Files
+    """Reading one may wait for the disk."""
+    templates: tuple[Template, ...]

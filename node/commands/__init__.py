@@ -14,6 +14,7 @@ from node.commands.accounts import *
 from node.commands.audit import *
 from node.commands.authority import *
 from node.commands.backups import *
+from node.commands.catalogs import *
 from node.commands.cluster import *
 from node.commands.cluster_upgrades import *
 from node.commands.command import Command as Command

@@ -13,7 +13,7 @@ from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
-    "backup_repositories",
+    "backup_repositories", "catalog_sources",
 ]  # fmt: skip
 
 
@@ -156,7 +156,9 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
-    table: Annotated[SecretTable, Since(4, ("domain_issuers", "domain_certificates", "backup_repositories"))]
+    table: Annotated[
+        SecretTable, Since(4, ("domain_issuers", "domain_certificates", "backup_repositories", "catalog_sources"))
+    ]
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -14,6 +14,7 @@ from node.commands.secrets import SecretTable
 from node.consensus.driver import Consensus
 from node.model import (
     BackupRepository,
+    CatalogSource,
     Certificate,
     DomainCertificate,
     DomainIssuer,
@@ -36,6 +37,7 @@ from node.sealing import (
     domain_purpose,
     draw_key,
     file_purpose,
+    git_purpose,
     issuer_purpose,
     open_bytes,
     open_key,
@@ -178,6 +180,7 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     DomainIssuer: "domain_issuers",
     DomainCertificate: "domain_certificates",
     BackupRepository: "backup_repositories",
+    CatalogSource: "catalog_sources",
 }
 
 
@@ -195,4 +198,6 @@ def purpose_of(state: State, row: SecretRow) -> str:
         return domain_purpose(row.name)
     if isinstance(row, BackupRepository):
         return repository_purpose(row.location)
+    if isinstance(row, CatalogSource):
+        return git_purpose(row.url)
     return certificate_purpose(row.uuid)

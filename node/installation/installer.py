@@ -66,7 +66,7 @@ def _install_packages() -> None:
         raise InstallError(f"this host lacks: {names}", "install that with its package manager")
     if missing and not _apt_installs(missing):
         raise InstallError(f"apt-get could not install {names}", f"apt-get install {names}")
-    for name, use in (("restic", "backups"), ("rsync", "moves of volumes")):
+    for name, use in (("restic", "backups"), ("rsync", "moves of volumes"), ("git", "catalogs")):
         if shutil.which(name, path=_search_path()) is None and not (has_apt and _apt_installs([name])):
             _say(f"this host lacks {name}, which only {use} need: install that with its package manager")
 

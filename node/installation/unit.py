@@ -24,6 +24,8 @@ CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH
 CapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE
 # Restored volumes have all their modes and special files; so there is no RestrictSUIDSGID.
 CapabilityBoundingSet=CAP_FSETID CAP_MKNOD CAP_SETFCAP
+# Git fetches catalogs as a user without rights, and is ended if it takes too long.
+CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_KILL
 NoNewPrivileges=yes
 # /run, /var and /opt stay the host's own: Docker mounts files from there, and upgrades write there.
 ProtectSystem=full

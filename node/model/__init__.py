@@ -5,6 +5,7 @@ from node.model.audit import *
 from node.model.authority import *
 from node.model.backups import *
 from node.model.builds import *
+from node.model.catalogs import *
 from node.model.cluster import *
 from node.model.cluster_upgrades import *
 from node.model.containers import *

@@ -10,6 +10,9 @@ import msgspec
 
 from node.model.row import Row
 
+CLUSTER_WIDE = 0
+"""In place of an environment's id: the key and the secrets of the whole cluster, which every host can open."""
+
 
 class SealedSecret(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
     """A secret that only hosts with the environment's key can read."""

@@ -12,6 +12,7 @@ import msgspec
 
 from node.model.accounts import Account, EndedSession, Password
 from node.model.audit import AuditRow
+from node.model.catalogs import CatalogSource
 from node.model.cluster import Cluster
 from node.model.containers import Container
 from node.model.domain_certificates import DomainCertificate, DomainIssuer
@@ -61,6 +62,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     domain_certificates: Annotated[dict[int, DomainCertificate], Since(4)] = {}
     backup_repositories: Annotated[dict[int, BackupRepository], Since(4)] = {}
     volume_tasks: Annotated[dict[int, VolumeTask], Since(4)] = {}
+    catalog_sources: Annotated[dict[int, CatalogSource], Since(4)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -109,6 +111,7 @@ Table = Literal[
     "domain_certificates",
     "backup_repositories",
     "volume_tasks",
+    "catalog_sources",
 ]
 
 

@@ -27,6 +27,7 @@ from node.state.tables import (  # Each registers its handlers.
     authority as authority,
     backup_repositories as backup_repositories,
     backups as backups,
+    catalog_sources as catalog_sources,
     cluster_upgrades as cluster_upgrades,
     containers as containers,
     domain_certificates as domain_certificates,

@@ -10,6 +10,7 @@ import msgspec
 
 from node.model import (
     BackupRepository,
+    CatalogSource,
     Certificate,
     DomainCertificate,
     DomainIssuer,
@@ -29,7 +30,10 @@ MAX_SECRET_BYTES = 65 * 1024
 MAX_VALUE_BYTES = 500 * 1024
 """Of a secret for containers.  The command that seals it again has it twice, and must fit into a log entry."""
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
-SecretRow = RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
+SecretRow = (
+    RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
+    | CatalogSource
+)  # fmt: skip
 
 
 def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
@@ -42,6 +46,7 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(DomainIssuer).values(),
         *tables.table(DomainCertificate).values(),
         *tables.table(BackupRepository).values(),
+        *tables.table(CatalogSource).values(),
     )
 
 

@@ -42,6 +42,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "restic": "restic",
     "openssl": "openssl",
     "rsync": "rsync",
+    "git": "git",
 }
 """What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}

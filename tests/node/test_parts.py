@@ -23,7 +23,15 @@ from dns.control import ServerOptions
 from node import daemon
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
-from node.commands import CreateEnvironment, CreateService, CreateStack, RotateCa, RotateKeys, UpdateService
+from node.commands import (
+    AddCatalogSource,
+    CreateEnvironment,
+    CreateService,
+    CreateStack,
+    RotateCa,
+    RotateKeys,
+    UpdateService,
+)
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
@@ -33,6 +41,9 @@ from node.host.api_certificate import OwnFiles
 from node.host.audit_writer import AuditWriter
 from node.host.authority import CaRotator
 from node.host.balancers.part import Balancers
+from node.host.catalogs.part import Catalogs
+from node.host.catalogs.store import ArchiveStore
+from node.host.cluster_secrets import ClusterSecrets
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -64,6 +75,7 @@ from node.tasks.wakeup import Wakeup
 from protocol.messages import Kind
 from protocol.pki import certificate_to_der
 from tests.fakes.balancers import EMPTY, balancing
+from tests.fakes.catalogs import COPY
 from tests.fakes.consensus import (
     ME,
     Voter,
@@ -706,11 +718,30 @@ async def keys_are_rotated(folder: Path) -> None:
             await until(lambda: (keys.applied.number, keys.applied.step) == (1, "done"))
 
 
+async def catalog_is_refreshed(folder: Path) -> None:
+    fault, site = Fault(), Site()
+    site.apply(AddCatalogSource(uuid="s", name="shop", url="https://git.example/shop", username="ada", copy=COPY))
+    store = ArchiveStore(folder / "catalogs", cast("Any", Silent()), run_here)
+    secrets = ClusterSecrets(b"", site, site.rng)
+    catalogs = Catalogs(site.consensus.node, fault.within(site, "submit"), store, secrets, site.rng)
+    async with supervised("catalogs", catalogs.run):
+        await strike(fault)
+        await until(lambda: bool(site.state.catalog_sources[1].error), seconds=4000)
+
+
+class Silent:
+    """A link over which no host answers."""
+
+    async def request(self, *asked: object, timeout: float) -> bytes:
+        raise LinkDownError("no answer")
+
+
 async def idle(*, task_status: trio.TaskStatus[None]) -> None:
     task_status.started()
 
 
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
+    "catalogs": catalog_is_refreshed,
     "host facts": host_says_what_it_is,
     "host certificate": host_certificate_is_renewed,
     "known hosts": others_are_remembered,

@@ -4,7 +4,7 @@ import uuid
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 import trio
@@ -15,8 +15,21 @@ from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
 from node.auth.ring import Signing
 from node.backups.file import BackupHeader
+from node.commands import ReportCatalogRefresh
 from node.config import PlainHttp
-from node.model import AuditEntry, Container, Host, JoinToken, SealedSecret, Secret, State, Wheel
+from node.model import (
+    AuditEntry,
+    CatalogCopy,
+    CatalogSource,
+    Container,
+    GitRemote,
+    Host,
+    JoinToken,
+    SealedSecret,
+    Secret,
+    State,
+    Wheel,
+)
 from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
@@ -25,6 +38,9 @@ from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import ConsensusView, EngineVolume, MemberView, Offload, Replica
 from protocol.ids import NodeId
 from protocol.join import Endpoint
+
+if TYPE_CHECKING:
+    from node.catalog.template import OpenCatalog
 
 SHOW_REMOVED_MS = 300_000
 """How long removed rows stay in lists (api.show.removed.for.seconds)."""
@@ -105,6 +121,29 @@ class ReadsRepositories(Protocol):
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
     ) -> Sequence[VolumeSnapshot]:
         """Raise RefusedError if restic fails, Unavailable if no host answers."""
+
+
+class KeepsCatalogs(Protocol):
+    """The copies of catalogs, and git: node.host.catalogs.part."""
+
+    async def open(self, source_name: str) -> "OpenCatalog":
+        """Raise RefusedError if there is no such source, Unavailable if no host has a copy."""
+
+    async def refresh(self, source_name: str) -> None:
+        """Fetch a source now; the outcome is in its row."""
+
+    async def check(self, row: CatalogSource) -> ReportCatalogRefresh: ...
+
+    async def fetch(self, name: str, remote: GitRemote) -> CatalogCopy:
+        """Raise RefusedError with git's reason."""
+
+
+class SealsForCluster(Protocol):
+    """Secrets that every host can open: node.host.cluster_secrets."""
+
+    async def seal(self, text: str, purpose: str) -> SealedSecret: ...
+
+    def open(self, secret: SealedSecret, purpose: str) -> str: ...
 
 
 class OpensJoinSecrets(Protocol):
@@ -189,6 +228,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     comparer: ComparesSecrets | None = None
     volumes: HostVolumes | None = None
     repositories: ReadsRepositories | None = None
+    catalogs: KeepsCatalogs | None = None
+    cluster_secrets: SealsForCluster | None = None
     backups: MakesBackups | None = None
     restored: PlansResuming | None = None
     wheels: KeepsWheels | None = None

@@ -7,7 +7,8 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.definitions.backups import check_backup_setting
-from node.api.definitions.definition import Creation, Definition, Input, Values, define
+from node.api.definitions.catalog_sources import URL_SETTING, read_url_setting, write_url_setting
+from node.api.definitions.definition import Creation, Deferred, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.auth import password_rule
 from node.certificates import BadCertificate, describe
@@ -39,7 +40,7 @@ DEFAULTS = {
     "api.host": "",
     "api.ui.index": "",
     **backups.DEFAULTS,
-    "catalog.url": "",
+    URL_SETTING: "",
     "cattle.version": "",
     "docker.machine.version": "",
     "engine.install.url": "",
@@ -90,6 +91,8 @@ def _values(call: Call, row: Setting) -> Values:
     value = call.state.settings.get(row.id)
     if row.id == SECURITY:
         value = "false" if call.state.cluster.open_access else "true"
+    if row.id == URL_SETTING:
+        value = read_url_setting(call.state) or None
     active = _default(call, row.id) if value is None else value
     return {
         "activeValue": active,
@@ -109,6 +112,10 @@ def read_api_host(value: str) -> str | None:
     """Return the URL in a value of `api.host`, or None if hosts cannot join with it."""
     told = value.rstrip("/")
     return url if _URL.match(url := told if "://" in told else f"http://{told}") else None
+
+
+def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
+    return write_url_setting(call, value or "") if name == URL_SETTING else _set(name, value)
 
 
 def _set(name: str, value: str | None) -> SetSetting:
@@ -148,7 +155,7 @@ def _check_acme(name: str, value: str) -> None:
 def _create(call: Call, data: Input) -> Creation:
     if not data.get("name"):
         raise ApiError("MissingRequired", "name is needed", field="name")
-    return Creation(_set(data["name"], data.get("value") or ""), identity=f"1s!{data['name']}")
+    return Creation(_write(call, data["name"], data.get("value") or ""), identity=f"1s!{data['name']}")
 
 
 SETTING = Definition(
@@ -168,8 +175,8 @@ SETTING = Definition(
     may_see=lambda call, row: call.caller.kind == "admin" or row.id in PUBLIC,
     values=_values,
     create=_create,
-    update=lambda call, row, data: _set(row.id, data.get("value")),
-    delete=lambda call, row: SetSetting(name=row.id, value=None),
+    update=lambda call, row, data: _write(call, row.id, data.get("value")),
+    delete=lambda call, row: _write(call, row.id, None),
     identify=lambda row: f"1s!{row.id}",
     is_admins=True,
     shown_as="activeSetting",

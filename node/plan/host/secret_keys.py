@@ -3,6 +3,7 @@
 Pure and level-triggered.  The hosts of an environment have its key.  If none of them is active, the holders of the CA
 key have it too: they could join the environment anyway.  If a host has the key but should not, a new key is made and
 all secrets are sealed again.  Several hosts could do each of these things, so they take turns.
+All hosts have the key of the cluster, once there is one.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,9 +12,9 @@ from dataclasses import dataclass
 import msgspec
 
 from node.model import (
+    CLUSTER_WIDE,
     DomainCertificate,
     DomainIssuer,
-    Environment,
     EnvironmentKey,
     Host,
     JoinToken,
@@ -120,6 +121,8 @@ def key_holders(state: State, environment_id: int) -> Mapping[NodeId, Host]:
 def _key_holders_among(
     environment_id: int, own: Sequence[Host], guards: Iterable[Host], living: Iterable[Host]
 ) -> Mapping[NodeId, Host]:
+    if environment_id == CLUSTER_WIDE:
+        return {host.node: host for host in living}
     if any(host.state == "active" for host in own):
         return {host.node: host for host in own}
     # If no other host has the CA key, there are few others, and one of them gets it when the environment's hosts leave.
@@ -163,14 +166,15 @@ def secrets_steps(state: State, me: NodeId) -> Steps[tuple[AnyDuty, ...]]:
     duties: list[AnyDuty] = []
     for environment in state.environments.values():
         if environment.removed is None:
-            duties += _plan_environment(index, environment, me)
+            duties += _plan_environment(index, environment.id, environment.name, me)
         yield
+    if CLUSTER_WIDE in index.keys:
+        duties += _plan_environment(index, CLUSTER_WIDE, "the cluster", me)
     return tuple(duties)
 
 
-def _plan_environment(index: _Index, environment: Environment, me: NodeId) -> Iterable[AnyDuty]:
-    wanted, keys = index.key_holders(environment.id), index.keys.get(environment.id, [])
-    name = environment.name
+def _plan_environment(index: _Index, environment_id: int, name: str, me: NodeId) -> Iterable[AnyDuty]:
+    wanted, keys = index.key_holders(environment_id), index.keys.get(environment_id, [])
     strangers = keys[-1].copies.keys() - {host.seal_name for host in wanted.values()} if keys else set()
     if not keys or strangers:
         outside = f"hosts outside the environment have the old one ({len(strangers)})"
@@ -179,14 +183,14 @@ def _plan_environment(index: _Index, environment: Environment, me: NodeId) -> It
         if turn is not None:
             hosts = tuple(wanted.values())
             after = keys[-1].id if keys else 0
-            yield MakeKey(environment_id=environment.id, turn=turn, why=why, after=after, hosts=hosts)
+            yield MakeKey(environment_id=environment_id, turn=turn, why=why, after=after, hosts=hosts)
         return
     newest = keys[-1]
     missing = tuple(host for host in wanted.values() if host.seal_name not in newest.copies)
     turn = _turn(index.holders(newest), me) if missing else None
     if turn is not None:
         why = f"{', '.join(host.name for host in missing[:5])} cannot read the secrets of {name} yet"
-        yield ShareKey(environment_id=environment.id, turn=turn, why=why, key=newest, hosts=missing)
+        yield ShareKey(environment_id=environment_id, turn=turn, why=why, key=newest, hosts=missing)
     yield from _plan_reseal(index, keys, me)
 
 

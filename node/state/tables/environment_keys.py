@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from node.commands import AddEnvironmentKey, ResealSecrets, ShareEnvironmentKey
-from node.model import TABLES, Done, EnvironmentKey, RefusedError
+from node.model import CLUSTER_WIDE, TABLES, Done, EnvironmentKey, RefusedError
 from node.state.handlers import handles
 from node.state.secrets import (
     MAX_SEALED_VALUE_BYTES,
@@ -26,7 +26,8 @@ MAX_COPY_BYTES = 256
 @handles(AddEnvironmentKey)
 def add_environment_key(txn: Txn, command: AddEnvironmentKey) -> Done:
     """If two hosts make a key at the same moment, the second is refused and uses the other's key."""
-    live_environment(txn, command.environment_id)
+    if command.environment_id != CLUSTER_WIDE or txn.feature_level < 4:
+        live_environment(txn, command.environment_id)
     keys = keys_of(txn, command.environment_id)
     if command.after != (keys[-1].id if keys else 0):
         raise RefusedError("Conflict", "another host has just made a key for this environment")

@@ -16,12 +16,14 @@ from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.ring import ClusterKeys, derive_keys
 from node.backups.file import BackupHeader
+from node.host.cluster_secrets import ClusterSecrets
 from node.model import AuditEntry
 from node.ports import Offload
 from protocol.seal import Keyring
+from tests.fakes.catalogs import EmptyCatalogs
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.replica import FakeReplica
-from tests.fakes.sealed import EmptyRepository, KeyHolder
+from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
 
 BASE = "http://h1:8080"
 KEYS = derive_keys(Keyring(bytes(range(32))))
@@ -108,6 +110,8 @@ class Client:
             backups=EmptyBackups(),
             comparer=KeyHolder(),
             repositories=EmptyRepository(),
+            catalogs=EmptyCatalogs(),
+            cluster_secrets=ClusterSecrets(PRIVATE, replica, replica.rng),
             lookups=FakeLookups(),
             join_secrets=join_secrets,
             logs=logs or NoLogs(),

@@ -13,6 +13,7 @@ DIFFERENCES = (
     ("type (clusterUpgrade|clusterUpgradeInput|hostUpgrade|wheelPart)", "Corral's own: the upgrade of Corral itself"),
     ("type (keyRotation|contactInput)", "Corral's own: new keys for gossip and sessions, and new addresses of hosts"),
     ("type (clusterAuthority|rotateCaInput|readmitInput|rejoinInput)", "Corral's own: the CA of its nodes"),
+    ("type (catalogSource|knownCatalogSource)", "the entries of `catalog.url`, with a branch, a login and a state"),
     ("type (resumePlan|stateBackup|stateBackupInput)", "Corral's own: backups of the state"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),
     (r"type changeMemberInput|project actions extra changemember", "changes one member; setmembers replaces them all"),

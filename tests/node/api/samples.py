@@ -21,6 +21,7 @@ PASSWORD = "correct horse battery"
 SAMPLES: Mapping[str, Any] = {
     "account.kind": "user",
     "backupRepository.location": "/mnt/backups",
+    "catalogSource.url": "https://git.example/shop.git",
     "cert": PAIR.cert,
     "certChain": PAIR.cert,
     "certificate.key": PAIR.key,
@@ -97,7 +98,10 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
     "stateBackupInput": ("recipient",),
 }
 """Fields that a new one needs although its schema does not say so."""
-BESIDE: Mapping[str, Mapping[str, Any]] = {"environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]}}
+BESIDE: Mapping[str, Mapping[str, Any]] = {
+    "catalogSource.username": {"password": "a token"},
+    "environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]},
+}
 """Fields that make sense only with others."""
 _WRAPPED = re.compile(r"(array|map|reference)\[(.*)\]\Z")
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from node.api.definitions import DEFINITIONS
+from node.api.definitions.catalog_sources import CATALOG_SOURCE
 from node.api.definitions.definition import Definition
 from node.auth.sessions import issue_session
 from node.commands import CreateAccount, CreateEnvironment, Member, RecordAudit, SetMembers
@@ -98,6 +99,7 @@ class World:
         for number, scope in enumerate((OWN, FOREIGN), 1):
             await self._deploy(scope, number)
             await self._make_all(scope)
+        await self._make(self.root, "/v1", CATALOG_SOURCE, self.maker(word="first"))
         self.replica.apply(RecordAudit(node=ME, entries=tuple(self.root.audited)))
         sessions = {name: self._session(account) for name, account in {**people, "admin": 1}.items()}
         for name, client in sessions.items():

@@ -132,6 +132,31 @@ export interface Balance extends Resource {
   readonly moves: readonly unknown[];
 }
 
+export interface CatalogSource extends Resource {
+  readonly accountId: string | null;
+  readonly branch: string | null;
+  readonly commit: string;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly error: string | null;
+  readonly fetched: string | null;
+  readonly fetchedTS: number | null;
+  readonly kind: string | null;
+  readonly name: string;
+  readonly password: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "active" | "removed";
+  readonly templateCount: number;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly url: string;
+  readonly username: string | null;
+  readonly uuid: string | null;
+}
+
 export interface Certificate extends Resource {
   readonly CN: string;
   readonly accountId: string | null;
@@ -887,6 +912,12 @@ export interface KeyRotation extends Resource {
   readonly number: number;
   readonly step: "install" | "use" | "done";
   readonly waitingFor: readonly string[];
+}
+
+export interface KnownCatalogSource extends Resource {
+  readonly description: string;
+  readonly name: string;
+  readonly url: string;
 }
 
 export interface KubernetesService extends Resource {

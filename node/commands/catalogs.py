@@ -1,0 +1,51 @@
+"""Commands for the sources of catalogs.  A host has fetched the repository before it sends one."""
+
+from node.commands.command import Command
+from node.model import CatalogCopy, GitRemote
+
+
+class AddCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Add a repository with templates."""
+
+    BY = "people"
+    SINCE = 4
+    MAKES = "catalog_sources"
+
+    uuid: str
+    name: str
+    copy: CatalogCopy
+
+
+class UpdateCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Replace the URL, the branch and the login of a source."""
+
+    BY = "people"
+    SINCE = 4
+    CHANGES = "catalog_sources"
+
+    id: int
+    copy: CatalogCopy
+
+
+class RemoveCatalogSource(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Forget a source and its login; the stacks that were launched from it stay."""
+
+    BY = "people"
+    SINCE = 4
+
+    id: int
+
+
+class ReportCatalogRefresh(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """The outcome of a refresh; the leader sends it too, for its schedule."""
+
+    BY = "people"
+    SINCE = 4
+    CHANGES = "catalog_sources"
+
+    id: int
+    after: int
+    """The row's `fetched` when the refresh began: a slow one must not undo a later one, or a new URL."""
+    copy: CatalogCopy | None = None
+    """None: the last one stays."""
+    error: str = ""

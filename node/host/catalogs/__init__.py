@@ -1,0 +1,1 @@
+"""Fetches the catalogs with git, and keeps a copy of each on every host."""

@@ -1,0 +1,48 @@
+"""The git repositories from which the cluster has its catalogs.  Their templates are not in the state."""
+
+from typing import ClassVar, Literal
+
+import msgspec
+
+from node.model.row import Row
+from node.model.secrets import CLUSTER_WIDE, SealedSecret
+
+
+class GitRemote(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A branch of a repository, and the login for it."""
+
+    url: str
+    branch: str = ""
+    """Empty: the repository's default."""
+    username: str = ""
+    """Empty: there is no login."""
+    secret: SealedSecret | None = None
+    """The password, sealed to the cluster's key."""
+
+
+class CatalogCopy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The archive of one commit, which hosts get from each other."""
+
+    commit: str
+    digest: str
+    size: int
+    templates: int
+    """How many it has."""
+    release: str
+    """That has read them; another one may read them better."""
+    host_id: int
+    """That has made it."""
+
+
+class CatalogSource(Row, GitRemote, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A repository with templates."""
+
+    environment_id: ClassVar[int] = CLUSTER_WIDE
+    name: str
+    """Begins the ids of its templates, so it never changes."""
+    copy: CatalogCopy
+    fetched: int
+    """When the copy was made."""
+    error: str = ""
+    """Why the latest refresh has failed."""
+    state: Literal["active", "removed"] = "active"
