@@ -7,7 +7,8 @@ meant.  Variables are replaced when a value is used.  All work is counted, since
 import difflib
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from node.compose.variables import VariableError, expand, parse_env_file
@@ -58,6 +59,12 @@ class Source:
     reading: Reading
     is_legacy: bool = False
     """Whether it has version 1, with services at its top."""
+    lines: Sequence[int] = ()
+    """Of a Go template: the line in the file for each line of its output."""
+
+    def line_of(self, line: int) -> int:
+        """Return the line in the file for one of the text that is parsed."""
+        return self.lines[min(line, len(self.lines)) - 1] if self.lines else line
 
 
 @dataclass(slots=True, eq=False)
@@ -104,6 +111,15 @@ class Value:
             raise error
         self.warn(f"{error.message} ({outcome})")
 
+    @contextmanager
+    def optional(self) -> Iterator[None]:
+        """Read a setting that a catalog's service does without if it is wrong."""
+        try:
+            yield
+        except ComposeError as error:
+            self.tolerate(error)
+            self.spend(0)
+
     def spend(self, values: int) -> None:
         """Count work against the budget of the project."""
         reading = self.source.reading
@@ -124,7 +140,9 @@ class Value:
             try:
                 text = expand(text, self.source.variables, self._missing)
             except VariableError as error:
-                raise self.error(str(error)) from None
+                if not str(error).startswith("expected"):
+                    raise self.error(str(error)) from None
+                self.tolerate(self.error(str(error)), "the text stays as it is")
             self.spend(len(text) // CHARACTERS_PER_VALUE)
         if _UNFIT.search(text):
             raise self.error("expected UTF-8 text without NUL characters")

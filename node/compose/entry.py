@@ -12,9 +12,9 @@ from node.compose import values
 from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
 from node.compose.keys import NO_BUILD, known, required
 from node.compose.merging import host_entries
-from node.compose.mounts import Mounts, read_devices
+from node.compose.mounts import Mounts, read_devices, read_driver
 from node.compose.ports import read_exposed, read_ports
-from node.compose.project import HASH, SELECTORS, service_name
+from node.compose.project import HASH, IMAGES, SELECTORS, service_name
 from node.compose.traffic import read_kind, read_selector
 from node.model import HealthCheck, Quorum, ServiceKind, Ulimit
 from node.model.launch import CAPABILITIES
@@ -132,7 +132,8 @@ LAUNCH_KEYS: Converters = {
     "pid": ("pid_mode", values.one_of("host")),
     "ipc": ("ipc_mode", values.one_of("host", "private", "shareable", "none")),
     **_same("uts userns_mode", values.one_of("host")),
-    **_same("volume_driver cgroup_parent runtime platform stop_signal log_driver", values.text),
+    **_same("volume_driver", read_driver),
+    **_same("cgroup_parent runtime platform stop_signal log_driver", values.text),
     "log_opt": ("log_options", values.mapping),
     "stop_grace_period": ("stop_timeout", values.seconds),
 }
@@ -199,6 +200,8 @@ class ServiceEntry:
     networks: frozenset[str] = frozenset({"default"})
     addresses: set[str] = field(default_factory=set)
     """The fixed ones that it asks for."""
+    own_volumes: dict[str, Value] = field(default_factory=dict)
+    """The names of its `per_container` volumes, by their paths."""
     network_of: Value | None = None
     """Names the entry whose network it shares."""
 
@@ -207,28 +210,38 @@ class ServiceEntry:
         for key, value in said.items():
             if key in converters:
                 name, convert = converters[key]
-                fields[name], self.places[name] = convert(value), value
+                with value.optional():
+                    fields[name], self.places[name] = convert(value), value
 
     def items(self, key: str) -> list[Value]:
         """Return the items of a list that may be missing."""
         return self.said[key].items() if key in self.said else []
 
 
+def name_of(value: Value) -> str:
+    """Return the name of an entry in the stack; the user of a catalog cannot mend two hyphens in a row."""
+    name = service_name(value.key)
+    return re.sub("--+", "-", name) if value.source.reading.is_lenient else name
+
+
 def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEntry:
     """Read what both files say about a name.  Raises ComposeError."""
     own, of_rancher = known(value, "service"), known(rancher, "rancher-compose.yml")
     said = own | of_rancher
-    entry = ServiceEntry(value, said, service_name(value.key), places=dict(said), sets_scale="scale" in own)
+    entry = ServiceEntry(value, said, name_of(value), places=dict(said), sets_scale="scale" in own)
     if value.source.is_legacy:
         entry.strategy["batch_size"] = LEGACY_BATCH_SIZE
     _read_image(entry)
     entry.kind = read_kind(said["image"].text(), said, of_rancher)
+    if entry.kind in IMAGES:
+        entry.launch["image_uuid"] = f"docker:{IMAGES[entry.kind]}"
     entry.take(entry.launch, said, _BALANCER_KEYS if entry.kind == "loadBalancerService" else LAUNCH_KEYS)
     entry.take(entry.launch, said, RANCHER_LAUNCH_KEYS)
     entry.take(entry.launch, known(said.get("logging"), "service.logging"), _LOGGING)
     entry.take(entry.service, said, SERVICE_KEYS)
     entry.take(entry.strategy, known(said.get("upgrade_strategy"), "upgrade_strategy"), _STRATEGY)
     entry.launch |= mounts.read(said)
+    entry.own_volumes = mounts.per_container(said)
     entry.places.setdefault("secrets", said.get("configs", value))
     for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
         step(entry)
@@ -280,13 +293,15 @@ def _read_environment(entry: ServiceEntry) -> None:
     found: dict[str, str] = {}
     for each in entry.items("env_file"):
         said = known(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
-        found |= required(each, said, "path").read_variables(
-            is_required="required" not in said or values.boolean(said["required"]),
-            is_raw=each.source.is_legacy or ("format" in said and bool(values.one_of("raw")(said["format"]))),
-        )
+        with each.optional():
+            found |= required(each, said, "path").read_variables(
+                is_required="required" not in said or values.boolean(said["required"]),
+                is_raw=each.source.is_legacy or ("format" in said and bool(values.one_of("raw")(said["format"]))),
+            )
     for name, each in (values.pairs(entry.said["environment"]) if "environment" in entry.said else {}).items():
         if each.content is not None:
-            found[name] = values.scalar(each)
+            with each.optional():
+                found[name] = values.scalar(each)
         elif name in each.source.variables:
             found[name] = each.holding(each.source.variables[name]).text()
             each.spend(len(found[name]) // CHARACTERS_PER_VALUE)
@@ -325,7 +340,8 @@ def _read_network_mode(entry: ServiceEntry) -> None:
     if mode in ("service", "container") and other:
         mode, entry.network_of = "container", value.holding(other)
     elif other or mode not in ("managed", "default", "bridge", "host", "none"):
-        raise value.expected("host, bridge, none, managed or service:NAME")
+        value.tolerate(value.expected("host, bridge, none, managed or service:NAME"))
+        return
     entry.launch["network_mode"] = "managed" if mode == "default" else mode
     if mode in ("host", "none") and entry.launch.get("ports"):
         entry.said["ports"].warn(f"ports have no effect in the network mode {mode}")
@@ -391,7 +407,8 @@ def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: b
     entry.says_restart = value is not None or "condition" in deploy
     policy = value.text() if value is not None else "on-failure" if is_job else "always"
     if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
-        raise value.expected("no, always, unless-stopped or on-failure[:TIMES]")
+        value.tolerate(value.expected("no, always, unless-stopped or on-failure[:TIMES]"))
+        policy = "always"
     if "condition" in deploy:
         policy = values.one_of("none", "on-failure", "any", "always", "unless-stopped")(deploy["condition"])
     if "max_attempts" in deploy and policy == "on-failure":

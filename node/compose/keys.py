@@ -86,7 +86,7 @@ _SERVICE = {
 KEYS: Mapping[str, Mapping[str, Key]] = {
     "file": {
         **_honoured("version name include services volumes networks secrets configs"),
-        **_translated(".catalog catalog", "the defaults of its questions are defaults of variables"),
+        **_translated(".catalog catalog", "the files are a template: docs/catalog.md"),
         **_refused("models", _NO_MODELS),
     },
     "include": _honoured("path project_directory env_file"),
@@ -172,7 +172,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
             "external", "its name lacks that of the stack; a warning says that hosts make it if it is missing"
         ),
         **_ignored("labels", "volumes have no labels here"),
-        **_refused("per_container", "use a volume without a name"),
+        **_translated("per_container", "a volume without a name: each container has its own, and keeps it in upgrades"),
     },
     "networks": {
         **_ignored("name driver driver_opts ipam attachable enable_ipv4 enable_ipv6 labels", _ONE_NETWORK),
@@ -217,27 +217,32 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
 }
 """By the mapping that has them.  Other keys that begin with `x-` are the user's own, everywhere."""
 
+_RANCHER_ONLY = frozenset({"config", "memory", "vcpu", "disks", "userdata"})
+"""Refused keys that a catalog's containers can do without."""
 _MAY_BE_EMPTY = frozenset({"entrypoint", "content"})
 
 
 def known(value: Value | None, section: str) -> dict[str, Value]:
     """Return the entries of a mapping that have an effect; null and empty texts count as not set.
 
-    Warns of ignored keys, and raises ComposeError for refused and unknown ones.
+    Warns of ignored keys, and raises ComposeError for refused ones, and outside of a catalog for unknown ones.
     """
     keys, found = KEYS[section], {}
     for name, entry in ({} if value is None else value.entries()).items():
         key = keys.get(name)
         if key is None and not name.startswith("x-"):
             advice = suggest(name, keys) or ": docs/compose.md lists all keys"
-            raise entry.key_error(f"unknown key {name[:60]!r} in {section}{advice}")
+            entry.tolerate(entry.key_error(f"unknown key {name[:60]!r} in {section}{advice}"))
         if key is None or entry.content is None:
             continue
         if isinstance(entry.content, str) and name not in _MAY_BE_EMPTY and not entry.text():
             continue
         if key.fate == "refused":
-            raise entry.key_error(f"{_path(section, name)} is not supported: {key.note}")
-        if key.fate == "ignored":
+            refusal = entry.key_error(f"{_path(section, name)} is not supported: {key.note}")
+            if name not in _RANCHER_ONLY:
+                raise refusal
+            entry.tolerate(refusal)
+        elif key.fate == "ignored":
             entry.warn(f"{_path(section, name)} is ignored: {key.note}")
         else:
             found[name] = entry

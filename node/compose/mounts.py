@@ -41,7 +41,7 @@ class Mounts:
         for kind, source, target, flags in {posixpath.normpath(each[2]): each for each in mounts}.values():
             if kind == "tmpfs":
                 tmpfs[target] = flags
-            elif source is None:
+            elif source is None or self._is_per_container(source):
                 volumes.append(target)
             else:
                 name, own = (_host_path(source), None) if kind == "bind" else self._volume(source)
@@ -53,6 +53,19 @@ class Mounts:
         secrets = tuple({each.target: each for each in files}.values())
         return {"data_volumes": tuple(volumes), "volume_options": options, "tmpfs": tmpfs, "secrets": secrets}
 
+    def per_container(self, said: Mapping[str, Value]) -> dict[str, Value]:
+        """Return the names of the volumes that each container of a service has for itself, by their paths."""
+        mounts = map(_parse_mount, said["volumes"].items()) if "volumes" in said else ()
+        return {target: source for _, source, target, _ in mounts if source and self._is_per_container(source)}
+
+    def _is_per_container(self, source: Value) -> bool:
+        said = self._said["volumes"].get(source.text(), {})
+        if "per_container" not in said or not values.boolean(said["per_container"]):
+            return False
+        if "driver" in said and said["driver"].text() != "local":
+            said["driver"].warn(f"driver {said['driver'].text()} is ignored: a per_container volume is on its host")
+        return True
+
     def _volume(self, source: Value) -> tuple[str, VolumeOptions | None]:
         key = source.text()
         said = self._said["volumes"].get(key)
@@ -62,8 +75,8 @@ class Mounts:
             said["external"].warn(
                 "a host that lacks an external volume makes an empty one: place its service by labels"
             )
-        driver = said["driver"].text() if "driver" in said else "local"
-        options = values.mapping(said["driver_opts"]) if "driver_opts" in said else {}
+        driver = read_driver(said["driver"]) if "driver" in said else "local"
+        options = values.mapping(said["driver_opts"]) if "driver_opts" in said and driver else {}
         if driver == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")) and options.get("device"):
             options["device"] = _host_path(values.pairs(said["driver_opts"])["device"])
         own = VolumeOptions(driver=None if driver == "local" else driver, options=options)
@@ -113,6 +126,14 @@ class Mounts:
         return name
 
 
+def read_driver(value: Value) -> str | None:
+    """Return a volume driver; None for one that was a part of Rancher, where the user cannot change the files."""
+    if value.text().startswith(("rancher-", "convoy-")) and value.source.reading.is_lenient:
+        value.warn(f"the volume driver {value.text()} needs Rancher: the volume is on the host of its container")
+        return None
+    return value.text()
+
+
 def _is_external(said: Mapping[str, Value]) -> bool:
     return "external" in said and (isinstance(said["external"].content, dict) or values.boolean(said["external"]))
 
@@ -139,6 +160,8 @@ def _parse_mount(value: Value) -> tuple[str, Value | None, str, str]:
     if isinstance(value.content, dict):
         return _long_form(value)
     parts = value.text().split(":")
+    if parts[1:] and not parts[0] and parts[1].startswith("/") and value.source.reading.is_lenient:
+        parts = parts[1:2]  # The question for its source has no answer.
     if len(parts) > 3 or not all(parts) or not parts[:2][-1].startswith("/"):
         raise value.expected("/in/container, or SOURCE:/in/container[:ro]")
     if len(parts) == 1:

@@ -17,7 +17,11 @@ _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?\Z")
 
 def read_ports(value: Value, suffix: str = "/tcp") -> tuple[str, ...]:
     """Return the published ports, ranges port by port; those that name no protocol get the suffix."""
-    return tuple(dict.fromkeys(port for each in value.items() for port in _published(each, suffix)))
+    found: list[str] = []
+    for each in value.items():
+        with each.optional():
+            found += _published(each, suffix)
+    return tuple(dict.fromkeys(found))
 
 
 def read_exposed(value: Value) -> tuple[str, ...]:
@@ -25,7 +29,11 @@ def read_exposed(value: Value) -> tuple[str, ...]:
     found = []
     for each in value.items():
         ports, slash, protocol = each.text().partition("/")
-        found += [f"{port}{slash}{protocol}" for port in _range(each, ports)]
+        if ":" in ports and each.source.reading.is_lenient:
+            each.warn(f"expose publishes nothing: {ports[:40]} stands for its last port")
+            ports = ports.rpartition(":")[2]
+        with each.optional():
+            found += [f"{port}{slash}{protocol}" for port in _range(each, ports)]
     return tuple(dict.fromkeys(found))
 
 

@@ -7,6 +7,7 @@ Nothing in it is expanded.  Errors never quote an answer, which may be a passwor
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import islice
 
 from node.compose import values
 from node.compose.document import Reading, Source, Value
@@ -21,7 +22,9 @@ MAX_QUESTIONS = 500
 MAX_VALUES = 20_000
 """Of a `.catalog`, or of a config.yml."""
 
-_SECTION = re.compile(r"""^(["']?)(\.?)catalog\1[ \t]*:(?=\s).*\n(?:(?:[ \t#].*|\r)?\n)*+""", re.MULTILINE)
+_INDENT = re.compile(r"^( *+)(?!---)[\w.\"']", re.MULTILINE)
+_SECTION = r"""^{0}(["']?)(\.?)catalog\1[ \t]*:(?=\s).*\n(?:(?:{0}[ \t].*|[ \t]*+(?:#.*|\r)?)\n)*+"""
+_OWN_KEY = re.compile(r"\b(?:questions|version)[\"']? *:")
 _OTHER_NAMES = {"integer": "int", "number": "float", "bool": "boolean"}
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _FORMS = {
@@ -65,9 +68,10 @@ class Question:
     """How a fresh default is made: node.catalog.generating."""
 
 
-def read_mapping(content: bytes, name: str) -> dict[str, Value]:
+def read_mapping(content: bytes, name: str, warnings: dict[str, str] | None = None) -> dict[str, Value]:
     """Return the top of a YAML file that describes a template.  Raises ComposeError."""
-    source = Source(name, "/", {}, Reading(None, MAX_VALUES, is_lenient=True))
+    reading = Reading(None, MAX_VALUES, warnings={} if warnings is None else warnings, is_lenient=True)
+    source = Source(name, "/", {}, reading)
     return {key: each for document in parse_yaml(content, source) for key, each in document.entries().items()}
 
 
@@ -77,15 +81,16 @@ def text_of(said: Mapping[str, Value], key: str) -> str:
     return value.holding(value.content).text() if value is not None and isinstance(value.content, str) else ""
 
 
-def split_catalog(text: str, name: str) -> tuple[dict[str, Value] | None, str]:
+def split_catalog(text: str, name: str, warnings: dict[str, str] | None = None) -> tuple[dict[str, Value] | None, str]:
     """Return the `.catalog` of a file, if it has one, and the file with empty lines in its place."""
-    for match in _SECTION.finditer(f"{text}\n"):
-        # In version 1, `catalog` without the dot may be a service.
-        if match[2] or re.search(r"\b(?:questions|version)[\"']? *:", match[0]):
-            above = "\n" * text.count("\n", 0, match.start())
-            said = next(iter(read_mapping((above + match[0]).encode(errors="replace"), name).values())).entries()
-            if match[2] or not said.keys() & {"image", "build", "scale", "extends"}:
-                return said, text[: match.start()] + "\n" * match[0].count("\n") + text[match.end() :]
+    first = _INDENT.search(text) if "catalog" in text else None
+    matches = re.finditer(_SECTION.format(first[1][:16]), f"{text}\n", re.MULTILINE) if first else ()
+    # In version 1, `catalog` without the dot may be a service.
+    for match in islice((each for each in matches if each[2] or _OWN_KEY.search(each[0])), 2):
+        above = "\n" * text.count("\n", 0, match.start())
+        said = next(iter(read_mapping((above + match[0]).encode(errors="replace"), name, warnings).values())).entries()
+        if match[2] or not said.keys() & {"image", "build", "scale", "extends"}:
+            return said, text[: match.start()] + "\n" * match[0].count("\n") + text[match.end() :]
     return None, text
 
 

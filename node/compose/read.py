@@ -14,12 +14,13 @@ import msgspec
 
 from node.compose import values
 from node.compose.document import MAX_VALUES, ComposeError, ReadFile, Reading, Source, Value, suggest
-from node.compose.entry import ServiceEntry, read_entry
+from node.compose.entry import ServiceEntry, name_of, read_entry
 from node.compose.keys import known
-from node.compose.merging import Merger, Tree, top_level
+from node.compose.mending import copy_shared_sidekicks
+from node.compose.merging import Merger, Tree
 from node.compose.mounts import Mounts
-from node.compose.project import SIDEKICKS, Project, service_name, stack_name
-from node.compose.syntax import parse_yaml
+from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name, stack_name
+from node.compose.templated import ProjectFiles
 from node.compose.units import Units
 
 MAX_SERVICES = 5000
@@ -81,22 +82,20 @@ def read_project(given: ComposeInput) -> Project:
     reading = Reading(given.read_file, given.max_values)
     variables = ChainMap(dict(given.variables))
 
-    def parse(file: ComposeFile) -> list[dict[str, Value]]:
-        return [
-            top_level(each) for each in parse_yaml(file.content, Source(file.name, given.folder, variables, reading))
-        ]
-
     for path in given.env_files or ([".env"] if given.read_file else []):
         named = Value(path, Source(path, given.folder, variables, reading), (1, 1), is_expanded=True)
         variables.maps.insert(1, named.read_variables(is_required=bool(given.env_files)))
-    documents = [top for file in given.files for top in parse(file)]
-    of_rancher = [] if given.rancher_file is None else parse(given.rancher_file)
-    name = _project_name(given, variables, documents)
+    all_files = (*given.files, given.rancher_file or ComposeFile(RANCHER_FILE, b""))
+    files = ProjectFiles(((each.name, each.content) for each in all_files), given.folder, reading)
+    # A Go template needs the stack's variables, so it cannot name the stack.
+    parsed = [] if files.has_go_template else files.parse(variables)
+    name = _project_name(given, variables, [top for tops in parsed[:-1] for top in tops])
     of_stack = _Watched(given.stack_variables(name))
-    variables.maps += [of_stack, _answers([*documents, *of_rancher])]
+    variables.maps += [of_stack, files.defaults()]
     variables["COMPOSE_PROJECT_NAME"] = name
+    *documents, of_rancher = parsed or files.parse(variables)
     merger = Merger(given.folder)
-    tree = merger.tree(documents)
+    tree = merger.tree(top for tops in documents for top in tops)
     if not 1 <= len(tree["services"]) <= given.max_services:
         message = f"expected 1 to {given.max_services} services, got {len(tree['services'])}"
         raise ComposeError(given.files[0].name, 1, 1, message)
@@ -111,17 +110,6 @@ def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: 
     return stack_name(
         given.name or variables.get("COMPOSE_PROJECT_NAME") or next(said, posixpath.basename(given.folder))
     )
-
-
-def _answers(documents: Sequence[Mapping[str, Value]]) -> dict[str, str]:
-    """Return the defaults of a catalog entry's questions."""
-    catalogs = (top[key].entries() for top in documents for key in (".catalog", "catalog") if key in top)
-    questions = (each.entries() for said in catalogs if "questions" in said for each in said["questions"].items())
-    return {
-        each["variable"].text(): default
-        for each in questions
-        if "variable" in each and "default" in each and isinstance(default := each["default"].content, str)
-    }
 
 
 def _active(services: Mapping[str, Value], profiles: Collection[str], named: Collection[str]) -> set[str]:
@@ -167,6 +155,7 @@ def _project(
         for key, each in services.items()
         if each.content and key in active
     ]
+    entries += copy_shared_sidekicks(entries) if reading.is_lenient else []
     _check_networks(entries, tree["networks"])
     _check_addresses(entries)
     units = Units(name, entries, set(placeholders), services.keys() - active)
@@ -186,7 +175,7 @@ def _check_names(services: Mapping[str, Value]) -> None:
             inner = [other for other in each.entries().values() if isinstance(other.content, dict)]
             if any("image" in other.entries() for other in inner):
                 raise each.key_error(f"unknown key {key!r} in file: did you mean services?")
-        other = seen.setdefault(service_name(key).lower(), key)
+        other = seen.setdefault(name_of(each).lower(), key)
         if other != key:
             raise each.key_error(f"{other[:80]} and {key[:80]} would have the same name in the stack: rename one")
 
@@ -196,7 +185,8 @@ def _check_networks(entries: Sequence[ServiceEntry], declared: Mapping[str, Valu
         known(each, "networks")
     for entry in entries:
         for name in sorted(entry.networks - declared.keys() - {"default"}):
-            raise entry.said["networks"].error(f"{name[:60]} is not declared under `networks`{suggest(name, declared)}")
+            where = entry.said["networks"]
+            where.tolerate(where.error(f"{name[:60]} is not declared under `networks`{suggest(name, declared)}"))
     kinds = {each.networks: each for each in entries if each.launch.get("network_mode", "managed") == "managed"}
     for one, other in islice(combinations(kinds.values(), 2), MAX_COMPARED):
         if one.networks.isdisjoint(other.networks):

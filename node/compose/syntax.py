@@ -32,9 +32,9 @@ def parse_yaml(content: bytes, source: Source) -> list[Value]:
     try:
         return list(_Parser(text, source).documents())
     except yaml.MarkedYAMLError as error:
-        line, column = _place(error.problem_mark)
-        context = f" ({error.context} from line {_place(error.context_mark)[0]})" if error.context_mark else ""
-        has_tab = "\t" in "".join(text.split("\n")[line - 1 : line])[:column]
+        line, column = _place(error.problem_mark, source)
+        context = f" ({error.context} from line {_place(error.context_mark, source)[0]})" if error.context_mark else ""
+        has_tab = "\t" in "".join(text.split("\n")[getattr(error.problem_mark, "line", 0) :][:1])[:column]
         advice = ": indent with spaces, not with tabs" if has_tab else ""
         raise ComposeError(source.name, line, column, f"invalid YAML: {error.problem}{context}{advice}") from None
     except yaml.reader.ReaderError as error:
@@ -43,8 +43,8 @@ def parse_yaml(content: bytes, source: Source) -> list[Value]:
         raise ComposeError(source.name, 1, 1, "invalid YAML: a tag is not UTF-8") from None
 
 
-def _place(mark: Any) -> tuple[int, int]:
-    return mark.line + 1, mark.column + 1
+def _place(mark: Any, source: Source) -> tuple[int, int]:
+    return source.line_of(mark.line + 1), mark.column + 1
 
 
 class _Parser:
@@ -59,7 +59,7 @@ class _Parser:
                 yield self._value(next(self._events), "", 0)
 
     def _value(self, event: Any, key: str, depth: int) -> Value:
-        value = Value(None, self._source, _place(event.start_mark), key=key)
+        value = Value(None, self._source, _place(event.start_mark, self._source), key=key)
         if isinstance(event, yaml.AliasEvent):
             return self._alias(value, str(event.anchor))
         if event.tag not in _TAGS:

@@ -3,6 +3,7 @@
 Services and certificates stay names here; those who carry a plan out look them up.
 """
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, get_args
@@ -58,15 +59,21 @@ def refused_at(value: Value) -> Iterator[None]:
         raise value.error(error.refused.message if isinstance(error, RefusedError) else str(error)) from None
 
 
+def is_later_balancer(image: str) -> bool:
+    """Whether an image is the balancer of Rancher 1.2 and later, from any registry and with any tag."""
+    return re.search(r"(?:^|/)rancher/lb-service-haproxy(?:[:@]|$)", image) is not None
+
+
 def read_kind(image: str, said: Said, of_rancher: Said) -> ServiceKind:
     """Return the kind that an image stands for, and refuse the keys of other kinds."""
     kind: ServiceKind = next((each for each, name in IMAGES.items() if name == image), "service")
+    kind = "loadBalancerService" if is_later_balancer(image) else kind
     owners = {key: (said[key], owner) for owner, keys in _OWN_KEYS.items() for key in keys if key in said}
     if "hostname" in of_rancher:
         owners["hostname"] = of_rancher["hostname"], "externalService"
     for key, (value, owner) in owners.items():
         if owner != kind:
-            raise value.key_error(f"{key} is only for a service with the image {IMAGES[owner]}")
+            value.tolerate(value.key_error(f"{key} is only for a service with the image {IMAGES[owner]}"))
     return kind
 
 
@@ -124,7 +131,11 @@ def read_balancer(said: Said, target_of: Callable[[Value], str]) -> tuple[Balanc
 
 
 def _rules(value: Value, target_of: Callable[[Value], str]) -> tuple[NamedRule, ...]:
-    rules = tuple(dict.fromkeys(_rule(each, target_of) for each in value.items()))
+    found: dict[NamedRule, None] = {}
+    for each in value.items():
+        with each.optional():
+            found[_rule(each, target_of)] = None
+    rules = tuple(found)
     with refused_at(value):
         # The checks want an id where a rule has no selector; any will do.
         with_ids = (msgspec.structs.replace(rule, service_id=1 if target else None) for target, rule in rules)
@@ -137,5 +148,7 @@ def _rule(value: Value, target_of: Callable[[Value], str]) -> NamedRule:
     if ("service" in said) == ("selector" in said):
         raise value.error("expected either the key service or the key selector")
     said.setdefault("target_port", required(value, said, "source_port"))
+    if "protocol" in said and said["protocol"].text() in ("tcp", "tls") and value.source.reading.is_lenient:
+        said = {key: each for key, each in said.items() if key not in ("hostname", "path")}  # As Rancher does.
     fields = {key: _RULE.get(key, values.integer)(each) for key, each in said.items() if key != "service"}
     return NamedRule(target_of(said["service"]) if "service" in said else "", PortRule(**fields))

@@ -6,7 +6,7 @@ checked with the rules of node.state, so that errors have a line and come before
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Any
@@ -16,6 +16,7 @@ from node.compose.document import Value, suggest
 from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
 from node.compose.keys import known
+from node.compose.mending import without_refused
 from node.compose.project import (
     HASH,
     SIDEKICKS,
@@ -26,7 +27,7 @@ from node.compose.project import (
     UpgradeStrategy,
     service_name,
 )
-from node.compose.traffic import read_balancer, read_domains, read_external, refused_at, says_domains
+from node.compose.traffic import is_later_balancer, read_balancer, read_domains, read_external, refused_at, says_domains
 from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
 from node.state.rules.clashes import check_start_first, find_shared_port
@@ -77,6 +78,8 @@ class Units:
         self._uses = {each: self._read_uses(each) for each in entries}
         self._units = [self._arrange(group) for group in self._groups(entries)]
         self.primary = {each: unit[0] for unit in self._units for each in unit}
+        for unit in self._units:
+            self._share_own_volumes(unit)
 
     def services(self) -> dict[str, ComposeService]:
         """Return the services by name."""
@@ -103,12 +106,13 @@ class Units:
                 raise each.value.key_error(f"{each.said['image'].text()} cannot have a sidekick, or be one")
         if primary.kind == "loadBalancerService":
             primary.service["balancer"], routes = read_balancer(primary.said, self._target)
-            links = self._with_rules(primary, links)
+            # Since Rancher 1.2 only rules lead to services.
+            links = [] if is_later_balancer(primary.said["image"].text()) else self._with_rules(primary, links)
         elif primary.kind == "externalService":
             primary.service["external"], links = read_external(primary.said, primary.launch), []
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
         is_legacy = primary.value.source.is_legacy
-        service = _service(unit, {"has_vip": not is_legacy, **fields})
+        service = without_refused(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
         service = replace(service, keeps_domains=not says_domains(primary.said), links=tuple(links), routes=routes)
         return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
 
@@ -143,12 +147,20 @@ class Units:
             raise where.error(f"the files have no service {name[:60]}{suggest(name, self._named)}")
         return self._named[name]
 
+    def _lacks(self, name: str, where: Value) -> bool:
+        """Whether a catalog's files name a service that they do not have: a condition may have left it out."""
+        with where.optional():
+            return not self._find(name, where)
+        return True
+
     def _read_sidekicks(self, entries: Sequence[ServiceEntry]) -> dict[ServiceEntry, ServiceEntry]:
         """Return the sidekicks that labels name, each with its primary."""
         found: dict[ServiceEntry, ServiceEntry] = {}
         for entry in entries:
             where = entry.said.get("labels", entry.value)
             for name in filter(None, map(str.strip, entry.labels.get(SIDEKICKS, "").split(","))):
+                if self._lacks(name, where):
+                    continue
                 if (other := found.setdefault(self._find(name, where), entry)) is not entry:
                     raise where.error(f"{name} is a sidekick of {other.name} already: copy it under another name")
         for entry in filter(found.__contains__, found.values()):
@@ -162,7 +174,7 @@ class Units:
             name, _, mode = each.text().removeprefix("container:").removeprefix("service:").partition(":")
             if mode and values.one_of("ro", "rw")(each.holding(mode)) == "ro":
                 each.warn("volumes_from ignores :ro, so the volumes can be written: name them in `volumes` instead")
-            found.append(self._find(name, each))
+            found += [] if self._lacks(name, each) else [self._find(name, each)]
         entry.launch["data_volumes_from_launch_configs"] = tuple(dict.fromkeys(each.name for each in found))
         if entry.network_of is not None:
             found.append(self._find(entry.network_of.text(), entry.network_of))
@@ -200,9 +212,26 @@ class Units:
                     each.places.get(name, each.value).warn(f"{name} of the sidekick {each.name} is ignored")
         return [primary, *sidekicks]
 
+    def _share_own_volumes(self, unit: Sequence[ServiceEntry]) -> None:
+        """A `per_container` volume is one for a container and its sidekicks: the one that starts first lends it."""
+        before = TopologicalSorter({each: self._uses[each] for each in unit})
+        owners: dict[str, tuple[ServiceEntry, str]] = {}
+        with suppress(CycleError):  # The check of the unit reports it.
+            for entry in before.static_order():
+                for path, source in entry.own_volumes.items():
+                    owner, its_path = owners.setdefault(source.text(), (entry, path))
+                    if its_path != path:
+                        source.warn(f"{entry.name} has its own {source.text()}: to share it, mount it at {its_path}")
+                    elif owner is not entry:
+                        launch, lenders = entry.launch, "data_volumes_from_launch_configs"
+                        launch["data_volumes"] = tuple(each for each in launch["data_volumes"] if each != path)
+                        launch[lenders] = tuple(dict.fromkeys((*launch[lenders], owner.name)))
+
     def _links(self, entry: ServiceEntry) -> Iterator[NamedLink]:
         for each in entry.items("links"):
             name, _, alias = map(str.strip, each.text().partition(":"))
+            if name not in self._placeholders and self._lacks(name, each):
+                continue
             other = None if name in self._placeholders else self._find(name, each)
             if other is None or self.primary[other] is other:
                 yield NamedLink(service_name(name) if other is None else other.name, alias or name)
@@ -212,7 +241,8 @@ class Units:
             target, _, alias = map(str.strip, each.text().partition(":"))
             stack, _, name = target.rpartition("/")
             if not service_name(name):
-                raise each.expected("STACK/SERVICE[:ALIAS]")
+                each.tolerate(each.expected("STACK/SERVICE[:ALIAS]"))
+                continue
             prefix = "" if stack.lower() in ("", self._stack.lower()) else f"{stack}/"
             yield NamedLink(prefix + service_name(name), alias or name)
 
@@ -224,6 +254,8 @@ class Units:
                 yield service_name(name), condition
                 continue
             if "required" in said and not values.boolean(said["required"]) and name not in self._named:
+                continue
+            if self._lacks(name, each):
                 continue
             other = self._find(name, each)
             if condition == "completed":
@@ -268,7 +300,7 @@ def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeSer
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
-    checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.said}
+    checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.launch}
     return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.says_restart)
 
 

@@ -146,13 +146,14 @@ def words(value: Value) -> tuple[str, ...]:
 def pairs(value: Value) -> dict[str, Value]:
     """Return a mapping, which may be written as a list of `NAME=VALUE`; a name alone holds null."""
     if isinstance(value.content, str) and value.text():
-        raise value.error("expected a list or a mapping, got one text")
+        value.tolerate(value.error("expected a list or a mapping, got one text"), "it is a list of one")
     if isinstance(value.content, dict):
         return value.content
     found = {}
     for each in value.items():
         if not isinstance(each.content, str):
-            raise each.expected("NAME=VALUE or a name, in quotes if a space follows a colon")
+            each.tolerate(each.expected("NAME=VALUE or a name, in quotes if a space follows a colon"))
+            continue
         name, equals, rest = each.text().partition("=")
         if name or equals:
             found[name] = each.holding(rest if equals else None)

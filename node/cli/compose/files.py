@@ -15,7 +15,7 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project, privileged_
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
 
-USUAL_FILES = ("compose.yaml", "compose.yml", DOCKER_FILE, "docker-compose.yaml")
+USUAL_FILES = ("compose.yaml", "compose.yml", DOCKER_FILE, "docker-compose.yaml", f"{DOCKER_FILE}.tpl")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +55,7 @@ def load_project(
     paths, env_files = _choose_files(options, report)
     folder = os.path.dirname(paths[0]) if os.path.isfile(paths[0]) and not paths[0].startswith("/dev/") else ""
     rancher = options.rancher_file or os.path.join(folder, RANCHER_FILE)
+    rancher += ".tpl" if not options.rancher_file and os.path.exists(f"{rancher}.tpl") else ""
     for path in paths:
         report.debug(f"Opening compose file: {path}")
     report.debug(f"Opening rancher-compose file: {os.path.abspath(rancher)}")

@@ -1,0 +1,87 @@
+"""What Rancher ran, and Corral would refuse: a catalog's entries are changed until they fit, with a warning each.
+
+Images, data and secrets are never left out: a mistake in them stops the template.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from node.compose.document import ComposeError
+from node.compose.entry import ServiceEntry, name_of
+from node.compose.project import SIDEKICKS
+
+T = TypeVar("T")
+
+_NEEDED = ("image_uuid", "volume_options", "secret", "data_volumes_from", "network_")
+"""How the names of those fields begin."""
+_WHOLE = ("command", "entry_point", "health_cmd")
+
+
+def without_refused(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
+    """Return what `build` makes of a unit.  In a catalog's files, the settings that it refuses are left out."""
+    where, outcome = unit[0].value, _attempt(build)
+    while isinstance(error := outcome, ComposeError):
+        for entry, settings, key, less in _omissions(unit, error) if where.source.reading.is_lenient else ():
+            where.spend(len(unit) + sum(each.value.weight for each in unit) // 16)
+            before = settings.pop(key)
+            settings |= {} if less is None else {key: less}
+            outcome = _attempt(build)
+            if not isinstance(outcome, ComposeError) or outcome.message != error.message:
+                place = entry.said.get("labels") if settings is entry.labels else entry.places.get(key)
+                (place or entry.value).tolerate(error)
+                break
+            settings[key] = before
+        else:
+            raise error
+    return error
+
+
+def _attempt(build: Callable[[], T]) -> T | ComposeError:
+    try:
+        return build()
+    except ComposeError as error:
+        return error
+
+
+def _omissions(
+    unit: Sequence[ServiceEntry], error: ComposeError
+) -> Iterator[tuple[ServiceEntry, dict[str, Any], str, object]]:
+    """Yield each way to leave one thing out: a key, and what remains of its value.  Those that are named come first."""
+    keys = [(each, own, key) for each in unit for own in (each.labels, each.strategy, each.launch) for key in own]
+    for entry, settings, key in sorted(keys, key=lambda each: each[2] not in error.message):
+        value = settings[key]
+        if key.startswith(_NEEDED):
+            continue
+        if isinstance(value, dict):
+            yield from ((entry, settings, key, {a: b for a, b in value.items() if a != one}) for one in value)
+        elif isinstance(value, tuple) and key not in _WHOLE:
+            spare = (each for each in value if key != "data_volumes" or ":/etc/resolv.conf" in each)
+            yield from ((entry, settings, key, tuple(each for each in value if each != one)) for one in spare)
+        else:
+            yield entry, settings, key, None
+
+
+def copy_shared_sidekicks(entries: Sequence[ServiceEntry]) -> list[ServiceEntry]:
+    """Return a copy of a sidekick for each further service that names it, which then uses the copy."""
+    named, owned, copies = {each.value.key: each for each in entries}, set[str](), []
+    for entry in entries:
+        own = [each for each in dict.fromkeys(map(str.strip, entry.labels.get(SIDEKICKS, "").split(","))) if each]
+        keys = {each: f"{each}-{entry.name}" for each in own if each in owned and each in named}
+        owned.update(own)
+        made = [_copy(named[old], new) for old, new in keys.items()]
+        for each in (entry, *made) if keys else ():
+            if "volumes_from" in each.said:
+                items = [one.holding(keys.get(one.text(), one.text())) for one in each.items("volumes_from")]
+                each.said["volumes_from"] = replace(each.said["volumes_from"], content=items)
+            entry.labels[SIDEKICKS] = ",".join(keys.get(one, one) for one in own)
+        copies += made
+    return copies
+
+
+def _copy(entry: ServiceEntry, key: str) -> ServiceEntry:
+    entry.value.spend(entry.value.weight)
+    entry.value.warn(f"{entry.value.key} is a sidekick of several services: one of them gets the copy {key}")
+    value = replace(entry.value, key=key)
+    own: dict[str, Any] = {name: getattr(entry, name).copy() for name in ("said", "launch", "labels", "aliases")}
+    return replace(entry, value=value, name=name_of(value), **own)

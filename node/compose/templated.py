@@ -1,0 +1,46 @@
+"""Opens the files of a project.  If one has a `.catalog`, all are a catalog's: they may be Go templates."""
+
+from collections.abc import Iterable, Mapping
+
+from node.compose.document import Reading, Source, Value, decode
+from node.compose.go_templates import is_go_template, render
+from node.compose.merging import top_level
+from node.compose.questions import questions_of, split_catalog, text_of
+from node.compose.syntax import parse_yaml
+from node.compose.variables import layered
+
+
+class ProjectFiles:
+    """The texts of the files, without their `.catalog`.  Raises ComposeError."""
+
+    def __init__(self, files: Iterable[tuple[str, bytes]], folder: str, reading: Reading) -> None:
+        self._folder, self._reading = folder, reading
+        self._catalog: Mapping[str, Value] = {}
+        self._texts: list[tuple[str, str]] = []
+        for name, content in files:
+            said, text = split_catalog(decode(content, name), name, reading.warnings)
+            self._texts.append((name, text))
+            if said is not None:
+                self._catalog, reading.is_lenient = said, True
+        self.has_go_template = reading.is_lenient and any(is_go_template(text) for _, text in self._texts)
+
+    def defaults(self) -> dict[str, str]:
+        """Return the variables of the questions that need no answer."""
+        return {
+            each.variable: each.default for each in questions_of(self._catalog) if each.default or not each.required
+        }
+
+    def parse(self, variables: Mapping[str, str]) -> list[list[dict[str, Value]]]:
+        """Return the top levels of the documents of each file."""
+        found = []
+        for name, text in self._texts:
+            source, output = Source(name, self._folder, variables, self._reading), text
+            if self.has_go_template and is_go_template(text):
+                output, source.lines = render(text, name, self._values(variables))
+            found.append([top_level(each) for each in parse_yaml(output.encode(errors="replace"), source)])
+        return found
+
+    def _values(self, variables: Mapping[str, str]) -> dict[str, object]:
+        stack = {"Name": variables["COMPOSE_PROJECT_NAME"]}
+        release = {**stack, "Version": text_of(self._catalog, "version")}
+        return {"Values": layered(variables), "Stack": stack, "Release": release}
