@@ -2,9 +2,13 @@
 
 import click
 
+from node.cli.commands.catalog_check import check
 from node.cli.lazy import CliGroup
 
 
 @click.group("catalog", cls=CliGroup, examples=("node catalog ls", "node catalog install wordpress"))
 def command() -> None:
     """Find applications in catalogs, launch and upgrade them."""
+
+
+command.add_command(check)
