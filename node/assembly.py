@@ -101,6 +101,7 @@ class Node:
 
     def __init__(self, identity: Identity, folder: DataFolder, options: Options, adapters: Adapters) -> None:
         self.me, self._options, self._adapters = identity.node, options, adapters
+        self._seal_private = identity.seal_private
         self.identity = LocalIdentity(folder, identity, adapters.offload)
         self.stop = trio.Event()
         """Set when the daemon has to end."""
@@ -186,7 +187,8 @@ class Node:
         if self._guard is None:
             return []
         api = partial(container_route, context, self._feed, self._streams)
-        return [self._guard.part, MetadataServer(self.me, self.consensus, self._guard, self._keys.lasting, api).part]
+        server = MetadataServer(self.me, self.consensus, self._guard, self._keys.lasting, api, self._seal_private)
+        return [self._guard.part, server.part]
 
     def _list_connections(self) -> list[Part]:
         link, adapters = self.link, self._adapters

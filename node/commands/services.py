@@ -8,6 +8,7 @@ from node.commands.command import Command
 from node.model import (
     LaunchConfig,
     PortRule,
+    SealedSecret,
     ServiceChange,
     ServiceConfig,
     ServiceHealth,
@@ -37,6 +38,15 @@ class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Each with its target, which is empty if it has a selector.  None: they stay."""
 
 
+class StackSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A password or a config that is created together with the services that use it."""
+
+    uuid: str
+    name: str
+    description: str
+    secret: SealedSecret
+
+
 class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a stack with all its services, or nothing; the name must be unique in the environment, without regard to
     case."""
@@ -48,6 +58,7 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
     services: tuple[StackService, ...] = ()
     links: StackLinks = {}
     routes: Annotated[dict[str, StackRoutes], Since(4)] = {}
+    secrets: Annotated[tuple[StackSecret, ...], Since(4)] = ()
 
 
 class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

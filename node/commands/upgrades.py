@@ -3,7 +3,7 @@
 from typing import Annotated, Literal
 
 from node.commands.command import Command
-from node.commands.services import StackLinks, StackRoutes, StackService, UpdateService
+from node.commands.services import StackLinks, StackRoutes, StackSecret, StackService, UpdateService
 from node.model import ImageBuild, LaunchConfig, Sidekick, StackFiles
 from node.model.features import Since
 from node.model.upgrades import UpgradePace
@@ -112,6 +112,7 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     changes: tuple[UpdateService | UpgradeService, ...] = ()
     links: StackLinks = {}
     routes: Annotated[dict[str, StackRoutes], Since(4)] = {}
+    secrets: Annotated[tuple[StackSecret, ...], Since(4)] = ()
 
 
 class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

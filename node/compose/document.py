@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from node.compose.variables import VariableError, expand, parse_env_file
+from node.state.rules.secret_references import PLACES, references_in
 
 MAX_FILE_BYTES = 4 << 20
 MAX_VALUES = 1_000_000
@@ -44,6 +45,8 @@ class Reading:
     spent: int = 0
     warnings: dict[str, str] = field(default_factory=dict)
     """Each message with the first place that it is about."""
+    references: set[str] = field(default_factory=set)
+    """The secrets that the files or their variables refer to; `$${secret:NAME}` refers to none."""
     is_lenient: bool = False
     """Whether the files are a catalog's: their user is not their author, and cannot mend what Rancher let pass."""
 
@@ -95,7 +98,10 @@ class Value:
     def expected(self, what: str) -> ComposeError:
         """Return an error that says what is there instead, as it is written: a variable may hold a secret."""
         kinds = {list: "a list", dict: "a mapping", type(None): "nothing"}
-        return self.error(f"expected {what}, got {kinds.get(type(self.content)) or repr(str(self.content)[:60])}")
+        got = kinds.get(type(self.content)) or repr(str(self.content)[:60])
+        if isinstance(self.content, str) and any(references_in(self.text())):
+            got += f", which has a secret: secrets work in the values of {PLACES}"
+        return self.error(f"expected {what}, got {got}")
 
     def warn(self, message: str) -> None:
         """Note a warning; equal messages count once."""
@@ -107,7 +113,7 @@ class Value:
 
     def tolerate(self, error: ComposeError, outcome: str = "it is ignored") -> None:
         """Raise an error, or in a catalog's files warn of it."""
-        if not self.source.reading.is_lenient:
+        if not self.source.reading.is_lenient or PLACES in error.message:  # Rancher would have used the password.
             raise error
         self.warn(f"{error.message} ({outcome})")
 
@@ -137,6 +143,7 @@ class Value:
         if not isinstance(text, str):
             raise self.expected("text")
         if "$" in text and not self.is_expanded:
+            self.source.reading.references.update(references_in(text.replace("$$", "_")))
             try:
                 text = expand(text, self.source.variables, self._missing)
             except VariableError as error:
@@ -198,6 +205,7 @@ class Value:
             found = parse_env_file(text, self.source.variables, self._missing, is_raw=is_raw)
         except VariableError as error:
             raise ComposeError(self.text(), error.line, 1, str(error)) from None
+        self.source.reading.references.update(() if is_raw else references_in(text.replace("$$", "_")))
         self.spend(sum(1 + len(each) // CHARACTERS_PER_VALUE for each in found.values()))
         return found
 

@@ -93,6 +93,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     "service": _SERVICE,
     "service.x-corral": {
         **_honoured("domains", "each `NAME[:PORT][/PATH]`"),
+        **_honoured("secrets", "secrets for which `$${secret:NAME}` stands too, also in the files that it mounts"),
         **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
     },
     "service.x-corral.backup": _honoured("every keep mode command", "become labels `corral.backup…`"),

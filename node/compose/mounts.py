@@ -12,6 +12,7 @@ from node.compose.document import Value, suggest
 from node.compose.keys import known, required
 from node.compose.merging import Tree
 from node.model import SecretMount, VolumeOptions
+from node.state.rules.secret_references import references_in
 from node.state.secrets import MAX_VALUE_BYTES
 
 _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
@@ -118,7 +119,7 @@ class Mounts:
         said, where = self._said[section][key], self._tree[section][key]
         is_twin = section == "configs" and key in self._said["secrets"] and not _is_external(said)
         name = self._name(f"{key}.config" if is_twin else key, said)
-        content = None if _is_external(said) else _content(where, said)
+        content = None if _is_external(said) else _content(where, said, section)
         if len(content or b"") > MAX_VALUE_BYTES:
             raise where.key_error(f"{key[:60]} has more than {MAX_VALUE_BYTES >> 10} KiB: put it into the image")
         if self.secrets.setdefault(name, content) != content:
@@ -138,21 +139,23 @@ def _is_external(said: Mapping[str, Value]) -> bool:
     return "external" in said and (isinstance(said["external"].content, dict) or values.boolean(said["external"]))
 
 
-def _content(where: Value, said: Mapping[str, Value]) -> bytes:
+def _content(where: Value, said: Mapping[str, Value], section: str) -> bytes:
     if len(said.keys() & {"file", "environment", "content"}) != 1:
         raise where.error("expected one of file, environment, content and external")
-    if where.source.reading.read_file is None:
+    if "file" in said:
+        return said["file"].read()
+    text = said["content"].text() if "content" in said else _variable(said["environment"])
+    if where.source.reading.read_file is None and section == "secrets" and not any(references_in(text)):
         raise where.error(
             "the API shows a stack's files and variables: make the secret first, and say `external: true`"
         )
-    if "file" in said:
-        return said["file"].read()
-    if "content" in said:
-        return said["content"].text().encode()
-    name = said["environment"]
+    return text.encode(errors="surrogateescape")
+
+
+def _variable(name: Value) -> str:
     if name.text() not in name.source.variables:
         raise name.error(f"variable {name.text()} is not set")
-    return name.source.variables[name.text()].encode(errors="surrogateescape")
+    return name.source.variables[name.text()]
 
 
 def _parse_mount(value: Value) -> tuple[str, Value | None, str, str]:

@@ -139,7 +139,7 @@ def secrets_of(project: Project, options: PlanOptions) -> list[str]:
         return []
     configs = (each.config for each in _described(project, _chosen(project, options)))
     launches = (launch for config in configs for launch in launches_of(config.launch, config.sidekicks))
-    return sorted({mount.name for launch in launches for mount in launch.secrets})
+    return sorted({name for launch in launches for name in launch.secret_names})
 
 
 def _chosen(project: Project, options: PlanOptions) -> list[str]:
@@ -164,7 +164,7 @@ def _plan_secret(name: str, project: Project, stack: RunningStack, options: Plan
     if name in stack.secrets:
         stays = stack.secrets[name] or options.command == "create"
         return Planned("secret", name, {} if stays else {"update": "its value differs"})
-    if project.secrets[name] is None:
+    if project.secrets.get(name) is None:
         raise PlanError("no secret", name)
     return Planned("secret", name, {"create": "the environment lacks it"})
 

@@ -20,8 +20,10 @@ from node.compose.mending import copy_shared_sidekicks
 from node.compose.merging import Merger, Tree
 from node.compose.mounts import Mounts
 from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name, stack_name
+from node.compose.references import check_services, mark_references
 from node.compose.templated import ProjectFiles
 from node.compose.units import Units
+from node.state.rules.secret_references import references_in
 
 MAX_SERVICES = 5000
 MAX_COMPARED = 100_000
@@ -94,6 +96,7 @@ def read_project(given: ComposeInput) -> Project:
     variables.maps += [of_stack, files.defaults()]
     variables["COMPOSE_PROJECT_NAME"] = name
     *documents, of_rancher = parsed or files.parse(variables)
+    reading.references.update(references_in([list(each.values()) for each in variables.maps]))
     merger = Merger(given.folder)
     tree = merger.tree(top for tops in documents for top in tops)
     if not 1 <= len(tree["services"]) <= given.max_services:
@@ -156,6 +159,7 @@ def _project(
         if each.content and key in active
     ]
     entries += copy_shared_sidekicks(entries) if reading.is_lenient else []
+    mark_references(entries, mounts.secrets, reading)
     _check_networks(entries, tree["networks"])
     _check_addresses(entries)
     units = Units(name, entries, set(placeholders), services.keys() - active)
@@ -164,6 +168,7 @@ def _project(
     }
     names |= {service_name(key): primary for key, primary in names.items()}
     found = units.services()
+    check_services(found.values(), entries, reading)
     warnings = tuple(f"{place}: {message}" for message, place in reading.warnings.items())
     return Project(name, found, names, tuple(map(service_name, placeholders)), mounts.secrets, warnings)
 

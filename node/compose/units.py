@@ -41,6 +41,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
+from node.state.rules.secret_references import check_references
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
@@ -363,6 +364,7 @@ def _launch(entry: ServiceEntry) -> LaunchConfig:
     with _placed(entry):
         if entry.kind == "loadBalancerService":
             launch = _for_balancer(entry, launch)
+        check_references(launch)
         check_image_name(launch.image, "imageUuid")
         check_launch(launch)
         check_for_engine(launch)

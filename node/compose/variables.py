@@ -8,6 +8,8 @@ from collections import ChainMap
 from collections.abc import Callable, Mapping
 from typing import cast
 
+from node.state.rules.secret_references import REFERENCE
+
 MAX_NESTING = 16
 MAX_EXPANDED = 1 << 20
 """Characters of one value after its variables are replaced."""
@@ -31,7 +33,10 @@ class VariableError(ValueError):
 
 
 def expand(text: str, variables: Mapping[str, str], missing: Missing, depth: int = 0) -> str:
-    """Return the text with its variables replaced; a `$` that begins none stays.  Raises VariableError."""
+    """Return the text with its variables replaced; a `$` that begins none stays, and so does `${secret:NAME}`.
+
+    Raises VariableError.
+    """
     if depth > MAX_NESTING:
         raise VariableError(f"variables are nested deeper than {MAX_NESTING} levels")
     parts, at, size = [], 0, 0
@@ -56,6 +61,8 @@ def _value(name: str, variables: Mapping[str, str], missing: Missing) -> str:
 
 def _braced(text: str, at: int, variables: Mapping[str, str], missing: Missing, depth: int) -> tuple[str, int]:
     """Return the value of the variable whose name begins at `at`, and the place behind its closing brace."""
+    if reference := REFERENCE.match(text, at - 2):
+        return reference[0], reference.end()
     head = _BRACED.match(text, at)
     if head is None:
         raise VariableError("expected ${NAME}, ${NAME:-default} or ${NAME:?message}; write $$ for a dollar sign")

@@ -115,7 +115,7 @@ def _entries(stack: str, service: ComposeService, together: Collection[str]) -> 
     if labels:
         own["labels"] = own.get("labels", {}) | labels
     if config.domains:
-        own["x-corral"] = {"domains": [format_domain(each) for each in config.domains]}
+        own["x-corral"] = {"domains": [format_domain(each) for each in config.domains], **own.get("x-corral", {})}
     found = {config.name: own} | {each.name: launch_keys(config, each.launch) for each in config.sidekicks}
     return {name: {key: keys[key] for key in _FIRST if key in keys} | keys for name, keys in found.items()}
 
@@ -138,6 +138,7 @@ def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
         "tmpfs": [f"{path}:{options}" if options else path for path, options in sorted(launch.tmpfs.items())],
         "devices": [full_device(each) for each in launch.devices],
         "secrets": [_secret(each) for each in launch.secrets],
+        "x-corral": launch.secret_references and {"secrets": sorted(launch.secret_references)},
         "ulimits": {each.name: {"soft": each.soft, "hard": each.hard} for each in launch.ulimits},
         "healthcheck": {key: each if key in ("test", "retries") else _duration(each) for key, each in health.items()},
         "stop_grace_period": None if launch.stop_timeout is None else f"{launch.stop_timeout}s",

@@ -19,6 +19,7 @@ from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.host.balancers.part import Balancers
 from node.host.builds import name_of, resolve
+from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.logs import describe_error
 from node.model import Host, ImageBuild, RefusedError, State, host_of_node
 from node.parts import Part
@@ -50,9 +51,8 @@ from node.plan.host.agent_steps import (
     time_to_stop,
 )
 from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
-from node.plan.host.secret_files import SealedFile, SealedFiles
 from node.ports import Engine, EngineContainer, EngineError, Login, SecretFiles, Unavailable
-from node.sealing import file_purpose, open_bytes, open_copy, open_secret, password_purpose
+from node.sealing import open_copy, open_secret, password_purpose
 from node.state.rules.privileges import asks_for_key
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
@@ -375,7 +375,18 @@ class Agent:
 async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b"") -> StepResult:
     """Carry out one step, or raise EngineError; `seal_private` opens registry passwords and secrets."""
     # First of all: a container whose new secrets cannot be opened keeps running with the old ones.
-    secrets = await _open_files(action.secrets, seal_private) if isinstance(action, Launch) and action.secrets else None
+    sealed = action.secrets if isinstance(action, Launch) else None
+    values = await open_referenced(sealed, seal_private)
+    secrets = await open_files(sealed, seal_private, values) if sealed and sealed.files else None
+    if isinstance(action, Create) and values:
+        action = dataclasses.replace(
+            action, spec=replace(action.spec, launch=expand_launch(action.spec.launch, values))
+        )
+    with hiding(values):
+        return await _take_step(engine, action, secrets, seal_private)
+
+
+async def _take_step(engine: Engine, action: AnyAction, secrets: SecretFiles | None, seal_private: bytes) -> StepResult:
     if isinstance(action, Restart):
         await engine.stop(action.external_id, action.timeout)
     if secrets is not None:
@@ -441,27 +452,6 @@ async def _start_new(engine: Engine, external_id: str) -> None:
         if error.code == "address-taken":
             await engine.remove(external_id)
         raise
-
-
-async def _open_files(sealed: SealedFiles, seal_private: bytes) -> SecretFiles:
-    files = []
-    for file in sealed.files:
-        files.append((file.mount, _open_file(file, seal_private)))
-        await trio.lowlevel.checkpoint()
-    return SecretFiles(tuple(files), sealed.version)
-
-
-def _open_file(file: SealedFile, seal_private: bytes) -> bytes:
-    row = file.row
-    again = f"set it again with `node secret update {row.name} FILE`"
-    if row.secret is None:
-        raise EngineError("failed", f"the value of the secret {row.name} is lost: {again}")
-    if file.key is None:
-        raise EngineError("failed", f"this host cannot read the secret {row.name} yet; another host gives it the key")
-    try:
-        return open_bytes(open_copy(seal_private, file.key), row.secret, file_purpose(row.uuid))
-    except AuthenticityError:
-        raise EngineError("failed", f"this host cannot read the secret {row.name}: {again}") from None
 
 
 def open_login(login: SealedLogin, seal_private: bytes) -> Login | None:

@@ -24,13 +24,14 @@ from node.api.http_server.websocket import SocketServer
 from node.api.routes import PathRoute, Routes
 from node.auth.container_keys import derive_secret
 from node.host.address_guard import AddressGuard
-from node.model import State, host_of_node
+from node.host.secret_values import expand_metadata
+from node.model import Container, Service, State, host_of_node
 from node.parts import Part
 from node.plan.host import metadata
 from node.plan.host.metadata import VERSIONS, Inventory, MetadataTree
 from node.plan.host.overlay_rules import METADATA_PORT
 from node.plan.host.waking import Topic
-from node.ports import Replica
+from node.ports import EngineError, Replica
 from node.tasks.turns import Turns
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
@@ -81,8 +82,15 @@ class MetadataServer:
     """The part that serves containers; `api` makes the route for `/v1` when it is first needed."""
 
     def __init__(
-        self, me: NodeId, replica: Replica, guard: AddressGuard, key: Callable[[], bytes], api: Callable[[], PathRoute]
+        self,
+        me: NodeId,
+        replica: Replica,
+        guard: AddressGuard,
+        key: Callable[[], bytes],
+        api: Callable[[], PathRoute],
+        seal_private: bytes = b"",
     ) -> None:
+        self._seal_private = seal_private
         self._me, self._replica, self._guard, self._key = me, replica, guard, key
         self._routes = cache(lambda: Routes(api()))
         self.wakeup = Wakeup()
@@ -189,9 +197,19 @@ class MetadataServer:
             raise ApiError("Not Found", f"Invalid version: use one of {', '.join(VERSIONS)}")
         if path[1:] == ["version"]:
             return self._version
-        tree = MetadataTree(self._inventory, path[0])
+        tree = MetadataTree(self._inventory, path[0], partial(self._metadata_for, row))
         root = tree.root(row, self._version, lambda service: derive_secret(self._key(), "token", service.uuid))
         return metadata.walk(root, path[1:])
+
+    def _metadata_for(self, asker: Container, service: Service) -> Any:
+        """Only the containers of its own stack get the values of the secrets in a service's metadata."""
+        state = self._replica.state
+        if not service.launch.secret_references or service.stack_id != asker.stack_id:
+            return service.metadata
+        try:
+            return expand_metadata(service, state, state.hosts[asker.host_id or 0], self._seal_private)
+        except EngineError as error:
+            raise ApiError("ServiceUnavailable", str(error)) from None
 
     async def _wait(self, asker: _Share, find: Callable[[], Any], known: str, seconds: float) -> None:
         """Wait until a value is there and is another than `known`."""

@@ -145,6 +145,13 @@ class LaunchConfig(
     is_balancer: Annotated[bool, Since(4)] = False
     """Whether it runs a load balancer: then `ports` and `expose` are listeners, `[bind:]port[:target][/tcp]`.  Clients
     neither set nor see it."""
+    secret_references: Annotated[tuple[str, ...], Since(4)] = ()
+    """The secrets whose values its host puts in the place of `${secret:NAME}`: node.state.rules.secret_references."""
+
+    @property
+    def secret_names(self) -> tuple[str, ...]:
+        """The secrets that it mounts or refers to."""
+        return (*(each.name for each in self.secrets), *self.secret_references)
 
     @property
     def image(self) -> str:

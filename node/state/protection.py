@@ -134,7 +134,7 @@ def _read(row: Service | Container) -> Iterator[Asset]:
     for launch in launches_in(row):
         yield "registry", row.environment_id, registry_of(launch.image)
         yield _image(row.environment_id, launch.image)
-        yield from (("secret", row.environment_id, each.name) for each in launch.secrets)
+        yield from (("secret", row.environment_id, name) for name in launch.secret_names)
 
 
 def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:

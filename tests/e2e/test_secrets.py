@@ -2,6 +2,7 @@
 
 from base64 import b64encode
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -98,3 +99,33 @@ def test_secret_is_a_file_in_memory_through_rotation_and_reboot_until_the_host_l
     joined.node(SPARE, "leave", "--force", "--yes")
     eventually(lambda: not joined.lab.daemons(SPARE), "its daemon has ended")
     assert not [line for line in traces(joined.lab, SPARE) if "secrets" in line]
+
+
+TEMPLATE = """
+services:
+  app:
+    image: corral-test/glibc
+    environment: {URL: "db://app:${PASSWORD}@db"}
+    configs: [{source: app, target: /etc/app.conf}]
+configs:
+  app: {content: "password = ${PASSWORD}"}
+"""
+
+
+def test_container_gets_a_password_among_the_answers_in_its_variables_and_its_config(day: Day) -> None:
+    cluster, questions = day.cluster, ".catalog: {questions: [{variable: PASSWORD, type: password}]}"
+    body = {"name": "asked", "dockerCompose": TEMPLATE, "rancherCompose": questions, "startOnCreate": True}
+    assert cluster.api("h1", "POST", f"{API}/environments", body | {"environment": {"PASSWORD": FIRST}}).status == 201
+    try:
+        eventually(lambda: [row["state"] for row in own_containers(cluster)] == ["running"], "it runs")
+        row = own_containers(cluster)[0]
+        host = next(each["name"] for each in cluster.rows("h1", "hosts") if each["id"] == row["hostId"])
+        assert cluster.inside(host, "asked_app_1", "cat", "/etc/app.conf").stdout == f"password = {FIRST}"
+        assert f"URL=db://app:{FIRST}@db" in cluster.inside(host, "asked_app_1", "cat", "/proc/1/environ").stdout
+        assert FIRST not in str(row) + cluster.printed(host)
+    finally:
+        cluster.node("h1", "stack", "rm", "asked", "-q", check=False)
+
+
+def own_containers(cluster: Cluster) -> list[Any]:
+    return [row for row in cluster.rows("h1", "containers") if row["name"] == "asked_app_1"]

@@ -18,6 +18,7 @@ from node.model import State
 from node.peers.streams import Streams
 from node.plan.host.waking import changed_topics
 from tests.fakes.replica import FakeReplica
+from tests.fakes.sealed import PRIVATE
 from tests.fakes.states import node_id
 from tests.node.api.client import context_of
 from tests.node.api.sockets.test_streaming import NoLink
@@ -75,7 +76,12 @@ class MetadataHost:
         self.guard.note(())
         feed, streams = Feed(replica.now_ms, lambda: replica.applied_index), Streams(me, replica, self.engine, NoLink())
         self.server = MetadataServer(
-            me, replica, self.guard, lambda: SIGNING_KEY, lambda: container_route(context_of(replica), feed, streams)
+            me,
+            replica,
+            self.guard,
+            lambda: SIGNING_KEY,
+            lambda: container_route(context_of(replica), feed, streams),
+            PRIVATE,
         )
         replica.listeners.append(self._wake)
 

@@ -67,6 +67,7 @@ _OF_RANCHER: dict[str, Field] = {
     "requestedHostId": define("reference[host]", "cN"),
     "restartPolicy": define("restartPolicy", "cN"),
     "secrets": define("array[secretMount]", "cN", max_items=MAX_MOUNTS),
+    "secretReferences": define(_TEXTS, "cN", description="the secrets for which `${secret:NAME}` stands in its texts"),
     "securityOpt": define(_TEXTS, "cN"),
     "startOnCreate": define("boolean", "c", default=True),
     "stdinOpen": define("boolean", "c", default=False),

@@ -14,6 +14,7 @@ from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
 from node.api.definitions.services import has_vips
+from node.api.definitions.stack_secrets import StackSecrets
 from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import off_loop
@@ -87,11 +88,14 @@ def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
     return project
 
 
-def _plan(stack: Stack | CreateStack, files: StackFiles, state: State, rows: Sequence[Service], start: bool) -> "_Plan":
+def _plan(
+    stack: Stack | CreateStack, files: StackFiles, secrets: StackSecrets, rows: Sequence[Service], start: bool
+) -> "_Plan":
     """Return the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
-    project, running = _read(stack.name, files, rows), {}
+    state, project, running = secrets.call.state, secrets.take_configs(_read(stack.name, files, rows)), {}
+    secrets.check_old_data(each.config for each in project.services.values())
     project = project if has_vips(state) else _without_vips(project)
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():
@@ -165,7 +169,10 @@ def _port_searches(service: ComposeService) -> int:
 
 async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
     """Return the command for a new stack with the services of its files."""
-    plan, warnings = await off_loop(lambda: _plan(command, command, call.state, (), start))
+    secrets = StackSecrets(call, command.environment_id, command.name)
+    command = msgspec.structs.replace(command, variables=await secrets.take_passwords(command, {}))
+    plan, warnings = await off_loop(lambda: _plan(command, command, secrets, (), start))
+    command = msgspec.structs.replace(command, secrets=await secrets.sealed())
     services, routes = tuple(_created(call, plan)), _routes(plan)
     links = {name: own for name, own in _links(plan).items() if own or name in routes}
     return msgspec.structs.replace(command, services=services, links=links, routes=routes, warnings=warnings)
@@ -183,7 +190,9 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         external_id=data.get("externalId", row.external_id),
     )
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
-    plan, warnings = await off_loop(lambda: _plan(row, files, call.state, rows, start=True))
+    secrets = StackSecrets(call, row.environment_id, row.name, row.id)
+    files = msgspec.structs.replace(files, variables=await secrets.take_passwords(files, row.variables))
+    plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, start=True))
     await off_loop(lambda: _check_kept(row, data, rows, plan))
     return UpgradeStack(
         id=row.id,
@@ -192,6 +201,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, abandons_data(call, data))),
         links=_links(plan),
         routes=_routes(plan),
+        secrets=await secrets.sealed(),
     )
 
 

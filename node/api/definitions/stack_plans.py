@@ -21,8 +21,10 @@ from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import NoPlace, Scheduler
 from node.state.apply import apply
 from node.state.rules.affinity import is_global
+from node.state.rules.privileges import host_privileges
 from node.state.service_kinds import runs_containers
 from node.state.traffic.domains import format_domain
+from node.state.units import launches_of
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
 
@@ -46,7 +48,8 @@ def _values(call: Call, row: StackPlan) -> Values:
 
 _SERVICES = (
     "each service of the stack with `name`, `scale` (null: one on each host, or none), `change` (add, upgrade, "
-    "update, none, or unnamed if the files do not have it) and `differences`: `field`, `old`, `new`"
+    "update, none, or unnamed if the files do not have it), `differences` (`field`, `old`, `new`), and as lists of "
+    "texts its `privileges` on hosts, its `domains`, and the `secrets` that it gets"
 )
 STACK_PLAN = Definition(
     id="stackPlan",
@@ -108,7 +111,9 @@ def _fill(
         is_named = isinstance(command, CreateStack) or row.name.lower() in map(str.lower, command.links)
         change, differences = _change(before, after, row) if is_named else ("unnamed", [])
         scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
-        plan.services.append({"name": row.name, "scale": scale, "change": change, "differences": differences})
+        plan.services.append(
+            {"name": row.name, "scale": scale, "change": change, "differences": differences} | _asked(row)
+        )
         yield
     added = [row for row in rows if row.id not in before.services and row.scale]
     if added:
@@ -117,6 +122,17 @@ def _fill(
             if not _follows_containers(row) and isinstance(found := scheduler.search_for(row).place(), NoPlace):
                 plan.unplaced.append({"name": row.name, "why": found.why})
             yield
+
+
+def _asked(row: Service) -> Values:
+    """Return what a person should see of a stranger's service before it runs, its sidekicks included."""
+    launches = launches_of(row.launch, row.sidekicks)
+    privileges = (f"{field} {value[:200]}" for each in launches for field, value in host_privileges(each))
+    return {
+        "privileges": list(dict.fromkeys(privileges)),
+        "domains": [format_domain(each) for each in row.domains],
+        "secrets": sorted({name for each in launches for name in each.secret_names}),
+    }
 
 
 def _follows_containers(row: Service) -> bool:

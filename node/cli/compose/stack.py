@@ -67,7 +67,7 @@ class RemoteStack:
             for key, row in rows
         }
         found = (name for name in secrets_of(project, options) if name in self.secrets)
-        secrets = {name: self._has_value(name, project.secrets[name]) for name in found}
+        secrets = {name: self._has_value(name, project.secrets.get(name)) for name in found}
         leads_out = any("/" in target for each in project.services.values() for target in each.targets)
         targets = {name.lower() for name in self._everywhere.values()} if leads_out else ()
         has_certificates = any(each.routes.all_certificates for each in project.services.values())

@@ -532,9 +532,9 @@ def _with_secrets(
     secrets: HostSecrets,
 ) -> AnyAction | _Wait | None:
     """Have each start use the latest values.  The leader restarts the containers of services, and the host others."""
-    if not row.launch.secrets or row.desired != "running" or row.removed is not None:
+    if not row.launch.secret_names or row.desired != "running" or row.removed is not None:
         return step
-    if step is None and there is not None and row.service_id is None:
+    if step is None and there is not None and row.service_id is None and row.launch.secrets:
         step = _renew_secrets(row, there, attempt, secrets.version_for(row))
     return replace(step, secrets=secrets.files_for(row)) if isinstance(step, Create | Start | Restart) else step
 
@@ -646,7 +646,8 @@ def observe(
         message = _ending(there)
     if message is None and there.health == "unhealthy":
         check = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
-        message = f"unhealthy: {there.health_output or f'{check} fails'}"
+        output = "" if row.launch.secret_references else there.health_output  # It may quote a password.
+        message = f"unhealthy: {output or f'{check} fails'}"
     has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
     exit_code = there.exit_code if there.status == "exited" else None
     return ContainerStatus(

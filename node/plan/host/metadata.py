@@ -1,14 +1,15 @@
 """The tree of the metadata server: what a container may know about its environment, and how it is written.
 
 Pure.  Lists of rows are rendered only where a path leads, and long work is a generator with pauses.  Names and formats
-are those of Rancher's metadata service.  Variables, commands and secrets are not in it.
+are those of Rancher's metadata service.  Variables and commands are not in it, and secrets only where the `metadata`
+of a service in the asker's stack refers to them.
 """
 
 from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import compress
-from operator import is_not
+from operator import attrgetter, is_not
 from typing import Any
 from urllib.parse import quote_plus
 
@@ -133,6 +134,7 @@ class MetadataTree:
 
     inventory: Inventory
     protocol: str = "latest"
+    metadata_of: Callable[[Service], Mapping[str, Any]] = attrgetter("metadata")
 
     def root(self, asker: Container, version: str, token_of: Callable[[Service], str]) -> Fields:
         """Return the whole tree as one container sees it."""
@@ -198,7 +200,7 @@ class MetadataTree:
             "kind": row.kind,
             "labels": _without_hash(launch.labels),
             "links": {f"{state.stacks[to.stack_id].name}/{to.name}": name or to.name for to, name in linked if to},
-            "metadata": _without_hash(row.metadata),
+            "metadata": _without_hash(self.metadata_of(row)),
             "name": part.name,
             "ports": list(launch.ports),
             "primary_service_name": row.name,

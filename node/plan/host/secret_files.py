@@ -1,6 +1,6 @@
 """Which secrets a host writes before it starts a container.
 
-Pure: values stay sealed here; node.host.agent opens them for the moment in which it writes the files.
+Pure: values stay sealed here; node.host.secret_values opens them for the moment in which it writes the files.
 """
 
 from dataclasses import dataclass, field
@@ -13,13 +13,19 @@ from node.state.tables.secret_files import secrets_by_name, secrets_version
 
 
 @dataclass(frozen=True, slots=True)
-class SealedFile:
-    """One secret of a container, as its host sees it."""
+class SealedValue:
+    """A secret, as a host sees it."""
 
-    mount: SecretMount
     row: Secret = field(repr=False)
     key: bytes | None = field(repr=False)
     """This host's copy of the key to which the value is sealed."""
+
+
+@dataclass(frozen=True, slots=True)
+class SealedFile(SealedValue):
+    """A secret that a container mounts."""
+
+    mount: SecretMount
 
 
 class SealedFiles(msgspec.Struct, frozen=True):
@@ -27,6 +33,7 @@ class SealedFiles(msgspec.Struct, frozen=True):
 
     files: tuple[SealedFile, ...]
     version: int
+    referenced: tuple[SealedValue, ...] = ()
 
 
 class HostSecrets:
@@ -45,9 +52,17 @@ class HostSecrets:
         return secrets_version(row.launch, self._by_name)
 
     def files_for(self, row: Container) -> SealedFiles:
-        return SealedFiles(tuple(map(self._file, row.launch.secrets)), self.version_for(row))
+        referenced = tuple(map(self.value_of, row.launch.secret_references))
+        return SealedFiles(tuple(map(self._file, row.launch.secrets)), self.version_for(row), referenced)
+
+    def has(self, name: str) -> bool:
+        return name in self._by_name
+
+    def value_of(self, name: str) -> SealedValue:
+        row = self._by_name[name]
+        copies = {} if row.secret is None else self._state.environment_keys[row.secret.key_id].copies
+        return SealedValue(row, copies.get(self._host.seal_name))
 
     def _file(self, mount: SecretMount) -> SealedFile:
-        row = self._by_name[mount.name]
-        copies = {} if row.secret is None else self._state.environment_keys[row.secret.key_id].copies
-        return SealedFile(mount, row, copies.get(self._host.seal_name))
+        value = self.value_of(mount.name)
+        return SealedFile(value.row, value.key, mount)

@@ -13,6 +13,7 @@ from node.commands import CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Container, Done, LaunchConfig, RefusedError, Secret, SecretMount, Service, Stack, State
 from node.state.handlers import handles
 from node.state.rules.engine import LAST_USER
+from node.state.rules.secret_references import check_references
 from node.state.secrets import MAX_SEALED_VALUE_BYTES, check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.txn import Txn
@@ -42,12 +43,15 @@ def secrets_version(launch: LaunchConfig, secrets: Mapping[str, Secret]) -> int:
 
 def uses_of(tables: Txn | State, secret: Secret) -> Iterator[tuple[Service | Container, LaunchConfig]]:
     """Yield each launch config that names a secret, with its service or its stand-alone container."""
-    for user, launch in _launches_in(tables, secret.environment_id):
-        if any(mount.name == secret.name for mount in launch.secrets):
+    for user, launch in launches_in_environment(tables, secret.environment_id):
+        if secret.name in launch.secret_names:
             yield user, launch
 
 
-def _launches_in(tables: Txn | State, environment_id: int) -> Iterator[tuple[Service | Container, LaunchConfig]]:
+def launches_in_environment(
+    tables: Txn | State, environment_id: int
+) -> Iterator[tuple[Service | Container, LaunchConfig]]:
+    """Yield each launch config that may need secrets, with its service or its stand-alone container."""
     services = tables.table(Service)
     for service in services.values():
         if service.environment_id == environment_id and service.removed is None:
@@ -57,7 +61,7 @@ def _launches_in(tables: Txn | State, environment_id: int) -> Iterator[tuple[Ser
     # After a canceled upgrade, containers may have a launch config that their service has not.
     for row in tables.table(Container).values():
         is_wanted = row.desired != "removed" and row.removed is None
-        if row.launch.secrets and row.environment_id == environment_id and is_wanted:
+        if (row.launch.secrets or row.launch.secret_references) and row.environment_id == environment_id and is_wanted:
             yield services.get(row.service_id or 0, row), row.launch
 
 
@@ -126,12 +130,14 @@ def _title(txn: Txn, user: Service | Container) -> str:
 
 def check_secrets(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
     """Refuse secrets that cannot be mounted, or that the environment does not have."""
-    if not launch.secrets:
+    if not launch.secret_names:
         return
+    check_references(launch)
     check_mounts(launch)
     known = secrets_by_name(txn, environment_id)
-    for name in (mount.name for mount in launch.secrets):
+    for name in launch.secret_names:
         if name not in known:
+            _check_name(name, "secretReferences")
             message = f"the environment has no secret {name}: add it with `node secret create {name} FILE`"
             raise RefusedError("InvalidReference", message, "secrets")
 

@@ -45,6 +45,7 @@ from node.state.service_kinds import KINDS, NO_IMAGE, NO_LAUNCH, has_no_image, l
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
+from node.state.tables.stack_secrets import drop_unneeded
 from node.state.traffic.balancers import check_balancer, check_balancer_config, check_listeners
 from node.state.traffic.external import check_external
 from node.state.traffic.selectors import check_selector
@@ -323,4 +324,6 @@ def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
     skipped = row.skip_dependencies if command.state == row.state else ()
     txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **told, **over))
+    if row.upgrade is not None and "upgrade" in over:
+        drop_unneeded(txn, row.stack_id)
     return Done("service", row.id)

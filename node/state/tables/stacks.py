@@ -25,6 +25,7 @@ from node.state.rules.kept_data import ABANDON_SINCE, check_rename
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
 from node.state.tables.services import create_service, update_service
+from node.state.tables.stack_secrets import add_secrets, drop_unneeded
 from node.state.txn import Txn
 
 
@@ -50,6 +51,7 @@ def create_stack(txn: Txn, command: CreateStack) -> Done:
     _check_unique_name(txn, command.environment_id, command.name)
     row = txn.new_row(Stack, command)
     txn.put(row)
+    add_secrets(txn, row, command.secrets)
     add_services(txn, row, command.services, command.links, command.routes)
     return Done("stack", row.id)
 
@@ -149,4 +151,5 @@ def finish_stack_removal(txn: Txn, command: FinishStackRemoval) -> Done:
     if left:
         raise RefusedError("Conflict", f"{left} services of stack {row.name} are not removed yet")
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
+    drop_unneeded(txn, row.id)
     return Done("stack", row.id)

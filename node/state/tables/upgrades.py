@@ -64,6 +64,7 @@ from node.state.tables.services import (
     skipping,
     update_service,
 )
+from node.state.tables.stack_secrets import add_secrets, drop_unneeded, restore_references
 from node.state.tables.stacks import add_services, live_stack, naming
 from node.state.traffic.balancers import check_balancer
 from node.state.txn import Txn
@@ -408,6 +409,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
     if stack.previous is not None and txn.feature_level < 4:
         raise RefusedError("Conflict", f"stack {stack.name} is upgraded: finish that upgrade or roll it back first")
+    add_secrets(txn, stack, command.secrets)
     for change in command.changes:
         row = changeable_service(txn, change.id)
         if row.stack_id != stack.id:
@@ -450,4 +452,7 @@ def change_stack_upgrade(txn: Txn, command: ChangeStackUpgrade) -> Done:
     make, change = _FOR_EACH[command.move]
     for row in chosen:
         change(txn, make(id=row.id))
+    if stack.previous is not None and command.move == "rollback" and txn.feature_level >= 4:
+        restore_references(txn, chosen, stack.variables, stack.previous.variables)
+    drop_unneeded(txn, stack.id)
     return Done("stack", stack.id)

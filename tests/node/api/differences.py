@@ -71,8 +71,8 @@ DIFFERENCES = (
     (r"\w+ field extra skipDependencies", "one start or upgrade need not wait for others: `compose up --no-deps`"),
     (r"type (backupRepository|backupVolumeList|snapshotList(Input)?|volumeTask)", "backups of volumes, with restic"),
     (
-        r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra secrets",
-        "secrets as files in containers, as later releases of Rancher 1 have them",
+        r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra (secrets|secretReferences)",
+        "secrets as files in containers, as later releases of Rancher 1 have them, and in their variables",
     ),
     (r"type domain|\w+ field extra domain(s|Warnings)", "host names under which services are published with HTTPS"),
     (r"environment field extra warnings", "what the compose files of a stack say without effect"),

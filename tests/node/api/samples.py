@@ -71,6 +71,7 @@ SAMPLES: Mapping[str, Any] = {
     "secretComparisonInput.value": "b3RoZXI=",
     "secretMount.name": "in-1a5",
     "secretMount.target": "/run/secrets/sample",
+    "secretReferences": ["in-1a5"],
     "securityOpt": ["no-new-privileges"],
     "setProjectMembersInput.members": [{"externalId": "1a1", "role": "owner"}],
     "volumeTask.operation": "restore",

@@ -68,6 +68,7 @@ UNPRIVILEGED = {
     "is_balancer": "no client sets it, and balancers are protected as such",
     "image_uuid": "an image says nothing that a launch config could not",
     "registry_credential_id": "the state takes only logins of the environment",
+    "secret_references": "values of secrets that it could mount, in texts that give no privileges",
     "secrets": "read-only files without setuid, from secrets of the environment",
     "requested_host_id": "the state takes only hosts of the environment",
     **dict.fromkeys(("command", "entry_point", "environment", "user", "working_dir"), "about processes inside"),

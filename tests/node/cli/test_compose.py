@@ -137,7 +137,15 @@ def test_command_line_and_api_plan_the_same_and_leave_the_same(
     assert left[0] == left[1]
 
 
-NEEDS_MORE = ("v1-only-a-name", "v1-links", "v3-secrets", "v3-configs", "v1-balancer", "v2-port-rules")
+NEEDS_MORE = (
+    "v1-only-a-name",
+    "v1-links",
+    "v3-secrets",
+    "v3-configs",
+    "spec-secret-references",
+    "v1-balancer",
+    "v2-port-rules",
+)
 """Cases that need something in the cluster."""
 
 

@@ -48,12 +48,19 @@ def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
     """Return the most that a command may add, table by table."""
     if isinstance(command, c.UpgradeStack) and (stack := state.stacks.get(command.id)) is not None:
         added = (_service_of(stack.environment_id, each) for each in command.services)
-        return (growth_of(state, command), *added, *(growth_of(state, each) for each in command.changes))
-    if isinstance(command, c.CreateStack) and command.services:
+        changes = (growth_of(state, each) for each in command.changes)
+        return (growth_of(state, command), *added, *changes, *_secrets_of(stack.environment_id, command))
+    if isinstance(command, c.CreateStack) and (command.services or command.secrets):
         services = (_service_of(command.environment_id, each) for each in command.services)
-        own = growth_of(state, msgspec.structs.replace(command, services=()))
-        return (msgspec.structs.replace(own, stored=own.stored + _link_bytes(command.links)), *services)
+        own = growth_of(state, msgspec.structs.replace(command, services=(), secrets=()))
+        own = msgspec.structs.replace(own, stored=own.stored + _link_bytes(command.links))
+        return (own, *services, *_secrets_of(command.environment_id, command))
     return (growth_of(state, command),)
+
+
+def _secrets_of(environment_id: int, command: c.CreateStack | c.UpgradeStack) -> list[Growth]:
+    more = ROW_BYTES + LATER["secrets"]
+    return [Growth(environment_id, size_of(each) + more, table="secrets", rows=1) for each in command.secrets]
 
 
 def _link_bytes(links: c.StackLinks) -> int:

@@ -424,6 +424,7 @@ export interface Container extends Resource {
   readonly restartPolicy: RestartPolicy | null;
   readonly runInit: boolean | null;
   readonly runtime: string | null;
+  readonly secretReferences: readonly string[] | null;
   readonly secrets: readonly SecretMount[] | null;
   readonly securityOpt: readonly string[] | null;
   readonly serviceId: string | null;
@@ -1028,6 +1029,7 @@ export interface LaunchConfig extends Resource {
   readonly restartPolicy: RestartPolicy | null;
   readonly runInit: boolean | null;
   readonly runtime: string | null;
+  readonly secretReferences: readonly string[] | null;
   readonly secrets: readonly SecretMount[] | null;
   readonly securityOpt: readonly string[] | null;
   readonly shmSize: number | null;
@@ -1587,6 +1589,7 @@ export interface SecondaryLaunchConfig extends Resource {
   readonly restartPolicy: RestartPolicy | null;
   readonly runInit: boolean | null;
   readonly runtime: string | null;
+  readonly secretReferences: readonly string[] | null;
   readonly secrets: readonly SecretMount[] | null;
   readonly securityOpt: readonly string[] | null;
   readonly shmSize: number | null;
@@ -1983,6 +1986,7 @@ export interface VirtualMachine extends Resource {
   readonly restartPolicy: RestartPolicy | null;
   readonly runInit: boolean | null;
   readonly runtime: string | null;
+  readonly secretReferences: readonly string[] | null;
   readonly secrets: readonly SecretMount[] | null;
   readonly securityOpt: readonly string[] | null;
   readonly shmSize: number | null;

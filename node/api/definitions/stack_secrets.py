@@ -1,0 +1,170 @@
+"""Checks the answers to a template's questions, and makes secrets of the passwords and of inline configs.
+
+The secrets are part of the stack's own command, so a request that is refused, or a dry run, stores none.  No error
+has an answer.  docs/catalog.md, "Passwords among the answers", has the rules.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace as with_fields
+from itertools import count
+
+import trio
+from msgspec.structs import replace
+
+from node.api.calls.call import Call
+from node.api.http_server.errors import ApiError
+from node.api.http_server.turns import off_loop
+from node.commands import StackSecret
+from node.compose.project import RANCHER_FILE, ComposeFiles, ComposeService, Project
+from node.model import LaunchConfig, Secret, ServiceConfig, StackFiles
+from node.ports import Unavailable
+from node.sealing import file_purpose
+from node.state.rules.secret_references import reference_to, referred_by
+from node.state.tables.secret_files import secrets_by_name
+from node.state.units import launches_of
+
+
+def _check_answers(files: StackFiles, before: Mapping[str, str]) -> dict[str, bool]:
+    """Return the variables that are passwords, each with whether it must not be empty; it runs in a thread."""
+    # Imported late, as the reader is in node.api.definitions.stack_files.
+    from node.compose.document import ComposeError
+    from node.compose.questions import AnswerError, check_answers, read_questions
+
+    try:
+        questions = read_questions(ComposeFiles(files.docker_compose or "", files.rancher_compose or ""))
+        found = {each.variable: bool(each.generate) for each in questions if each.type == "password"}
+        given = {name: text for name, text in files.variables.items() if text or not found.get(name)}
+        answers = {name: text for name, text in before.items() if name in found} | given
+        check_answers((each for each in questions if not referred_by(answers.get(each.variable, ""))), answers)
+    except ComposeError as error:
+        at = "rancherCompose" if error.file == RANCHER_FILE else "dockerCompose"
+        raise ApiError("InvalidFormat", str(error), field=at) from None
+    except AnswerError as error:
+        code = "InvalidOption" if files.variables.get(error.variable) else "MissingRequired"
+        raise ApiError(code, str(error), field="environment") from None
+    # What was sealed once stays so, whatever a later version asks.
+    return {name: False for name, text in before.items() if referred_by(text)} | found
+
+
+@dataclass(slots=True)
+class StackSecrets:
+    """The new secrets of one request that makes or upgrades a stack."""
+
+    call: Call
+    environment_id: int
+    stack: str
+    stack_id: int | None = None
+    """None: the stack is new."""
+    _new: dict[str, tuple[bytes, str]] = field(default_factory=dict, repr=False)
+    """Value and description, by name."""
+    _passed_over: dict[str, str] = field(default_factory=dict)
+    """The passwords that an earlier stack of this name has left and that the answers differ from, by variable."""
+    _known: dict[str, Secret] = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        self._known = secrets_by_name(self.call.state, self.environment_id)
+
+    async def take_passwords(self, files: StackFiles, before: Mapping[str, str]) -> dict[str, str]:
+        """Check the answers; return the variables with references in the place of passwords."""
+        variables = dict(files.variables)
+        for name, is_needed in (await off_loop(lambda: _check_answers(files, before))).items():
+            answer = variables.get(name, "") or (before.get(name, "") if is_needed else "")
+            if answer := await self._take(name, answer, referred_by(before.get(name, ""))):
+                variables[name] = answer
+            elif is_needed:
+                old = self._passed_over.get(name)
+                left = f", or {reference_to(old)} for the one that an earlier stack has left" if old else ""
+                detail = f"{name[:80]} needs a password: send the one that the template's version offers, or your own"
+                raise ApiError("MissingRequired", detail + left, field="environment")
+            await trio.lowlevel.checkpoint()
+        return variables
+
+    async def _take(self, variable: str, answer: str, current: str | None) -> str:
+        """Return the reference for an answer: to a secret that has this value already, or to a new one."""
+        if referred_by(answer):
+            return answer
+        if "\0" in answer:
+            raise ApiError("InvalidFormat", f"{variable[:80]}: a password has no NUL characters", field="environment")
+        label = variable if re.fullmatch(r"[A-Za-z0-9_]{1,48}", variable) else _digest(variable.encode())
+        prefix = f"{self.stack.lower()}.{label}."
+        ends = ((name[len(prefix) :], row) for name, row in self._known.items() if name.startswith(prefix))
+        numbered = {int(end): row for end, row in ends if end.isdigit()}
+        left = [row for _, row in sorted(numbered.items()) if row.owner is None and self.stack_id is None][-2:]
+        for row in [self._known[current]] if current in self._known else left:
+            if answer and await self._has_value(row, answer.encode()):
+                return reference_to(row.name)
+        if left:
+            self._passed_over[variable] = left[-1].name
+        if not answer:
+            return ""
+        name = f"{prefix}{max(numbered, default=0) + 1}"
+        self._new[name] = answer.encode(), f"the password {variable[:80]} of stack {self.stack}"
+        return reference_to(name)
+
+    async def _has_value(self, row: Secret, value: bytes) -> bool:
+        comparer = self.call.node.comparer
+        is_equal = None if comparer is None else await comparer.has_value(row, value)
+        if is_equal is None:
+            raise Unavailable(f"no host that can read the secret {row.name} answers: see `node host ls`", 2.0)
+        return is_equal
+
+    def check_old_data(self, services: Iterable[ServiceConfig]) -> None:
+        """Refuse a new password over data that an earlier stack of this name has left: a database keeps its first."""
+        if not self._passed_over:
+            return
+        launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
+        mounted = {volume.partition(":")[0] for launch in launches for volume in launch.data_volumes if ":" in volume}
+        hosts = (each for each in self.call.state.hosts.values() if each.environment_id == self.environment_id)
+        left = {name for host in hosts if host.removed is None for name, _ in host.volumes}
+        if data := sorted(name for name in left if name in mounted or name.startswith(f"{self.stack.lower()}_")):
+            answers = " ".join(f"{name}={reference_to(old)}" for name, old in self._passed_over.items())
+            detail = (
+                f"an earlier stack {self.stack} has left data in {data[0]}, with other passwords: to go on with that "
+                f"data answer {answers[:2000]}; else choose another name, or remove the data or those secrets"
+            )
+            raise ApiError("Conflict", detail, field="environment")
+
+    def take_configs(self, project: Project) -> Project:
+        """Return a project whose inline configs are named by their content, so that a change is an upgrade."""
+        names = {name: self._name_config(name, text) for name, text in project.secrets.items() if text is not None}
+        services = {name: _renamed(each, names) for name, each in project.services.items()} if names else None
+        return with_fields(project, services=services or project.services)
+
+    def _name_config(self, name: str, content: bytes) -> str:
+        """A secret that the stack has not made, or that has got another value since, is not taken for the config."""
+        base = f"{name[:100]}.{_digest(content)}"
+        for number in count(1):
+            own = base if number == 1 else f"{base}-{number}"
+            if (row := self._known.get(own)) is None:
+                self._new[own] = content, f"a config of stack {self.stack}"
+            if row is None or (row.owner == (self.stack_id or 0) and row.version == 1 and row.secret):
+                break
+        return own
+
+    async def sealed(self) -> tuple[StackSecret, ...]:
+        """Return the new secrets, for the command."""
+        found = []
+        for name, (value, description) in self._new.items():
+            uuid = self.call.draw_uuid()
+            secret = await self.call.node.access.seal(self.environment_id, value, file_purpose(uuid))
+            found.append(StackSecret(uuid=uuid, name=name, description=description, secret=secret))
+            await trio.lowlevel.checkpoint()
+        return tuple(found)
+
+
+def _digest(content: bytes) -> str:
+    """Only of what the stack's files and variables show anyway."""
+    return hashlib.sha256(content).hexdigest()[:16]
+
+
+def _renamed(service: ComposeService, names: Mapping[str, str]) -> ComposeService:
+    def renamed(launch: LaunchConfig) -> LaunchConfig:
+        return replace(
+            launch, secrets=tuple(replace(one, name=names.get(one.name, one.name)) for one in launch.secrets)
+        )
+
+    config = service.config
+    sidekicks = tuple(replace(each, launch=renamed(each.launch)) for each in config.sidekicks)
+    return with_fields(service, config=replace(config, launch=renamed(config.launch), sidekicks=sidekicks))

@@ -1,0 +1,49 @@
+"""Finds the secrets that the services of compose files refer to with `${secret:NAME}`, also through variables."""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+import msgspec
+
+from node.compose import values
+from node.compose.document import Reading
+from node.compose.entry import ServiceEntry
+from node.compose.keys import known
+from node.compose.project import ComposeService
+from node.model import RefusedError
+from node.state.rules.secret_references import reference_to, references_in, referred_by, refuse_references
+from node.state.service_kinds import NO_LAUNCH, runs_containers
+
+
+def mark_references(entries: Sequence[ServiceEntry], contents: Mapping[str, bytes | None], reading: Reading) -> None:
+    """Give each entry its `secret_references`; `contents` are those of the project's secrets and configs."""
+    in_files = {
+        name: set(references_in(content.decode(errors="replace")))
+        for name, content in contents.items()
+        if content and reading.references
+    }
+    for entry in entries:
+        found = set(references_in((entry.launch, entry.labels, entry.service))) if reading.references else set()
+        found.update(*(in_files.get(mount.name, ()) for mount in entry.launch["secrets"]))
+        if names := (found & reading.references) | _listed(entry):
+            entry.launch["secret_references"] = tuple(sorted(names))
+
+
+def _listed(entry: ServiceEntry) -> set[str]:
+    listed = known(entry.said.get("x-corral"), "service.x-corral").get("secrets")
+    for each in listed.items() if listed else ():
+        if referred_by(reference_to(each.text())) is None:
+            raise each.expected("the name of a secret")
+    return set(values.texts(listed)) if listed else set()
+
+
+def check_services(services: Iterable[ComposeService], entries: Sequence[ServiceEntry], reading: Reading) -> None:
+    """Refuse references outside of launch configs and their metadata, as in the configuration of a load balancer."""
+    places = {each.name: each.value for each in entries}
+    for service in services if reading.references else ():
+        config = service.config
+        if runs_containers(config):
+            config = msgspec.structs.replace(config, launch=NO_LAUNCH, sidekicks=(), metadata={})
+        try:
+            refuse_references(config, reading.references)
+        except RefusedError as error:
+            raise places[config.name].key_error(f"{config.name}: {error.refused.message}") from None

@@ -1,0 +1,100 @@
+"""Opens the secrets of a container on its host: those that become files, and those that its texts refer to.
+
+Values live for one step of the agent, or one answer of the metadata server, and are in no error that leaves here.
+"""
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import trio
+
+from node.model import Host, LaunchConfig, Service, State
+from node.plan.host.secret_files import HostSecrets, SealedFiles, SealedValue
+from node.ports import EngineError, SecretFiles
+from node.sealing import file_purpose, open_bytes, open_copy
+from node.state.rules.secret_references import Expander, map_launch, map_texts, reference_to, references_in
+from protocol.errors import AuthenticityError
+
+
+def _open(sealed: SealedValue, seal_private: bytes) -> bytes:
+    row = sealed.row
+    again = f"set it again with `node secret update {row.name} FILE`"
+    if row.secret is None:
+        raise EngineError("failed", f"the value of the secret {row.name} is lost: {again}")
+    if sealed.key is None:
+        raise EngineError("failed", f"this host cannot read the secret {row.name} yet; another host gives it the key")
+    try:
+        return open_bytes(open_copy(seal_private, sealed.key), row.secret, file_purpose(row.uuid))
+    except AuthenticityError:
+        raise EngineError("failed", f"this host cannot read the secret {row.name}: {again}") from None
+
+
+def _open_text(sealed: SealedValue, seal_private: bytes) -> str:
+    value = _open(sealed, seal_private)
+    if b"\0" in value or (text := value.decode(errors="replace")).encode() != value:
+        raise EngineError("failed", f"the secret {sealed.row.name} is no UTF-8 text: mount it as a file")
+    return text
+
+
+async def open_referenced(sealed: SealedFiles | None, seal_private: bytes) -> dict[str, str]:
+    """Return the values that a container's texts refer to, by name.  Raises EngineError."""
+    values = {}
+    for each in sealed.referenced if sealed else ():
+        values[each.row.name] = _open_text(each, seal_private)
+        await trio.lowlevel.checkpoint()
+    return values
+
+
+async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[str, str]) -> SecretFiles:
+    """Return a container's files, with these values in the place of references.  Raises EngineError."""
+    files, expander = [], Expander(values)
+    for file in sealed.files:
+        content = _open(file, seal_private)
+        if values:
+            with _bounded():
+                content = expander.expand(content.decode(errors="surrogateescape")).encode(errors="surrogateescape")
+        files.append((file.mount, content))
+        await trio.lowlevel.checkpoint()
+    return SecretFiles(tuple(files), sealed.version)
+
+
+def expand_launch(launch: LaunchConfig, values: Mapping[str, str]) -> LaunchConfig:
+    """Return the launch config for the engine.  Raises EngineError."""
+    with _bounded():
+        return map_launch(launch, Expander(values).expand) if values else launch
+
+
+def expand_metadata(service: Service, state: State, host: Host, seal_private: bytes) -> Any:
+    """Return the metadata of a service with the values in it.  Raises EngineError."""
+    names = set(references_in(service.metadata)).intersection(service.launch.secret_references)
+    secrets = HostSecrets(state, host)
+    known = filter(secrets.has, names)  # The service may be from an earlier state.
+    values = {name: _open_text(secrets.value_of(name), seal_private) for name in known}
+    with _bounded():
+        return map_texts(service.metadata, Expander(values).expand)
+
+
+@contextmanager
+def _bounded() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise EngineError("failed", str(error)) from None
+
+
+@contextmanager
+def hiding(values: Mapping[str, str]) -> Iterator[None]:
+    """Put the references back into an engine's error: Docker quotes a command that it cannot run."""
+    try:
+        yield
+    except EngineError as error:
+        if not values:
+            raise
+        message = str(error)
+        for name, value in sorted(values.items(), key=lambda each: -len(each[1])):
+            quoted = json.dumps(value, ensure_ascii=False)[1:-1]
+            for form in dict.fromkeys((json.dumps(quoted, ensure_ascii=False)[1:-1], quoted, value)) if value else ():
+                message = message.replace(form, reference_to(name))
+        raise EngineError(error.code, message) from None

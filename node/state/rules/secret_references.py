@@ -1,0 +1,99 @@
+"""References to secrets in the texts of a launch config: `${secret:NAME}` (docs/compose.md).
+
+Only the names in `secret_references` count, so every other text means what it says.  Only the host of a container
+puts the values in.  Pure.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any
+
+import msgspec
+
+from node.model import LaunchConfig, RefusedError
+
+REFERENCE = re.compile(r"\$\{secret:([A-Za-z0-9_.-]{1,128})\}")
+MAX_REFERENCES = 100
+"""Secrets that one launch config refers to."""
+MAX_ADDED = 1 << 20
+"""Characters that the values add to the texts and files of one container."""
+PLACES = "environment, command, entrypoint, a healthcheck's test, labels, metadata and the content of configs"
+
+_TEXTS = ("environment", "command", "entry_point", "health_cmd")
+_OWN_LABELS = ("io.rancher.", "io.corral.", "corral.")
+"""The cluster reads these itself."""
+
+
+def reference_to(name: str) -> str:
+    return f"${{secret:{name}}}"
+
+
+def referred_by(text: str) -> str | None:
+    """Return the secret's name if a text is one reference and nothing else."""
+    match = REFERENCE.fullmatch(text)
+    return match[1] if match else None
+
+
+def references_in(value: Any) -> Iterator[str]:
+    """Yield the names that the texts in a value refer to, at any depth."""
+    if isinstance(value, str):
+        yield from REFERENCE.findall(value)
+    elif isinstance(value, msgspec.Struct):
+        yield from references_in(msgspec.structs.astuple(value))
+    elif isinstance(value, dict | list | tuple):
+        for each in value.items() if isinstance(value, dict) else value:
+            yield from references_in(each)
+
+
+def map_texts(value: Any, change: Callable[[str], str]) -> Any:
+    """Return a value with each text changed, but for the keys of maps."""
+    if isinstance(value, dict):
+        return {key: map_texts(each, change) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return type(value)(map_texts(each, change) for each in value)
+    return change(value) if isinstance(value, str) else value
+
+
+def map_launch(launch: LaunchConfig, change: Callable[[str], str]) -> LaunchConfig:
+    """Return a launch config with each text changed in which a reference works."""
+    labels = {name: text if name.startswith(_OWN_LABELS) else change(text) for name, text in launch.labels.items()}
+    texts = {name: map_texts(getattr(launch, name), change) for name in _TEXTS}
+    return msgspec.structs.replace(launch, labels=labels, **texts)
+
+
+def check_references(launch: LaunchConfig) -> None:
+    """Refuse a reference that nothing would expand."""
+    if len(launch.secret_references) > MAX_REFERENCES:
+        message = f"a container refers to at most {MAX_REFERENCES} secrets"
+        raise RefusedError("MaxLimitExceeded", message, "secretReferences")
+    if launch.secret_references:
+        refuse_references(map_launch(launch, lambda text: ""), launch.secret_references)
+
+
+def refuse_references(record: msgspec.Struct, names: Collection[str]) -> None:
+    """Raise RefusedError if a field of a record refers to one of these secrets."""
+    for field, value in zip(record.__struct_encode_fields__, msgspec.structs.astuple(record), strict=True):
+        for name in references_in(value):
+            if name in names:
+                own = f", but not in labels that begin with {' or '.join(_OWN_LABELS)}" if field == "labels" else ""
+                message = f"the secret {name} cannot be used in {field}: secrets work in the values of {PLACES}{own}"
+                raise RefusedError("InvalidOption", message, field)
+
+
+class Expander:
+    """Puts the values of secrets into the texts of one container; a value is never expanded again."""
+
+    def __init__(self, values: Mapping[str, str]) -> None:
+        self._values = values
+        self._room = MAX_ADDED
+
+    def expand(self, text: str) -> str:
+        """Raises ValueError, whose text has no value."""
+        return REFERENCE.sub(self._value, text)
+
+    def _value(self, match: re.Match[str]) -> str:
+        value = self._values.get(match[1], match[0])
+        self._room -= len(value) if match[1] in self._values else 0
+        if self._room < 0:
+            raise ValueError(f"its references to secrets stand for more than {MAX_ADDED >> 20} MiB: mount large ones")
+        return value

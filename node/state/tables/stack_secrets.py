@@ -1,0 +1,64 @@
+"""The secrets that come with a stack's files: its passwords, and its configs.
+
+None gets a new value: a change is a new secret, so containers follow by an upgrade, and a rollback finds the old one.
+A stack's own secrets go when nothing needs them.  Passwords that may guard data outlive their stack.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from node.commands import CreateSecret, StackSecret
+from node.model import Secret, Service, Stack
+from node.state.rules.secret_references import REFERENCE, map_texts, references_in, referred_by
+from node.state.secrets import drop_unused_keys
+from node.state.tables.secret_files import create_secret, launches_in_environment
+from node.state.txn import Txn
+from node.state.units import launches_of
+
+
+def add_secrets(txn: Txn, stack: Stack, secrets: Iterable[StackSecret]) -> None:
+    """Create secrets that belong to a stack."""
+    for each in secrets:
+        said = {name: getattr(each, name) for name in each.__struct_fields__}
+        made = create_secret(txn, CreateSecret(environment_id=stack.environment_id, **said))
+        txn.put(replace(txn.table(Secret)[made.id], owner=stack.id))
+
+
+def drop_unneeded(txn: Txn, stack_id: int) -> None:
+    """Remove the stack's own secrets that neither its variables nor any launch config name.
+
+    What stays of a stack that is removed belongs to no one.
+    """
+    own = [row for row in txn.table(Secret).values() if row.owner == stack_id and row.removed is None]
+    if not own:
+        return
+    stack = txn.table(Stack)[stack_id]
+    needed = {name for _, launch in launches_in_environment(txn, stack.environment_id) for name in launch.secret_names}
+    if stack.removed is None or _may_leave_data(txn, stack):
+        needed.update(references_in([stack.variables, stack.previous and stack.previous.variables]))
+    for row in sorted(own, key=lambda row: row.id):
+        if row.name not in needed:
+            txn.put(replace(row, state="removed", removed=txn.at, secret=None))
+        elif stack.removed is not None:
+            txn.put(replace(row, owner=None))
+    drop_unused_keys(txn, stack.environment_id)
+
+
+def _may_leave_data(txn: Txn, stack: Stack) -> bool:
+    """The files count too: a service with volumes may have been removed long ago."""
+    services = (row for row in txn.table(Service).values() if row.stack_id == stack.id)
+    launches = (each for row in services for each in launches_of(row.launch, row.sidekicks))
+    return "volumes" in (stack.docker_compose or "") or any(each.data_volumes for each in launches)
+
+
+def restore_references(txn: Txn, services: Iterable[Service], now: Mapping[str, str], old: Mapping[str, str]) -> None:
+    """Make metadata refer to the passwords of the `old` variables: a rollback leaves all else in it as it is."""
+    changed = {text: old[name] for name, text in now.items() if referred_by(text) and referred_by(old.get(name, ""))}
+
+    def restored(text: str) -> str:
+        return REFERENCE.sub(lambda match: changed.get(match[0], match[0]), text)
+
+    for each in services if changed else ():
+        row = txn.table(Service)[each.id]
+        txn.put(replace(row, metadata=map_texts(row.metadata, restored)))
