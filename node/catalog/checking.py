@@ -28,7 +28,7 @@ _BY_NAME = {
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class VersionCheck:
     """What a launch of one version would say."""
 
     template: str
@@ -38,7 +38,7 @@ class Verdict:
     warnings: tuple[str, ...] = ()
 
 
-def check_version(files: Files, template: Template, revision: str, now: float, rng: Random) -> Verdict:
+def check_version(files: Files, template: Template, revision: str, now: float, rng: Random) -> VersionCheck:
     """Read and plan a version; the places in its messages are paths in the catalog."""
     folder = posixpath.join(template.path, revision)
     paths = {
@@ -54,10 +54,12 @@ def check_version(files: Files, template: Template, revision: str, now: float, r
         version = read_version(files, template, revision)
         warnings = (*version.warnings, *_plan(version, now, rng))
     except (TemplateError, ComposeError) as error:
-        return Verdict(template.folder, revision, placed(str(error)))
+        return VersionCheck(template.folder, revision, placed(str(error)))
     except PlanError as error:
-        return Verdict(template.folder, revision, f"{paths[DOCKER_FILE]}: {error.name}: {error.why or error.reason}")
-    return Verdict(template.folder, revision, warnings=tuple(map(placed, warnings)))
+        return VersionCheck(
+            template.folder, revision, f"{paths[DOCKER_FILE]}: {error.name}: {error.why or error.reason}"
+        )
+    return VersionCheck(template.folder, revision, warnings=tuple(map(placed, warnings)))
 
 
 def _plan(version: Version, now: float, rng: Random) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ MAX_VERSIONS = 200
 _DESCRIPTION = "template-version.yml"
 """What Rancher 1.6 also takes in the place of `.catalog`."""
 _ICON = re.compile(r"(?:catalogicon|icon)[^/]*\.(?:svg|png|jpe?g|gif|webp)", re.IGNORECASE)
-_READMES = ("README.md", "readme.md", "Readme.md", "README.MD")
+_READMES = tuple(f"{each}.md" for each in ("README", "readme", "Readme"))
 
 
 def is_wanted(name: str) -> bool:

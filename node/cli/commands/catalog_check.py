@@ -15,7 +15,7 @@ from node.cli.lazy import CliCommand
 from node.cli.output import clean
 
 if TYPE_CHECKING:
-    from node.catalog.checking import Verdict
+    from node.catalog.checking import VersionCheck
 
 
 @click.command(
@@ -32,29 +32,29 @@ def check(folder: Path, shows_warnings: bool, as_json: bool) -> None:
     FOLDER is a repository, one template or one version, in Rancher's format or Dokploy's.  It needs no cluster.
     Required questions without a default get a made-up answer.  Exits with 1 if a version gives no plan.
     """
-    verdicts = []
-    for each in _verdicts(folder):
-        verdicts.append(each)
+    checks = []
+    for each in _checks(folder):
+        checks.append(each)
         if each.problem and not as_json:
             click.echo(clean(f"{each.template} {each.revision}".strip() + f": error: {each.problem}"))
         for warning in each.warnings if shows_warnings and not as_json else ():
             click.echo(clean(f"{each.template} {each.revision}: warning: {warning}"))
-    if not verdicts:
+    if not checks:
         raise CliError(f"{folder} has no template: expected templates/NAME/config.yml or blueprints/NAME/template.toml")
-    click.echo(json.dumps(list(map(asdict, verdicts)), indent=2) if as_json else _summary(verdicts, shows_warnings))
-    if any(each.problem for each in verdicts):
+    click.echo(json.dumps(list(map(asdict, checks)), indent=2) if as_json else _summary(checks, shows_warnings))
+    if any(each.problem for each in checks):
         raise click.exceptions.Exit(FAILED)
 
 
-def _verdicts(folder: Path) -> "Iterator[Verdict]":
+def _checks(folder: Path) -> "Iterator[VersionCheck]":
     # Imported late: the other commands of the group need no reader.
-    from node.catalog.checking import Verdict, check_version
+    from node.catalog.checking import VersionCheck, check_version
     from node.catalog.reading import read_catalog
 
     files = _read_files(folder.resolve())
     for template in read_catalog(files):
         if template.problem:
-            yield Verdict(template.folder, "", template.problem)
+            yield VersionCheck(template.folder, "", template.problem)
         for revision, _ in template.versions:
             yield check_version(files, template, revision, time.time(), random.SystemRandom())
 
@@ -84,11 +84,11 @@ def _read_files(folder: Path) -> dict[str, bytes]:
     return found
 
 
-def _summary(verdicts: "list[Verdict]", shows_warnings: bool) -> str:
-    names, stopped = {each.template for each in verdicts}, {each.template for each in verdicts if each.problem}
-    planned, warnings = sum(not each.problem for each in verdicts), sum(len(each.warnings) for each in verdicts)
+def _summary(checks: "list[VersionCheck]", shows_warnings: bool) -> str:
+    names, stopped = {each.template for each in checks}, {each.template for each in checks if each.problem}
+    planned, warnings = sum(not each.problem for each in checks), sum(len(each.warnings) for each in checks)
     hint = " (--warnings prints them)" if warnings and not shows_warnings else ""
     return (
-        f"versions that give a plan: {planned} of {len(verdicts)}; "
+        f"versions that give a plan: {planned} of {len(checks)}; "
         f"templates without an error: {len(names - stopped)} of {len(names)}; warnings: {warnings}{hint}"
     )

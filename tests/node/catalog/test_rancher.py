@@ -9,13 +9,14 @@ from node.catalog.versions import is_in_range, version_key
 from node.compose.questions import find_catalog
 
 WEB = b"web: {image: a}\n"
+README = "README.md"
 FILES = {
     "templates/wiki/config.yml": b"name: Wiki\nversion: 1.0\ncategory: Notes\ncategories: [Text]\nname: The wiki\n",
     "templates/wiki/catalogIcon-wiki.svg": b"<svg/>",
-    "templates/wiki/README.md": b"For all",
+    f"templates/wiki/{README}": b"For all",
     "templates/wiki/2/docker-compose.yml.tpl": WEB,
     "templates/wiki/2/rancher-compose.yml": b".catalog:\n  version: 1.0\n  upgrade_from: '>0.5'\n",
-    "templates/wiki/2/README.md": b"For one",
+    f"templates/wiki/2/{README}": b"For one",
     "templates/wiki/10/compose.yml": WEB,
     "templates/wiki/10/template-version.yml": b"---\nversion: 2.0\n",
     "templates/wiki/11/docker-compose.yml": WEB,

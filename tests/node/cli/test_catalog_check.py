@@ -36,8 +36,8 @@ def test_check_of_one_version_passes_with_warnings(away: Typed, wiki: Path) -> N
     result = away("catalog", "check", str(wiki / "0"), "--warnings")
     assert result.code == 0
     assert "0/docker-compose.yml.tpl:3:3: unknown key 'prots' in service: did you mean ports?" in result.out
-    [verdict] = away("catalog", "check", str(wiki / "0"), "--json").json
-    assert (verdict["revision"], verdict["problem"], len(verdict["warnings"])) == ("0", "", 1)
+    [found] = away("catalog", "check", str(wiki / "0"), "--json").json
+    assert (found["revision"], found["problem"], len(found["warnings"])) == ("0", "", 1)
 
 
 def test_check_fails_where_there_is_no_template(away: Typed, tmp_path: Path) -> None:
