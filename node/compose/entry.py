@@ -12,11 +12,12 @@ from node.compose import values
 from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
 from node.compose.keys import NO_BUILD, known, required
 from node.compose.merging import host_entries
-from node.compose.mounts import Mounts, read_devices, read_driver
+from node.compose.mounts import Mounts, read_devices, read_driver, read_gpus
 from node.compose.ports import read_exposed, read_ports
 from node.compose.project import HASH, IMAGES, SELECTORS, service_name
 from node.compose.traffic import read_kind, read_selector
 from node.model import HealthCheck, Quorum, ServiceKind, Ulimit
+from node.model.hosts import NAME_LABEL
 from node.model.launch import CAPABILITIES
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
@@ -115,6 +116,7 @@ LAUNCH_KEYS: Converters = {
     **_same("dns dns_search dns_opt group_add device_cgroup_rules", values.texts),
     "extra_hosts": ("extra_hosts", _extra_hosts),
     "devices": ("devices", read_devices),
+    "gpus": ("device_requests", read_gpus),
     "mem_limit": ("memory", values.size),
     "mem_reservation": ("memory_reservation", values.size),
     "memswap_limit": ("memory_swap", values.size),
@@ -163,6 +165,7 @@ _LIMITS: Converters = {"memory": LAUNCH_KEYS["mem_limit"], "pids": LAUNCH_KEYS["
 _RESERVATIONS: Converters = {
     "memory": LAUNCH_KEYS["mem_reservation"],
     "cpus": ("milli_cpu_reservation", values.thousandths),
+    "devices": ("device_requests", lambda value: read_gpus(value, implied=())),
 }
 _ENDPOINT_MODE: Converters = {"endpoint_mode": ("has_vip", lambda value: values.one_of("vip", "dnsrr")(value) == "vip")}
 _STRATEGY: Converters = {
@@ -437,13 +440,14 @@ def _read_placement(entry: ServiceEntry, said: Mapping[str, Value]) -> None:
     for each in said["constraints"].items() if "constraints" in said else ():
         match = _CONSTRAINT.match(each.text())
         subject = "" if match is None else match[1].strip()
+        subject = f"node.labels.{NAME_LABEL}" if subject == "node.hostname" else subject
         if match is not None and subject.startswith(("node.labels.", "engine.labels.")):
             kind = "host_label" if match[2] == "=" else "host_label_ne"
             _add_rule(entry, kind, f"{subject.split('.', 2)[2]}={match[3].strip()}")
         elif subject in ("node.role", "node.platform.os"):
             each.warn(f"constraints on {subject} are ignored: all hosts are equal in that")
         else:
-            raise each.expected("node.labels.NAME == VALUE (`node host label` sets them)")
+            raise each.expected("node.hostname == HOST, or node.labels.NAME == VALUE (`node host label` sets them)")
     if "max_replicas_per_node" in said:
         values.one_of("1")(said["max_replicas_per_node"])
         _add_rule(entry, "container_label_ne", "io.rancher.stack_service.name=${stack_name}/${service_name}")

@@ -38,7 +38,6 @@ def _refused(names: str, why: str) -> dict[str, Key]:
 
 NO_BUILD = "hosts do not build images: build it, push it to a registry, and name it in `image`"
 _ONE_NETWORK = "all services of an environment share one network"
-_NO_GPUS = "name them in `devices`, or choose a `runtime` that brings them"
 _NO_MODELS = "run it as a service with an image"
 
 _OF_RANCHER = {
@@ -77,7 +76,7 @@ _SERVICE = {
     **_ignored("blkio_config cpu_rt_period cpu_rt_runtime cgroup", "the defaults of each host's Docker apply"),
     **_ignored("cpu_count cpu_percent credential_spec isolation", "it is for Windows"),
     **_refused("post_start pre_stop", "put the command into the entrypoint"),
-    **_refused("gpus", _NO_GPUS),
+    **_honoured("gpus", "on hosts that have such cards: docs/projects.md"),
     **_refused("use_api_socket", "mount /var/run/docker.sock in `volumes`"),
     **_refused("models provider", _NO_MODELS),
     **_OF_RANCHER,
@@ -87,7 +86,12 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     "file": {
         **_honoured("version name include services volumes networks secrets configs"),
         **_translated(".catalog catalog", "the files are a template: docs/catalog.md"),
+        **_honoured("x-corral", "what only Corral has"),
         **_refused("models", _NO_MODELS),
+    },
+    "x-corral": {
+        **_honoured("on", "the host of all services: docs/projects.md"),
+        **_honoured("copy data", "paths beside the file that travel as read-only copies, or are data on a host"),
     },
     "include": _honoured("path project_directory env_file"),
     "service": _SERVICE,
@@ -131,7 +135,10 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     },
     "service.volumes.tmpfs": _honoured("size mode"),
     "service.devices": _honoured("source target permissions"),
-    "service.secrets": _honoured("source target uid gid mode", "the same for `configs`"),
+    "service.secrets": {
+        **_honoured("source target uid gid mode", "the same for `configs`"),
+        **_honoured("x-kind", "in exports: `folder` or `seed` for what came from a project's folder"),
+    },
     "service.ulimits": _honoured("soft hard"),
     "service.logging": _honoured("driver options"),
     "service.healthcheck": {
@@ -150,10 +157,12 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     "service.deploy.resources.limits": _honoured("cpus memory pids"),
     "service.deploy.resources.reservations": {
         **_honoured("cpus memory"),
-        **_refused("devices generic_resources", _NO_GPUS),
+        **_honoured("devices", "as `gpus`"),
+        **_refused("generic_resources", "ask for graphics cards with `gpus`"),
     },
+    "service.gpus": _honoured("driver count device_ids capabilities options"),
     "service.deploy.placement": {
-        **_translated("constraints", "`node.labels.NAME` with `==` or `!=` is a rule on the labels of hosts"),
+        **_translated("constraints", "`node.labels.NAME` and `node.hostname` with `==` or `!=` are rules on hosts"),
         **_translated("max_replicas_per_node", "only 1: a rule against its own containers"),
         **_ignored("preferences", "containers are spread over `zone` labels and hosts"),
     },

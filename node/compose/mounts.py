@@ -4,6 +4,7 @@ Of two mounts at one path the later one counts: that is how a later file changes
 """
 
 import posixpath
+import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -11,10 +12,11 @@ from node.compose import values
 from node.compose.document import Value, suggest
 from node.compose.keys import known, required
 from node.compose.merging import Tree
-from node.model import SecretMount, VolumeOptions
+from node.model import DeviceRequest, SecretMount, VolumeOptions
 from node.state.rules.secret_references import references_in
 from node.state.secrets import MAX_VALUE_BYTES
 
+_BELOW_PWD = re.compile(r"\$(?:PWD|\{PWD\})[/:]")
 _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 
 
@@ -32,6 +34,7 @@ class Mounts:
         }
         self._secret_names: dict[tuple[str, str], str] = {}
         self.secrets: dict[str, bytes | None] = {}
+        self.beside: set[str] = set()
 
     def read(self, said: Mapping[str, Value]) -> dict[str, Any]:
         """Return the fields of a launch config for a service's `volumes`, `tmpfs`, `secrets` and `configs`."""
@@ -45,7 +48,7 @@ class Mounts:
             elif source is None or self._is_per_container(source):
                 volumes.append(target)
             else:
-                name, own = (_host_path(source), None) if kind == "bind" else self._volume(source)
+                name, own = (self._bound(source), None) if kind == "bind" else self._volume(source)
                 volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
                 options |= {} if own is None else {name: own}
         files = [
@@ -66,6 +69,13 @@ class Mounts:
         if "driver" in said and said["driver"].text() != "local":
             said["driver"].warn(f"driver {said['driver'].text()} is ignored: a per_container volume is on its host")
         return True
+
+    def _bound(self, source: Value) -> str:
+        """Return the path of a bind mount, and note those that are relative to the project's folder."""
+        if source.text().startswith(("/", "~")):
+            return _host_path(source)
+        self.beside.add(path := source.path())
+        return path
 
     def _volume(self, source: Value) -> tuple[str, VolumeOptions | None]:
         key = source.text()
@@ -109,8 +119,9 @@ class Mounts:
             raise source.error(f"{key[:60]} is not declared under `{section}`{suggest(key, self._said[section])}")
         if (section, key) not in self._secret_names:
             self._secret_names[section, key] = self._load(section, key)
-        numbers: dict[str, int] = {name: values.integer(said[name]) for name in ("uid", "gid") if name in said}
+        numbers: dict[str, Any] = {name: values.integer(said[name]) for name in ("uid", "gid") if name in said}
         numbers |= {"mode": values.file_mode(said["mode"])} if "mode" in said else {}
+        numbers |= {"kind": values.one_of("folder", "seed")(said["x-kind"])} if "x-kind" in said else {}
         target = posixpath.normpath(posixpath.join(_FOLDERS[section], said.get("target", source).text()))
         return SecretMount(name=self._secret_names[section, key], target=target, **numbers)
 
@@ -169,6 +180,8 @@ def _parse_mount(value: Value) -> tuple[str, Value | None, str, str]:
         raise value.expected("/in/container, or SOURCE:/in/container[:ro]")
     if len(parts) == 1:
         return "volume", None, parts[0], ""
+    if _BELOW_PWD.match(str(value.content)) and value.source.reading.read_file and parts[0].startswith("/"):
+        parts[0] = posixpath.join(".", posixpath.relpath(parts[0], value.source.folder))
     return _kind_of(parts[0]), value.holding(parts[0]), parts[1], "".join(parts[2:])
 
 
@@ -222,6 +235,27 @@ def read_devices(value: Value) -> tuple[str, ...]:
             text = each.text()
         found[full_device(text).split(":")[1]] = full_device(text)
     return tuple(found.values())
+
+
+def read_gpus(value: Value, implied: tuple[str, ...] = ("gpu",)) -> tuple[DeviceRequest, ...]:
+    """Return `gpus` or the `devices` of reservations; the `implied` capabilities stand for missing ones."""
+    found = []
+    for each in value.items():
+        said = known(each, "service.gpus") if isinstance(each.content, dict) else {"count": each}
+        is_all = "count" not in said or said["count"].text() in ("all", "-1")
+        capabilities = values.texts(said["capabilities"]) if "capabilities" in said else implied
+        driver = said["driver"].text() if "driver" in said else ""
+        if not capabilities and not driver:
+            raise each.error("expected capabilities, such as [gpu]")
+        request = DeviceRequest(
+            driver=driver,
+            count=0 if is_all else values.integer(said["count"]),
+            device_ids=values.texts(said["device_ids"]) if "device_ids" in said else (),
+            capabilities=capabilities,
+            options=values.mapping(said["options"]) if "options" in said else {},
+        )
+        found += [request] if is_all or request.count or request.device_ids else []
+    return tuple(found)
 
 
 def full_device(text: str) -> str:

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import msgspec
 
-from node.model import PortRule, Service, ServiceConfig, ServiceKind, ServiceLink, State
+from node.model import LaunchConfig, PortRule, Service, ServiceConfig, ServiceKind, ServiceLink, Sidekick, State
 from node.state.rules.privileges import host_privileges
+from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 
 DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
@@ -121,6 +122,11 @@ class Project:
     warnings: tuple[str, ...] = ()
     from_stack: tuple[str, ...] = ()
     """The names of the variables that came from the stack in the cluster."""
+    folder: str = "/"
+    beside: Mapping[str, str] = field(default_factory=dict)
+    """The mounted paths that the files give as relative ones, each with `copy` or `data` if they say which it is."""
+    host: str = ""
+    """The host on which the files keep the stack."""
 
 
 def described(state: State, service: Service) -> ComposeService:
@@ -161,6 +167,17 @@ def with_names(
     default = balancer.default_certificate_id and certificate(balancer.default_certificate_id)
     routes = NamedRoutes(rules, tuple(filter(None, map(certificate, balancer.certificate_ids))), default or "")
     return ComposeService(config, named, routes=routes)
+
+
+def with_launches(project: Project, change: Callable[[ServiceConfig, LaunchConfig], LaunchConfig]) -> Project:
+    """Return the project with a change to each launch config that runs containers; hashes stay those of the files."""
+    services = dict(project.services)
+    for name, each in project.services.items():
+        if runs_containers(config := each.config):
+            sidekicks = tuple(Sidekick(name=one.name, launch=change(config, one.launch)) for one in config.sidekicks)
+            config = msgspec.structs.replace(config, launch=change(config, config.launch), sidekicks=sidekicks)
+            services[name] = replace(each, config=config)
+    return replace(project, services=services)
 
 
 def selector_labels(config: ServiceConfig) -> dict[str, str]:

@@ -19,6 +19,7 @@ from node.compose.keys import known
 from node.compose.mending import copy_shared_sidekicks
 from node.compose.merging import Merger, Tree
 from node.compose.mounts import Mounts
+from node.compose.pinning import with_settings
 from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name, stack_name
 from node.compose.references import check_services, mark_references
 from node.compose.templated import ProjectFiles
@@ -105,6 +106,7 @@ def read_project(given: ComposeInput) -> Project:
     profiles = given.profiles or [each.strip() for each in variables.get("COMPOSE_PROFILES", "").split(",")]
     rancher, active = merger.tree(of_rancher), _active(tree["services"], profiles, given.named)
     project = _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
+    project = with_settings(replace(project, folder=given.folder), [top for tops in documents for top in tops])
     return replace(project, from_stack=tuple(sorted(each for each in of_stack if each in of_stack.asked)))
 
 
@@ -170,7 +172,15 @@ def _project(
     found = units.services()
     check_services(found.values(), entries, reading)
     warnings = tuple(f"{place}: {message}" for message, place in reading.warnings.items())
-    return Project(name, found, names, tuple(map(service_name, placeholders)), mounts.secrets, warnings)
+    return Project(
+        name,
+        found,
+        names,
+        tuple(map(service_name, placeholders)),
+        mounts.secrets,
+        warnings,
+        beside=dict.fromkeys(mounts.beside, ""),
+    )
 
 
 def _check_names(services: Mapping[str, Value]) -> None:

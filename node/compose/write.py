@@ -26,7 +26,7 @@ from node.compose.project import (
 )
 from node.compose.syntax import render_yaml
 from node.compose.units import CONDITIONS
-from node.model import LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
+from node.model import DeviceRequest, LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
 from node.state.jobs import START_ONCE
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import format_domain
@@ -137,6 +137,7 @@ def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
         ],
         "tmpfs": [f"{path}:{options}" if options else path for path, options in sorted(launch.tmpfs.items())],
         "devices": [full_device(each) for each in launch.devices],
+        "gpus": [_gpu(each) for each in launch.device_requests],
         "secrets": [_secret(each) for each in launch.secrets],
         "x-corral": launch.secret_references and {"secrets": sorted(launch.secret_references)},
         "ulimits": {each.name: {"soft": each.soft, "hard": each.hard} for each in launch.ulimits},
@@ -204,9 +205,14 @@ def _duration(milliseconds: int) -> str:
     return f"{milliseconds}ms" if milliseconds % 1000 else f"{milliseconds // 1000}s"
 
 
+def _gpu(request: DeviceRequest) -> Keys:
+    return {**_said(_sorted(request)), "capabilities": request.capabilities}
+
+
 def _secret(mount: SecretMount) -> Keys:
     owner = {key: str(number) for key, number in (("uid", mount.uid), ("gid", mount.gid)) if number}
-    return {"source": mount.name, "target": mount.target, **owner, "mode": f"0{mount.mode:o}"}
+    kind = {} if mount.kind == "file" else {"x-kind": mount.kind}
+    return {"source": mount.name, "target": mount.target, **owner, "mode": f"0{mount.mode:o}", **kind}
 
 
 def _modern_entries(config: ServiceConfig, entries: Mapping[str, Keys]) -> dict[str, Keys]:

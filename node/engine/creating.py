@@ -11,7 +11,9 @@ from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, kept
 from node.engine.balancer_folder import BalancerFolder
 from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
 from node.engine.secret_folder import SecretFolder
+from node.engine.seeding import plant_seeds
 from node.engine.volumes import ensure_volumes
+from node.model import DeviceRequest
 from node.ports import ContainerSpec
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
@@ -41,6 +43,7 @@ def create_container(
     kept = kept_mounts(client, spec, (*inherited, *mounts))
     if mounts or kept:
         host_config["Mounts"] = [*mounts, *kept]
+    plant_seeds(client, spec, secrets.seeds_of(launch.labels.get(UUID_LABEL, ""), launch.secrets))
     ensure_volumes(client, launch, is_confined=spec.is_confined)
     networking = None
     if spec.address is not None:
@@ -87,6 +90,8 @@ def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Pat
     host_config |= {theirs: said[ours] for ours, theirs in (HOST_CONFIG | NEWER_HOST_CONFIG).items() if ours in said}
     if launch.ulimits:
         host_config["Ulimits"] = [{"Name": each.name, "Soft": each.soft, "Hard": each.hard} for each in launch.ulimits]
+    if launch.device_requests:
+        host_config["DeviceRequests"] = [_device_request(each) for each in launch.device_requests]
     shares = launch.cpu_shares
     if launch.milli_cpu_reservation and shares is None:
         # When processors are busy, each container gets at least what it has reserved: a whole one is 1024 shares.
@@ -97,6 +102,16 @@ def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Pat
         others = [each for each in launch.security_opt if each != OPEN_SYSTEM_PATHS]
         host_config |= {"SecurityOpt": others, "MaskedPaths": [], "ReadonlyPaths": []}
     return host_config
+
+
+def _device_request(request: DeviceRequest) -> dict[str, Any]:
+    return {
+        "Driver": request.driver,
+        "Count": request.count or (0 if request.device_ids else -1),
+        "DeviceIDs": list(request.device_ids),
+        "Capabilities": [list(request.capabilities)],
+        "Options": request.options,
+    }
 
 
 def _health_check(spec: ContainerSpec) -> dict[str, Any]:

@@ -7,18 +7,20 @@ without them.  Nothing is written unless the folder is on a tmpfs.
 import hashlib
 import os
 import shutil
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from node.archive import ArchiveEntry, read_archive
 from node.model import SecretMount
 from node.ports import EngineError, SecretFiles
 
 IN_MEMORY = ("tmpfs", "ramfs")
 VERSION_FILE = "version"
+FOLDER_SUFFIX = ".d"
 
 
 class SecretFolder(msgspec.Struct, frozen=True):
@@ -35,15 +37,31 @@ class SecretFolder(msgspec.Struct, frozen=True):
             shutil.rmtree(folder, ignore_errors=True)
             folder.mkdir(mode=0o700)
             for number, (mount, value) in enumerate(secrets.files):
-                file = folder / str(number)
+                file = folder / _name(number, mount)
+                if mount.kind == "folder":
+                    _unpack(file, _entries(mount, value))
+                    continue
                 file.write_bytes(value)
                 os.chown(file, mount.uid, mount.gid)
                 file.chmod(mount.mode)
             (folder / VERSION_FILE).write_text(str(secrets.version))
+        except EngineError:
+            shutil.rmtree(folder, ignore_errors=True)
+            raise
         except OSError as error:
             shutil.rmtree(folder, ignore_errors=True)  # Docker must not start the container with half a file.
             why = f"cannot write its secrets to {self.path}: {error.strerror}"
             raise EngineError("failed", f"{why}; see `df {self.path.parent}` on its host") from error
+
+    def seeds_of(self, uuid: str, secrets: Sequence[SecretMount]) -> Iterator[tuple[str, list[ArchiveEntry]]]:
+        """Yield the seeds that were written for a container, each with its path on the host; raises EngineError."""
+        for number, mount in enumerate(secrets):
+            if mount.kind == "seed":
+                try:
+                    value = (self._folder_of(uuid) / _name(number, mount)).read_bytes()
+                except OSError as error:
+                    raise EngineError("failed", f"cannot read {mount.name}: {error.strerror}") from error
+                yield mount.target, _entries(mount, value)
 
     def version_of(self, uuid: str) -> int:
         """Return the version of a container's files, 0 if it has none."""
@@ -67,10 +85,13 @@ class SecretFolder(msgspec.Struct, frozen=True):
 
         With the volumes of other containers it would get their secrets too: those among `inherited` are covered.
         """
-        sources = {each["Destination"]: os.devnull for each in inherited if self._is_ours(each)}
-        sources |= {mount.target: str(self._folder_of(uuid) / str(number)) for number, mount in enumerate(secrets)}
+        sources = {each["Destination"]: _cover(each["Source"]) for each in inherited if self._is_ours(each)}
+        for number, mount in enumerate(secrets):
+            if mount.kind != "seed":
+                sources[mount.target] = str(self._folder_of(uuid) / _name(number, mount))
         return [
-            {"Type": "bind", "Source": path, "Target": target, "ReadOnly": True} for target, path in sources.items()
+            {"Type": "bind" if path else "tmpfs", "Source": path, "Target": target, "ReadOnly": True}
+            for target, path in sources.items()
         ]
 
     def _is_ours(self, mount: Mapping[str, Any]) -> bool:
@@ -79,6 +100,33 @@ class SecretFolder(msgspec.Struct, frozen=True):
     def _folder_of(self, uuid: str) -> Path:
         """The uuid may be a stranger's text, from a label."""
         return self.path / hashlib.sha256(uuid.encode()).hexdigest()[:32]
+
+
+def _name(number: int, mount: SecretMount) -> str:
+    return f"{number}{FOLDER_SUFFIX if mount.kind == 'folder' else ''}"
+
+
+def _cover(source: str) -> str:
+    """Return what hides another container's file; for a folder nothing, which stands for an empty tmpfs."""
+    return "" if source.endswith(FOLDER_SUFFIX) else os.devnull
+
+
+def _entries(mount: SecretMount, value: bytes) -> list[ArchiveEntry]:
+    try:
+        return read_archive(value)
+    except ValueError as error:
+        raise EngineError("failed", f"{mount.name} is no archive ({error}): `node compose up` stores it") from None
+
+
+def _unpack(root: Path, entries: Iterable[ArchiveEntry]) -> None:
+    for each in entries:
+        path = root / each.path
+        if each.content is None:
+            path.mkdir()
+        else:
+            path.write_bytes(each.content)
+        path.chmod(each.mode)
+        os.chown(path, each.uid, each.gid)
 
 
 def check_in_memory(path: Path) -> None:

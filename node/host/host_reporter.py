@@ -109,6 +109,7 @@ def _facts(engine: EngineVersion, hardware: Hardware, kind: str, mtu: int) -> Ho
         overlay_kind=kind,
         mtu=mtu,
         addresses=hardware.addresses,
+        gpus=hardware.gpus,
     )
 
 

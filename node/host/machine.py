@@ -37,6 +37,7 @@ class Hardware(msgspec.Struct, frozen=True):
     has_kvm: bool
     file_systems: dict[str, int]
     addresses: tuple[str, ...] = ()
+    gpus: dict[str, int] = {}
 
 
 @dataclass(slots=True, eq=False)
@@ -68,7 +69,13 @@ class Machine:
         except OSError:
             addresses = ()  # A kernel without it: then any address may be this machine's.
         has_kvm = (self.dev / "kvm").exists()
-        return Hardware(*self._processor, has_kvm=has_kvm, file_systems=sizes, addresses=addresses)
+        return Hardware(*self._processor, has_kvm=has_kvm, file_systems=sizes, addresses=addresses, gpus=self._gpus())
+
+    def _gpus(self) -> dict[str, int]:
+        """Count the cards that have a driver for computing; NVIDIA's files in /dev appear only with their first use."""
+        amd = self.dev.glob("dri/renderD*") if (self.dev / "kfd").exists() else ()
+        counts = {"nvidia": len(list(self.proc.glob("driver/nvidia/gpus/*"))), "amd": len(list(amd))}
+        return {driver: count for driver, count in counts.items() if count}
 
     def _read_usage(self) -> Usage:
         before = self._sample

@@ -15,6 +15,8 @@ KERNEL_LABEL = "io.rancher.host.linux_kernel_version"
 KVM_LABEL = "io.rancher.host.kvm"
 FACT_LABELS = frozenset({DOCKER_LABEL, KERNEL_LABEL, KVM_LABEL})
 """Labels of a host that no one sets: they follow from its facts."""
+NAME_LABEL = "corral.host"
+"""In rules on the labels of hosts, it stands for the host's name."""
 
 
 class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -40,6 +42,8 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     mtu: int = 0
     addresses: tuple[str, ...] = ()
     """Its IPv4 addresses without loopback; empty: unknown."""
+    gpus: Annotated[dict[str, int], Since(4)] = {}
+    """The number of its graphics cards, by Docker's name of their driver."""
 
 
 EngineProblem = Literal["", "down", "hangs", "no-rules"]
@@ -123,6 +127,11 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
             KVM_LABEL: "true" if facts.has_kvm else "",
         }
         return {**self.labels, **{name: value for name, value in follow.items() if value}}
+
+    @property
+    def rule_labels(self) -> dict[str, str]:
+        """What rules on the labels of hosts are matched against."""
+        return {**self.all_labels, NAME_LABEL: self.name}
 
     @property
     def zone(self) -> str:

@@ -24,6 +24,20 @@ class Ulimit(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     hard: int
 
 
+class DeviceRequest(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, rename="camel", omit_defaults=True
+):
+    """Devices that a driver of Docker gives to a container, as with `docker run --gpus`."""
+
+    driver: str = ""
+    """Empty: any that has the capabilities."""
+    count: int = 0
+    """0: those of `device_ids`, or else all."""
+    device_ids: tuple[str, ...] = ()
+    capabilities: tuple[str, ...] = ()
+    options: dict[str, str] = {}
+
+
 class VolumeOptions(
     msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
 ):
@@ -44,6 +58,9 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
     gid: int = 0
     mode: int = msgspec.field(default_factory=lambda: 0o444)
     """Always written: msgspec knows a plain default by its identity, which differs between replicas for this number."""
+    kind: Annotated[Literal["file", "folder", "seed"], Since(4)] = "file"
+    """The value of the last two is an archive (node.archive).  A folder is mounted like a file.  A seed is not mounted:
+    `target` is a path on the host, where it is unpacked if nothing is there."""
 
 
 class LaunchConfig(
@@ -142,6 +159,7 @@ class LaunchConfig(
     """By the name that a volume has in `data_volumes`."""
     net_alias: tuple[str, ...] = ()
     """More DNS names of the container in its stack."""
+    device_requests: Annotated[tuple[DeviceRequest, ...], Since(4)] = ()
     is_balancer: Annotated[bool, Since(4)] = False
     """Whether it runs a load balancer: then `ports` and `expose` are listeners, `[bind:]port[:target][/tcp]`.  Clients
     neither set nor see it."""

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
-from node.model import HostFacts, PortBinding, VolumeOptions
+from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
 from node.state.resources.addresses import gateway_of
@@ -276,6 +276,18 @@ async def test_image_of_another_platform_is_told_apart(engine: DockerEngine, lab
         with pytest.raises(EngineError) as refused:
             await engine.create(spec_of("busybox:latest", "r-other", CLUSTER, said={"platform": "linux/s390x"}))
     assert refused.value.code == "other-platform"
+
+
+async def test_device_request_reaches_docker_which_has_no_such_driver(engine: DockerEngine, lab: Lab) -> None:
+    said = {"device_requests": (DeviceRequest(driver="absent", capabilities=("gpu",)),)}
+    made = await engine.create(spec_of("busybox:latest", "r-gpu", CLUSTER, said=said))
+    try:
+        (asked,) = json.loads(docker(lab, "inspect", made))[0]["HostConfig"]["DeviceRequests"]
+        assert (asked["Driver"], asked["Count"], asked["Capabilities"]) == ("absent", -1, [["gpu"]])
+        with pytest.raises(EngineError, match="could not select device driver"):
+            await engine.start(made)
+    finally:
+        await engine.remove(made)
 
 
 async def test_empty_entry_point_clears_that_of_the_image(engine: DockerEngine, lab: Lab) -> None:

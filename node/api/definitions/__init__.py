@@ -32,7 +32,14 @@ from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST, HOST_DATA
 from node.api.definitions.key_rotations import KEY_ROTATION
 from node.api.definitions.keys import API_KEY, REGISTRATION_TOKEN
-from node.api.definitions.launch import LAUNCH_CONFIG, LOG_CONFIG, RESTART_POLICY, ULIMIT, VOLUME_OPTIONS
+from node.api.definitions.launch import (
+    DEVICE_REQUEST,
+    LAUNCH_CONFIG,
+    LOG_CONFIG,
+    RESTART_POLICY,
+    ULIMIT,
+    VOLUME_OPTIONS,
+)
 from node.api.definitions.links import SERVICE_CONSUME_MAP
 from node.api.definitions.logs import CONTAINER_LOGS
 from node.api.definitions.lookups import DNS_LOOKUP, DNS_LOOKUP_INPUT
@@ -91,6 +98,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     *BACKUP_REPOSITORIES, VOLUME_TASK,
     COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, DNS_LOOKUP, DNS_LOOKUP_INPUT, SERVICE_PLACEMENT, PULL_TASK, PROCESS_INSTANCE,
     *VOLUME_MOVES,
+    DEVICE_REQUEST,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE,
     *STATE_BACKUPS, *CATALOG_SOURCES,
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,

@@ -41,6 +41,7 @@ def info_of(call: Call, row: Host) -> Values:
         "diskInfo": _disks(facts, seen),
         "corral": {
             "dockerApi": facts.docker_api,
+            "gpus": facts.gpus or None,
             "mtu": facts.mtu or None,
             "overlay": facts.overlay_kind,
             "reachable": is_reachable(call, row),

@@ -88,6 +88,7 @@ NEWER_FIELDS: dict[str, Field] = {
     "cpuPeriod": _option("int", "microseconds in which cpuQuota is counted; 100000 without it"),
     "cpuQuota": _option("int", "microseconds of processor time in each cpuPeriod"),
     "deviceCgroupRules": _option(_TEXTS, "devices that it may open, such as c 188:* rw"),
+    "deviceRequests": _option("array[deviceRequest]", "graphics cards, as with docker run --gpus", max_items=8),
     "dnsOpt": _option(_TEXTS, "options in its resolv.conf, such as timeout:2"),
     "groupAdd": _option(_TEXTS, "more groups of its user"),
     "healthCmd": _option(_TEXTS, "Docker's check: CMD and arguments, CMD-SHELL and a line, or NONE", is_private=True),
@@ -155,6 +156,18 @@ ULIMIT = Definition(
     fields={"hard": define("int", "cR"), "name": define("string", "cR"), "soft": define("int", "cR")},
     acl={"admin": "c", "project": "c"},
 )
+DEVICE_REQUEST = Definition(
+    id="deviceRequest",
+    plural="deviceRequests",
+    fields={
+        "capabilities": define(_TEXTS, "c", description="all that the driver must have, such as gpu"),
+        "count": define("int", "c", description="without it and deviceIds: all"),
+        "deviceIds": define(_TEXTS, "c"),
+        "driver": define("string", "c", max_length=255, description="such as nvidia; without it: any"),
+        "options": define("map[string]", "c"),
+    },
+    acl={"admin": "c", "project": "c"},
+)
 VOLUME_OPTIONS = Definition(
     id="volumeOptions",
     plural="volumeOptionses",
@@ -178,6 +191,7 @@ def launch_of(data: Input) -> LaunchConfig:
     wanted |= {"logDriver": log.get("driver") or None, "logOptions": log.get("config") or {}}
     wanted["restartPolicy"] = _restart_text(data.get("restartPolicy") or {})
     wanted |= {name: _without_nulls(wanted[name]) for name in ("healthCheck", "volumeOptions") if name in wanted}
+    wanted |= {name: [*map(_without_nulls, wanted[name])] for name in ("deviceRequests", "secrets") if name in wanted}
     try:
         return msgspec.convert(wanted, LaunchConfig)
     except msgspec.ValidationError as error:

@@ -145,6 +145,7 @@ SECRET_MOUNT = Definition(
     plural="secretMounts",
     fields={
         "gid": define("int", "c", default=0, min=0, max=LAST_USER),
+        "kind": define("enum", "c", options=("file", "folder", "seed"), description="see docs/projects.md"),
         "mode": define("int", "c", default=0o444, min=0, max=MAX_MODE, description="a number: 256 is octal 400"),
         "name": define("string", "cR", min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
         "target": define("string", "cR", max_length=MAX_TARGET, description="the file's path in the container"),

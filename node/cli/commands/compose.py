@@ -13,6 +13,7 @@ from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.compose.deployment import Deployment, choose_services, interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
+from node.cli.compose.hosts import AS_IT_IS, Where, drop_unused_copies, localize, name_homes
 from node.cli.compose.jobs import STEADY
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack, has_containers
@@ -118,7 +119,9 @@ def command(ctx: click.Context, /, **options: Any) -> None:
     ctx.obj = FileOptions(**options)
 
 
-def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False, deploys: bool = False) -> Deployment:
+def _open(
+    session: ApiSession, named: Sequence[str], *, warns: bool = False, deploys: bool = False, where: Where = AS_IT_IS
+) -> Deployment:
     """Read the files and look the stack up; only commands that use the settings of services print warnings.
 
     A command `deploys` if it sends those settings to the cluster.
@@ -140,6 +143,8 @@ def _open(session: ApiSession, named: Sequence[str], *, warns: bool = False, dep
         report.debug(f"[0/0] [{name}]: Adding")
     for warning in project.warnings if warns else ():
         report.warn(warning)
+    if warns:
+        project = localize(project, stacks[0], report, where)
     return Deployment(project, stacks[0], report)
 
 
@@ -201,6 +206,7 @@ def _shown(value: Any) -> str:
         "node compose up -d --upgrade --pull web",
         "node compose up -d --upgrade --no-deps web",
         "node compose up -d --confirm-upgrade",
+        "node compose up -d --on h2",
     ),
 )
 @_services
@@ -212,6 +218,9 @@ def _shown(value: Any) -> str:
 @click.option("--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades: no way back.")
 @click.option("--rollback", "-r", is_flag=True, help="Go back to the old containers, and do nothing else.")
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
+@click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
+@click.option("--here", is_flag=True, help="The same for this host; relative paths are mounted in place, as by Docker.")
+@click.option("--anywhere", is_flag=True, help="Take back --on and --here.")
 @_pace(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
@@ -225,10 +234,15 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     --rollback can start them again.
     """
     pull = given.pop("pull")
+    where = Where(given.pop("on"), given.pop("here"), given.pop("anywhere"))
+    if sum(map(bool, where)) > 1:
+        raise click.UsageError("give only one of --on, --here and --anywhere")
     options = PlanOptions(interval_ms=given.pop("interval"), **given)
     if options.rollback and (options.confirm_upgrade or options.prune):
         raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune")
-    work = _open(session, services, warns=True, deploys=not (only_plan or options.rollback))
+    work = _open(
+        session, services, warns=not options.rollback, deploys=not (only_plan or options.rollback), where=where
+    )
     plan = work.plan(services, options)
     if only_plan:
         _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
@@ -237,7 +251,9 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     if pull and (outdated := work.pull(names, cached=False)):
         plan = work.plan(services, replace(options, new_builds=outdated))
     work.up(plan, no_deps=options.no_deps)
-    _warn_of_unapplied(work, plan, *(["--no-deps"] if options.no_deps else []))
+    name_homes(work.project, work.stack, work.report)
+    drop_unused_copies(work.project, work.stack, work.report)
+    _warn_of_unapplied(work, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
     _finish(work, choose_services(work.project, services), follows=not detach)
 
 
@@ -333,6 +349,7 @@ def rm(session: ApiSession, services: tuple[str, ...], force: bool) -> None:
     question = f"Remove {', '.join(names)} of stack {work.stack.name}{session.where}? Volumes stay."
     session.confirm(question, yes=force or not names or (bool(services) and not sys.stdin.isatty()))
     work.remove(names)
+    drop_unused_copies(work.project, work.stack, work.report)
     _finish(work, names)
 
 

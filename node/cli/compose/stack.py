@@ -67,15 +67,19 @@ class RemoteStack:
             for key, row in rows
         }
         found = (name for name in secrets_of(project, options) if name in self.secrets)
-        secrets = {name: self._has_value(name, project.secrets.get(name)) for name in found}
+        secrets = {name: self.has_value(name, project.secrets.get(name)) for name in found}
         leads_out = any("/" in target for each in project.services.values() for target in each.targets)
         targets = {name.lower() for name in self._everywhere.values()} if leads_out else ()
         has_certificates = any(each.routes.all_certificates for each in project.services.values())
         return RunningStack(services, secrets, targets, self._certificates if has_certificates else ())
 
+    def configs(self) -> list[ServiceConfig]:
+        """Return the services as they were last seen."""
+        return [_config(row) for row in self.services.values()]
+
     def volumes(self) -> set[str]:
         """Return the named volumes of the services."""
-        return named_volumes(map(_config, self.services.values()))
+        return named_volumes(self.configs())
 
     def explain(self, error: PlanError) -> CliError:
         """Return a refusal with what to try."""
@@ -209,7 +213,8 @@ class RemoteStack:
         """Those of the environment, by name."""
         return {row["name"]: row for row in self.session.list("secret")}
 
-    def _has_value(self, secret: str, value: bytes | None) -> bool:
+    def has_value(self, secret: str, value: bytes | None) -> bool:
+        """Whether a secret that exists has this value; None is equal to any."""
         identity = self.secrets[secret]["id"]
         return value is None or bool(self.session.act("secret", identity, "compare", _value(value))["equal"])
 

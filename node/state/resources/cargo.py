@@ -21,7 +21,7 @@ from node.state.resources.volumes import (
     shared_folders,
     sources_of,
 )
-from node.state.rules.affinity import is_global
+from node.state.rules.affinity import is_global, pinned_host
 from node.state.units import launches_of
 
 MAX_CARGO = 32
@@ -116,6 +116,8 @@ def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[st
             yield "it has one container on each host, each with its own data"
         if launch.requested_host_id is not None:
             yield "it was requested on its host; upgrade it without that"
+        if pinned_host(launch.labels):
+            yield "a rule names its host; upgrade it without that, as with `node compose up -d -u -c --anywhere`"
         if MOVE_LABEL in launch.labels:
             yield f"upgrade it without its label {MOVE_LABEL}"
         for name, writes in sources_of(launch).items():

@@ -5,9 +5,13 @@ Soft rules exclude no host.  Case does not count, as in Rancher.
 
 from collections.abc import Mapping
 
+from node.model.hosts import NAME_LABEL
+
 RULE_PREFIX = "io.rancher.scheduler.affinity:"
 HOST_LABEL = f"{RULE_PREFIX}host_label"
 """`zone=a,disk=ssd`: the host has all of these labels; with `_ne` behind it none of them."""
+ON_HOST = f"{NAME_LABEL}="
+"""With a name behind it: the entry of such a rule that means that host."""
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
 
@@ -21,6 +25,18 @@ def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str]) -> bo
     """Whether a container with `labels` may be on a host with `host_labels`."""
     have = {f"{name}={value}".lower() for name, value in host_labels.items()}
     return _pairs(labels, HOST_LABEL) <= have and have.isdisjoint(_pairs(labels, f"{HOST_LABEL}_ne"))
+
+
+def pinned_host(labels: Mapping[str, str]) -> str:
+    """Return the name of the one host that the rules allow, in lower case; empty if they name none."""
+    named = (each.removeprefix(ON_HOST) for each in _pairs(labels, HOST_LABEL) if each.startswith(ON_HOST))
+    return min(named, default="")
+
+
+def pinned_to(host: str, labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels with a rule for this host, unless they name one already."""
+    rules = ",".join(filter(None, (labels.get(HOST_LABEL), ON_HOST + host.lower())))
+    return {**labels} if pinned_host(labels) else {**labels, HOST_LABEL: rules}
 
 
 def _pairs(labels: Mapping[str, str], key: str) -> set[str]:

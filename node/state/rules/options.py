@@ -86,6 +86,7 @@ def check_options(launch: LaunchConfig) -> None:
         if value := getattr(launch, name):
             _check_texts(name, (value,) if isinstance(value, str) else value)
     _check_ulimits(launch)
+    _check_device_requests(launch)
     _check_health_cmd(launch.health_cmd)
     _check_namespaces(launch)
     _check_tmpfs(launch)
@@ -121,6 +122,17 @@ def _check_ulimits(launch: LaunchConfig) -> None:
         if not 0 <= soft <= hard <= _LARGEST:
             got = f"{each.name}={each.soft}:{each.hard}"
             raise wrong_format("ulimits", "a soft limit up to the hard one, or -1 for none,", got)
+
+
+def _check_device_requests(launch: LaunchConfig) -> None:
+    for each in launch.device_requests:
+        words = (*each.device_ids, *each.capabilities, *each.options, each.driver or "any")
+        if max(len(launch.device_requests), len(words)) > MAX_ENTRIES:
+            raise RefusedError("MaxLimitExceeded", f"deviceRequests has over {MAX_ENTRIES} entries", "deviceRequests")
+        if not 0 <= each.count <= MAX_ENTRIES or (each.count and each.device_ids):
+            raise wrong_format("deviceRequests", f"a count up to {MAX_ENTRIES}, or ids but no count,", str(each.count))
+        for word in (word for word in words if not re.fullmatch(_WORD, word)):
+            raise wrong_format("deviceRequests", "words such as nvidia and gpu", word)
 
 
 def _check_health_cmd(test: tuple[str, ...]) -> None:

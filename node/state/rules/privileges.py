@@ -59,6 +59,8 @@ def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
         yield "volumeDriver", str(launch.volume_driver)
     yield from (("capAdd", name) for name in launch.cap_add if name not in ORDINARY)
     yield from (("devices", text) for text in launch.devices)
+    yield from (("deviceRequests", each.driver or "gpu") for each in launch.device_requests)
+    yield from (("secrets", f"seed of {each.target}") for each in launch.secrets if each.kind == "seed")
     yield from (("securityOpt", text) for text in launch.security_opt if not _HARDENING.fullmatch(text))
     yield from (("dataVolumes", text) for text in launch.data_volumes if text.startswith("/") and ":" in text)
     yield from _kernel_privileges(launch)

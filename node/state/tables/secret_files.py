@@ -146,14 +146,14 @@ def check_mounts(launch: LaunchConfig) -> None:
     """Refuse files that no engine can mount."""
     if len(launch.secrets) > MAX_MOUNTS:
         raise RefusedError("MaxLimitExceeded", f"a container has at most {MAX_MOUNTS} secrets", "secrets")
+    mounted = [mount for mount in launch.secrets if mount.kind != "seed"]
     volumes = (posixpath.normpath(volume.split(":")[:2][-1]) for volume in launch.data_volumes)
     places = [
-        f"{path}/"
-        for path in ("/etc/resolv.conf", *volumes, *launch.tmpfs, *(mount.target for mount in launch.secrets))
+        f"{path}/" for path in ("/etc/resolv.conf", *volumes, *launch.tmpfs, *(mount.target for mount in mounted))
     ]
     for mount in launch.secrets:
         _check_mount(mount)
-        if sum(place.startswith(f"{mount.target}/") for place in places) > 1:
+        if mount.kind != "seed" and sum(place.startswith(f"{mount.target}/") for place in places) > 1:
             message = f"something else is mounted at or below {mount.target[:80]}: give {mount.name} another target"
             raise RefusedError("NotUnique", message, "secrets")
 

@@ -63,7 +63,10 @@ DIFFERENCES = (
         r"(container|instance|virtualMachine) (field|link) extra (serviceId|environmentId)",
         "lists of containers say what they belong to, without a request for each",
     ),
-    (rf"type (ulimit|volumeOptions)|\w+ field extra ({'|'.join(NEWER_FIELDS)})", "options that Docker has today"),
+    (
+        rf"type (deviceRequest|ulimit|volumeOptions)|\w+ field extra ({'|'.join(NEWER_FIELDS)})",
+        "options that Docker has today",
+    ),
     (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
     (r"\w+ field extra upgradeFailure", "an upgrade that is taken back may leave the one before it `upgraded`"),
     (r"\w+ field assignServiceIpAddress\.(update|description)", "a running service can get a stable address"),

@@ -32,6 +32,7 @@ SAMPLES: Mapping[str, Any] = {
     "cpuPeriod": 50_000,
     "cpuQuota": 25_000,
     "deviceCgroupRules": ["c 188:* rw"],
+    "deviceRequest.count": 0,
     "healthCmd": ["CMD", "true"],
     "stopSignal": "SIGQUIT",
     "sysctls": {"net.core.somaxconn": "1024"},

@@ -48,6 +48,7 @@ ENTRIES: Mapping[str, Any] = {
     "portRules": {"sourcePort": 80, "path": "/N", "selector": "a", "targetPort": 80},
     "ports": "N:80/tcp",
     "secrets": {"name": "in-1a5", "target": "/run/secrets/N"},
+    "deviceRequests": {"driver": "driverN"},
     "securityOpt": "no-new-privileges",
     "sysctls": "net.core.optionN",
     "tmpfs": "/run/N",

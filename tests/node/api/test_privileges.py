@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from node.commands import PlaceContainer, Placement
-from node.model import LaunchConfig, Ulimit, VolumeOptions
+from node.model import DeviceRequest, LaunchConfig, SecretMount, Ulimit, VolumeOptions
 from node.state.rules.privileges import host_privileges
 from tests.node.api.resources.test_methods import report
 from tests.node.api.world import Caller, World
@@ -58,6 +58,8 @@ JUDGED: dict[str, Any] = {
     **dict.fromkeys(("ipc_mode", "uts", "userns_mode"), "host"),
     "cgroup_parent": "system.slice",
     "runtime": "nvidia",
+    "device_requests": (DeviceRequest(capabilities=("gpu",)),),
+    "secrets": (SecretMount("key", "/root/.ssh", kind="seed"),),
     "oom_kill_disable": True,
     "oom_score_adj": -1,
     "device_cgroup_rules": ("b 8:* rwm",),
@@ -69,7 +71,6 @@ UNPRIVILEGED = {
     "image_uuid": "an image says nothing that a launch config could not",
     "registry_credential_id": "the state takes only logins of the environment",
     "secret_references": "values of secrets that it could mount, in texts that give no privileges",
-    "secrets": "read-only files without setuid, from secrets of the environment",
     "requested_host_id": "the state takes only hosts of the environment",
     **dict.fromkeys(("command", "entry_point", "environment", "user", "working_dir"), "about processes inside"),
     **dict.fromkeys(("tty", "stdin_open", "read_only", "cap_drop"), "about processes inside"),

@@ -143,6 +143,7 @@ NEEDS_MORE = (
     "v3-secrets",
     "v3-configs",
     "spec-secret-references",
+    "spec-one-host",
     "v1-balancer",
     "v2-port-rules",
 )

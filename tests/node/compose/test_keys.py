@@ -13,6 +13,7 @@ from tests.node.compose.projects import CASES, files_of, read, read_files
 _SECTIONS = {
     "service.configs": "service.secrets",
     "configs": "secrets",
+    "service.deploy.resources.reservations.devices": "service.gpus",
     "volumes.external": "external",
     **{
         f"{file}.{key}": key
@@ -64,7 +65,8 @@ def result(files: dict[str, str]) -> Any:
         project = read_files(files)
     except ComposeError as error:
         return str(error)
-    return project.name, project.services, project.secrets, [each.partition(" ")[2] for each in project.warnings]
+    warnings = [each.partition(" ")[2] for each in project.warnings]
+    return project.name, project.services, project.secrets, project.beside, warnings
 
 
 def changed(files: dict[str, str], name: str, tree: Any, node: Any, entries: list[Any]) -> Any:

@@ -84,6 +84,7 @@ NOT_FOR_DOCKER = {
     "net_alias": "the cluster's DNS servers answer",
 }
 TRIED_ALONE = {
+    "device_requests": "a container with them starts only on a host with such devices",
     "uts": "it does not go with a hostname",
     "platform": "a container does not show it",
     "volume_options": "the volume has them",

@@ -20,7 +20,7 @@ from msgspec.structs import FieldInfo
 from node.engine.dockerd import DockerEngine, choose_api
 from node.engine.inspecting import never_started
 from node.engine.networks import MTU_OPTION
-from node.model import LaunchConfig, PortBinding, Ulimit
+from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
 from tests.fakes.states import launch
 from tests.node.engine.given import ARRIVES, NOT_FOR_DOCKER, TRIED_ALONE, VALUES
@@ -269,6 +269,7 @@ SAMPLES: dict[Any, Any] = {
     "ulimits": (Ulimit(name="nofile", soft=1, hard=2),),
     str: "a",
     int: 1,
+    "deviceRequests": (DeviceRequest(driver="nvidia"),),
     bool: True,
     tuple[str, ...]: ("a",),
     dict[str, str]: {"a": "b"},

@@ -103,6 +103,11 @@ async def test_machine_says_what_it_is_and_how_busy(tmp_path: Path) -> None:
     (tmp_path / "kvm").touch()
     assert (await machine.hardware()).cpu_mhz == 1000
     assert (await machine.hardware()).has_kvm
+    for name in ("driver/nvidia/gpus/0000:01:00.0", "driver/nvidia/gpus/0000:02:00.0", "dri/renderD128"):
+        (tmp_path / name).mkdir(parents=True)
+    assert (hardware.gpus, (await machine.hardware()).gpus) == ({}, {"nvidia": 2})
+    (tmp_path / "kfd").touch()
+    assert (await machine.hardware()).gpus == {"nvidia": 2, "amd": 1}
     usages = Usages(NodeId("f" * 32), machine, Answers(), lambda: 7000)
     usage = decode_usage(await usages.answer(PeerCaller(node_id(1), "192.0.2.1"), b""))
     assert (usage.load, usage.cores, usage.memory) == ((1.0, 0.5, 0.25), (0.0,), {"MemFree": 2048})

@@ -5,7 +5,7 @@ excluded stays excluded while more containers are placed.
 """
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import ClassVar
@@ -35,6 +35,7 @@ from node.state.units import join_ports
 
 MAX_ON_HOST = 4096
 """Containers of one host.  When the host is removed they all are, in one step of every daemon."""
+GPU_DRIVERS = ("nvidia", "amd")
 MAX_NAME = 64
 """Characters of a name in a message that names several."""
 
@@ -191,6 +192,31 @@ def cpu_text(milli_cpu: int) -> str:
 
 
 @dataclass(frozen=True)
+class HasGpus(Filter):
+    """The host has so many graphics cards; containers share them."""
+
+    remedy = "add a host with such a card and its driver, or ask for none"
+    driver: str
+    """Empty: any."""
+    count: int
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        if any(count >= self.count for driver, count in host.facts.gpus.items() if self.driver in ("", driver)):
+            return None
+        of = self.driver and f" of {self.driver}"
+        return f"without a GPU{of}" if self.count == 1 else f"without {self.count} GPUs{of}"
+
+
+def gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
+    """Yield what the device requests need; hosts report nothing about the devices of other drivers."""
+    for each in (request for launch in launches for request in launch.device_requests):
+        if each.driver == "cdi":
+            yield from (HasGpus(name, 1) for name in GPU_DRIVERS if f"{name}.com/gpu=" in " ".join(each.device_ids))
+        elif each.driver in GPU_DRIVERS or (not each.driver and "gpu" in each.capabilities):
+            yield HasGpus(each.driver, max(1, each.count, len(each.device_ids)))
+
+
+@dataclass(frozen=True)
 class HasAddress(Filter):
     """A port is published on one address, which the host has."""
 
@@ -313,7 +339,7 @@ def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostP
     if (amounts := reserved_by(launches)) != NOTHING:
         filters.append(Unreserved(amounts))
     requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
-    filters[:0] = [RequestedHost(host_id) for host_id in requested]
+    filters[:0] = [*map(RequestedHost, requested), *gpu_filters(launches)]
     filters += [HasAddress(bind) for bind in sorted({spec.bind for spec in specs} - ANY_ADDRESS)]
     if specs:
         must_choose = any(spec.public is None for spec in specs)

@@ -13,7 +13,7 @@ from node.model import Host, LaunchConfig, State
 from node.plan.leader.placement.filters import Filter, brief
 from node.state import Allocations
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
-from node.state.rules.affinity import RULE_PREFIX, is_global
+from node.state.rules.affinity import ON_HOST, RULE_PREFIX, is_global
 
 Kind = Literal["host_label", "container_label", "container"]
 
@@ -28,9 +28,17 @@ class HostLabels(Filter):
     are_wanted: bool
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        have = {f"{name}={value}".lower() for name, value in host.all_labels.items()}
+        have = {f"{name}={value}".lower() for name, value in host.rule_labels.items()}
         odd = next((pair for pair in self.pairs if (pair in have) != self.are_wanted), None)
+        if odd is not None and odd.startswith(ON_HOST):
+            return f"{'not ' if self.are_wanted else ''}called {brief(odd.removeprefix(ON_HOST))}"
         return None if odd is None else f"{'without' if self.are_wanted else 'with'} the label {brief(odd)}"
+
+
+class HostName(HostLabels):
+    """The host has this name, or none of these."""
+
+    remedy = "name another host, as in `node host ls`"
 
 
 @dataclass(frozen=True)
@@ -103,7 +111,7 @@ def _read_rule(kind: str, texts: tuple[str, ...], state: State) -> Filter | None
     are_wanted = not kind.endswith("_ne")
     kind = kind.removesuffix("_ne").removesuffix("_soft")
     if kind == "host_label":
-        return HostLabels(texts, are_wanted)
+        return (HostName if all(each.startswith(ON_HOST) for each in texts) else HostLabels)(texts, are_wanted)
     found = next((each for each in get_args(Kind) if each == kind), None)
     return None if found is None else Neighbours(found, texts, are_wanted, state)
 

@@ -3,7 +3,7 @@
 from node.commands import SetContainerDesired
 from node.model import Container, Host, Service
 from node.plan.leader.builder import PlanBuilder
-from node.plan.leader.placement.filters import Filter, RequestedHost
+from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters
 from node.plan.leader.placement.rules import HostLabels, Neighbours, affinity_rules
 from node.plan.leader.services.steps import removal
 from node.state.tables.drains import runs_nothing
@@ -55,7 +55,7 @@ def _rules_of(plan: PlanBuilder, service: Service) -> tuple[list[Filter], list[F
     launches = launches_of(service.launch, service.sidekicks)
     hard = [rule for each in launches for rule in affinity_rules(plan.state, each.labels, service.id)[0]]
     requested = [RequestedHost(each.requested_host_id) for each in launches if each.requested_host_id is not None]
-    of_hosts = [*requested, *(rule for rule in hard if isinstance(rule, HostLabels))]
+    of_hosts = [*requested, *gpu_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
     return of_hosts, [rule for rule in hard if isinstance(rule, Neighbours)]
 
 

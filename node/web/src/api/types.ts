@@ -358,6 +358,7 @@ export interface Container extends Resource {
   readonly deploymentUnitUuid: string | null;
   readonly description: string | null;
   readonly deviceCgroupRules: readonly string[] | null;
+  readonly deviceRequests: readonly DeviceRequest[] | null;
   readonly devices: readonly string[] | null;
   readonly dns: readonly string[] | null;
   readonly dnsOpt: readonly string[] | null;
@@ -498,6 +499,14 @@ export interface ContainerMigration extends Resource {
 export interface ContainerProxy extends Resource {
   readonly port: number | null;
   readonly scheme: "http" | "https";
+}
+
+export interface DeviceRequest extends Resource {
+  readonly capabilities: readonly string[];
+  readonly count: number;
+  readonly deviceIds: readonly string[];
+  readonly driver: string;
+  readonly options: Readonly<Record<string, string>>;
 }
 
 export interface DnsLookup extends Resource {
@@ -978,6 +987,7 @@ export interface LaunchConfig extends Resource {
   readonly dataVolumesFromLaunchConfigs: readonly string[] | null;
   readonly description: string | null;
   readonly deviceCgroupRules: readonly string[] | null;
+  readonly deviceRequests: readonly DeviceRequest[] | null;
   readonly devices: readonly string[] | null;
   readonly disks: readonly VirtualMachineDisk[] | null;
   readonly dns: readonly string[] | null;
@@ -1537,6 +1547,7 @@ export interface SecondaryLaunchConfig extends Resource {
   readonly dataVolumesFromLaunchConfigs: readonly string[] | null;
   readonly description: string | null;
   readonly deviceCgroupRules: readonly string[] | null;
+  readonly deviceRequests: readonly DeviceRequest[] | null;
   readonly devices: readonly string[] | null;
   readonly disks: readonly VirtualMachineDisk[] | null;
   readonly dns: readonly string[] | null;
@@ -1641,6 +1652,7 @@ export interface SecretComparisonInput extends Resource {
 
 export interface SecretMount extends Resource {
   readonly gid: number;
+  readonly kind: "file" | "folder" | "seed";
   readonly mode: number;
   readonly name: string;
   readonly target: string;
@@ -1936,6 +1948,7 @@ export interface VirtualMachine extends Resource {
   readonly deploymentUnitUuid: string | null;
   readonly description: string | null;
   readonly deviceCgroupRules: readonly string[] | null;
+  readonly deviceRequests: readonly DeviceRequest[] | null;
   readonly disks: readonly VirtualMachineDisk[] | null;
   readonly dns: readonly string[] | null;
   readonly dnsOpt: readonly string[] | null;

@@ -1,0 +1,188 @@
+"""Fits a project that was written for one machine to the cluster: its host, and the files beside it."""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from node.cli.compose.packing import look_at
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack
+from node.cli.errors import CliError
+from node.cli.names import GONE
+from node.cli.output import clean
+from node.cli.session import CLUSTER, ApiSession, own_member
+from node.compose.beside import SECRET_NAME, BesideError, Mounted, Surroundings, carry
+from node.compose.pinning import ON_LABEL, host_of, pinned, signs_of_one_machine
+from node.compose.project import Project
+from node.model import LaunchConfig, RefusedError, ServiceConfig
+from node.state.resources.volumes import is_folder, local_data
+from node.state.tables.secret_files import check_mounts
+from node.state.units import launches_of
+
+ORPHANED_AFTER = 3600
+"""Seconds after which the copies of a stack that does not exist are not those of a first `up` on its way."""
+
+
+class Where(NamedTuple):
+    """The options of `up` about the stack's host."""
+
+    on: str | None = None
+    here: bool = False
+    anywhere: bool = False
+
+    @property
+    def flags(self) -> list[str]:
+        """The options as they were typed."""
+        return ["--on", self.on] if self.on else ["--here"] if self.here else ["--anywhere"] if self.anywhere else []
+
+
+AS_IT_IS = Where()
+
+
+def localize(project: Project, stack: RemoteStack, report: Report, where: Where) -> Project:
+    """Return the project as it is to run, and say what becomes of its paths.  Raises CliError."""
+    session = stack.session
+    if host := _choose_host(project, stack, where):
+        project = pinned(project, host, {} if project.host else {ON_LABEL: host})
+        report.info(f"Stack {project.name} is kept on host {host}")
+    elif (signs := list(signs_of_one_machine(project))) and len(_hosts(session)) > 1:
+        report.warn(f"{', '.join(signs[:3])} of whichever host it gets: `up --on HOST` keeps the stack on one host")
+    _check_data_stays(project, stack)
+    if not project.beside:
+        return project
+    named = {host_of(each.config) for each in project.services.values() if each.config.launch.image}
+    around = Surroundings(
+        look=lambda path: look_at(path, report.warn),
+        running=_launches(stack.configs()),
+        left_on_hosts=lambda: {row["name"] for row in session.list("volume", removed_null="")},
+        is_here=bool(host) and named == {host} and host == _own_host(session),
+    )
+    try:
+        project, found = carry(project, around)
+        for launch in _launches([each.config for each in project.services.values()]):
+            check_mounts(launch)
+    except BesideError as error:
+        raise CliError(clean(error.args[0]), try_=clean(error.args[1])) from None
+    except RefusedError as error:
+        raise CliError("the files beside the compose file cannot travel", clean(error.refused.message)) from None
+    homes = _homes(stack)
+    for each in found:
+        report.info(_describe(each, homes.get(each.path) or host))
+        for warning in _warnings(each, stack):
+            report.warn(warning)
+    # A seed is used once, and a new value would restart containers for nothing.
+    planted = {each.secret: None for each in found if each.has_seed and each.is_running}
+    return replace(project, secrets={**project.secrets, **planted})
+
+
+def _launches(configs: Sequence[ServiceConfig]) -> list[LaunchConfig]:
+    return [launch for each in configs for launch in launches_of(each.launch, each.sidekicks)]
+
+
+def _hosts(session: ApiSession) -> dict[str, str]:
+    return {row["id"]: row["name"].lower() for row in session.list("host", removed_null="")}
+
+
+def _own_host(session: ApiSession) -> str:
+    """Return the name of this machine's host; only the socket shows that the daemon is on this machine."""
+    identity = session.target.socket and own_member(session.client.get(CLUSTER)).get("hostId")
+    return _hosts(session).get(identity, "") if identity else ""
+
+
+def _choose_host(project: Project, stack: RemoteStack, where: Where) -> str:
+    session = stack.session
+    if where.here and not (host := _own_host(session)):
+        raise CliError("--here works only on a host of the environment, without --url", try_="name one with --on HOST")
+    if not where.here:
+        kept = (each.launch.labels.get(ON_LABEL, "") for each in stack.configs() if not where.anywhere)
+        named = where.on or project.host or max(kept, default="")
+        host = named and session.find("host", named).row["name"].lower()
+    if project.host and (where.anywhere or host != project.host):
+        raise CliError(f"the files keep the stack on host {project.host}", try_="change `on` of `x-corral` there")
+    return host
+
+
+def _check_data_stays(project: Project, stack: RemoteStack) -> None:
+    """Raise CliError if a service gets a rule for another host than the one with its data."""
+    wanted = {name.lower(): host_of(each.config) for name, each in project.services.items()}
+    moved = [each for each in stack.configs() if wanted.get(each.name.lower(), "") not in ("", host_of(each))]
+    for config in moved:
+        host, row = wanted[config.name.lower()], stack.require(config.name)
+        data = [name for launch in _launches([config]) for name in local_data(launch)]
+        data += [f"VOLUME {path}" for path in row.get("anonymousVolumes") or ()]
+        if data and (others := _hosts_of(stack).get(config.name, set()) - {host}):
+            way = f"`up -d -u -c --anywhere`, `node volume move VOLUME {host}`, and then this again"
+            if any(map(is_folder, data)):
+                way = f"`stop`, copy the data to {host}, `rm`, `node volume rm {min(others)}:PATH`, and this again"
+            why = f"it has {', '.join(data[:5])} on {', '.join(sorted(others))}"
+            raise CliError(f"service {config.name} cannot go to host {host} without its data", clean(why), way)
+
+
+def _hosts_of(stack: RemoteStack) -> dict[str, set[str]]:
+    """Return the hosts of each service's containers."""
+    stack.refresh(with_containers=True)
+    names, found = _hosts(stack.session), dict[str, set[str]]()
+    for row in stack.services.values():
+        present = (each.get("hostId") for each in row.get("instances") or () if each["state"] not in GONE)
+        found[row["name"]] = {names[each] for each in present if each in names}
+    return found
+
+
+def _homes(stack: RemoteStack) -> Mapping[str, str]:
+    """Return the hosts on which containers of the stack have each path."""
+    hosts, found = _hosts_of(stack), dict[str, set[str]]()
+    for config in stack.configs():
+        for text in (text for launch in _launches([config]) for text in launch.data_volumes):
+            found.setdefault(text.partition(":")[0], set()).update(hosts[config.name])
+    return {path: ", ".join(sorted(names)) for path, names in found.items()}
+
+
+def _describe(each: Mounted, host: str) -> str:
+    if each.way == "copy":
+        hint = f"; if containers write to it, say `x-corral: {{data: [{each.shown}]}}`" if each.is_written else ""
+        return f"{each.shown} travels as a read-only copy{hint}"
+    place = f"{each.path} on {host or 'the host of its first container'}"
+    if each.way == "in place":
+        return f"{each.shown} is mounted in place: {place}"
+    is_filled = each.has_seed and not each.is_running and (each.local.kind == "file" or len(each.local.entries) > 1)
+    return f"{each.shown} is data: {place}" + (", filled from here unless the host has it" if is_filled else "")
+
+
+def _warnings(each: Mounted, stack: RemoteStack) -> Iterator[str]:
+    if each.way != "data":
+        return
+    bring = f"`node cp {each.shown}{'/.' if each.local.kind == 'folder' else ''} CONTAINER:PATH` brings it there"
+    follow = f"{bring}; `x-corral: {{copy: [{each.shown}]}}` makes it a read-only copy that follows each change"
+    has_content = each.local.kind == "file" or len(each.local.entries) > 1
+    if each.local.obstacle:
+        in_place = "on a host, `up --here` mounts it in place"
+        yield f"{each.shown} {each.local.obstacle}, so what is in it here does not travel: {bring}; {in_place}"
+    elif has_content and not each.has_seed:
+        yield f"{each.shown} stays what its host has, and what is in it here does not travel: {follow}"
+    elif has_content and each.is_running and not stack.has_value(each.secret, each.value):
+        yield f"{each.shown} has changed here, but it is data, which only travels once: {follow}"
+
+
+def name_homes(project: Project, stack: RemoteStack, report: Report) -> None:
+    """Say on which hosts the data of the project's folder is."""
+    launches = _launches([each.config for each in project.services.values()])
+    paths = sorted({path for launch in launches for path in local_data(launch) if path in project.beside})
+    homes = _homes(stack) if paths else {}
+    for path in filter(homes.get, paths):
+        report.info(f"The data of {path} is on {homes[path]}")
+
+
+def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> None:
+    """Remove the copies and seeds that the stack no longer has, and those of stacks that are gone."""
+    session = stack.session
+    used = {mount.name for launch in _launches(stack.configs()) for mount in launch.secrets} | {*project.secrets}
+    made = [(match[1], row) for row in session.list("secret") if (match := SECRET_NAME.fullmatch(row["name"]))]
+    stacks = {row["name"].lower() for row in session.list("stack", removed_null="")} if made else set()
+    for owner, row in made:
+        is_orphan = owner not in stacks and row["createdTS"] / 1000 < time.time() - ORPHANED_AFTER
+        if is_orphan or (owner == project.name and row["name"] not in used):
+            with suppress(CliError):  # The cluster refuses while a rollback needs it; a later `up` tries again.
+                session.client.delete(session.path("secret", row["id"]))
+                report.info(f"Removed secret {row['name']}, which nothing uses")
