@@ -56,6 +56,8 @@ def test_password_is_in_no_state_log_or_answer(light: LightCluster, tmp_path: Pa
         answer = first.ask("GET", f"{API}/{name}")
         assert answer.status == 200, name
         said.append(answer.body)
+    ran = run_node("secret", "update", "wiki.PASSWORD.2", "--url", first.url, stdin="canary-third")
+    assert "the containers of wiki/db keep the old value" in ran.out, ran.err
     assert "canary" not in str([said, export])
     for node in light.nodes:
         assert b"canary" not in b"".join(path.read_bytes() for path in node.data.rglob("*") if path.is_file())

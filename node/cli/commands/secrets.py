@@ -47,10 +47,18 @@ def _services_by_secret(session: ApiSession) -> dict[str, dict[str, Json]]:
     stacks = {row["id"]: row["name"] for row in session.list("stack")}
     users: dict[str, dict[str, Json]] = {}
     for row in session.list("service"):
-        for launch in (row.get("launchConfig") or {}, *(row.get("secondaryLaunchConfigs") or ())):
-            for mount in launch.get("secrets") or ():
-                users.setdefault(mount["name"], {})[f"{stacks.get(row['environmentId'], '?')}/{row['name']}"] = row
+        for launch in _launches(row):
+            for name in (*(each["name"] for each in launch.get("secrets") or ()), *_referenced(launch)):
+                users.setdefault(name, {})[f"{stacks.get(row['environmentId'], '?')}/{row['name']}"] = row
     return users
+
+
+def _launches(service: Json) -> tuple[Json, ...]:
+    return service.get("launchConfig") or {}, *(service.get("secondaryLaunchConfigs") or ())
+
+
+def _referenced(*launches: Json) -> list[str]:
+    return [name for launch in launches for name in launch.get("secretReferences") or ()]
 
 
 @command.command(
@@ -98,7 +106,8 @@ def ls(session: ApiSession) -> None:
 def update(session: ApiSession, secret: str, file: BinaryIO) -> None:
     """Give a secret the value in FILE, or from standard input.
 
-    If the value is new, the containers that use it restart, one after the other in each service.
+    If the value is new, the containers that mount it restart, one after the other in each service.  Those that have it
+    as ${secret:NAME} in a variable keep the old value until they are replaced.
     """
     found = _find(session, secret)
     made = session.client.put(session.path("secret", found.id), {"value": _read(file)})
@@ -109,7 +118,9 @@ def update(session: ApiSession, secret: str, file: BinaryIO) -> None:
     wait_for(
         session, [Goal("service", name, row["id"]) for name, row in users.items() if row["transitioning"] == "yes"]
     )
-    session.printer.one(made, f"updated {clean(made['name'])} to version {made['version']}")
+    old = ", ".join(name for name, row in users.items() if made["name"] in _referenced(*_launches(row)))
+    note = old and f"; the containers of {old} keep the old value until an upgrade replaces them"
+    session.printer.one(made, clean(f"updated {made['name']} to version {made['version']}{note}"))
 
 
 @command.command("rm", examples=("node secret rm db-password", "node secret rm 1sec7 --yes"))

@@ -34,11 +34,16 @@ def drop_unneeded(txn: Txn, stack_id: int) -> None:
     if not own:
         return
     stack = txn.table(Stack)[stack_id]
-    needed = {name for _, launch in launches_in_environment(txn, stack.environment_id) for name in launch.secret_names}
+    needed: set[str] = set()
     if stack.removed is None or _may_leave_data(txn, stack):
         needed.update(references_in([stack.variables, stack.previous and stack.previous.variables]))
+    unclaimed = {row.name for row in own} - needed
+    for _, launch in launches_in_environment(txn, stack.environment_id):
+        if not unclaimed:
+            break  # Mostly before the containers, which are many.
+        unclaimed.difference_update(launch.secret_names)
     for row in sorted(own, key=lambda row: row.id):
-        if row.name not in needed:
+        if row.name in unclaimed:
             txn.put(replace(row, state="removed", removed=txn.at, secret=None))
         elif stack.removed is not None:
             txn.put(replace(row, owner=None))

@@ -12,6 +12,7 @@ from node.sealing import file_purpose, open_bytes
 from tests.fakes.sealed import PRIVATE, give_key
 from tests.node.api.client import Client
 from tests.node.api.definitions.test_secret_files import value
+from tests.node.api.world import World
 from tests.node.cli.served import SettlingReplica
 
 STACKS = "/v1/projects/1a5/environments"
@@ -170,3 +171,15 @@ async def test_launch_gets_a_new_password_once_the_old_data_is_gone() -> None:
     hosts = {id_: msgspec.structs.replace(host, volumes=()) for id_, host in state.hosts.items()}
     wiki.replica.restore(msgspec.structs.replace(state, hosts=hosts))
     assert (await wiki.launch(WITH_DATA, PASSWORD="another"))["environment"] == {"PASSWORD": SECOND}
+
+
+async def test_restricted_member_launches_with_a_password_and_changes_none_of_a_privileged_stack(world: World) -> None:
+    client = next(each.client for each in world.callers if each.name == "restricted")
+    body = {"dockerCompose": PLAIN, "rancherCompose": QUESTIONS, "environment": {"PASSWORD": "canary"}}
+    await client.make(STACKS, body | {"name": "own"})
+    await world.root.make(
+        STACKS, body | {"name": "wiki", "dockerCompose": "a: {image: a, pid: host, command: $PASSWORD}"}
+    )
+    for name, status in (("own", 200), ("wiki", 403)):
+        [row] = (await client.get(f"/v1/projects/1a5/secrets?name={name}.PASSWORD.1")).data
+        assert (await client.put(row["links"]["self"], value(b"reboot"))).status == status
