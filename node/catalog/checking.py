@@ -13,8 +13,9 @@ from node.catalog.template import Files, Template, TemplateError, Version
 from node.compose.document import ComposeError
 from node.compose.plan import PlanError, PlanOptions, RunningStack, plan_project
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
-from node.compose.questions import Question, read_questions
+from node.compose.questions import Question, defaults, read_questions
 from node.compose.read import ComposeFile, ComposeInput, read_project
+from node.state.rules.secret_references import reference_to
 
 _STACK = "check"
 _ANSWERS = {"boolean": "true", "float": "1", "service": "other/service", "domain": "app.example.com"}
@@ -64,11 +65,13 @@ def check_version(files: Files, template: Template, revision: str, now: float, r
 
 def _plan(version: Version, now: float, rng: Random) -> tuple[str, ...]:
     questions = read_questions(version.files)
+    answers = defaults(questions) | made_up_answers(questions) | generated_defaults(questions, _STACK, now, rng)
+    sealed = (each.variable for each in questions if each.type == "password" and answers[each.variable])
     given = ComposeInput(
         files=[ComposeFile(DOCKER_FILE, version.files.docker.encode())],
         rancher_file=ComposeFile(RANCHER_FILE, version.files.rancher.encode()),
         name=_STACK,
-        variables=made_up_answers(questions) | generated_defaults(questions, _STACK, now, rng),
+        variables=answers | dict.fromkeys(sealed, reference_to("password")),
     )
     project = read_project(given)
     certificates = {name for each in project.services.values() for name in each.routes.all_certificates}
