@@ -22,6 +22,8 @@ CHARACTERS_PER_VALUE = 64
 MAX_WARNINGS = 100
 
 _UNFIT = re.compile("[\0\ud800-\udfff]")
+_WITHOUT_BLANKS = frozenset({"volumes", "volumes_from", "links", "external_links", "depends_on"})
+"""Lists in which a question without an answer leaves no item."""
 
 ReadFile = Callable[[str], bytes]
 """Returns the file at an absolute path, or its first MAX_FILE_BYTES + 1 bytes; raises OSError."""
@@ -162,6 +164,8 @@ class Value:
         """Return the items of a list; a scalar is a list of one, and an empty text one of none."""
         if isinstance(self.content, dict):
             raise self.expected("a list")
+        if isinstance(self.content, list) and self.source.reading.is_lenient and self.key in _WITHOUT_BLANKS:
+            return [each for each in self.content if isinstance(each.content, dict | list) or each.items()]
         if isinstance(self.content, list):
             return self.content
         return [self] if self.content and self.text() else []
@@ -171,6 +175,12 @@ class Value:
         if self.content is not None and not isinstance(self.content, dict):
             raise self.expected("a mapping")
         return self.content or {}
+
+    def is_mapping(self) -> bool:
+        """Whether it has `entries`; if not, that is an error which a catalog's files may have."""
+        if not (fits := isinstance(self.content, dict | None)):
+            self.tolerate(self.expected("a mapping"))
+        return fits
 
     def path(self) -> str:
         """Return a scalar as an absolute path on the machine that has the file."""

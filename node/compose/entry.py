@@ -218,7 +218,10 @@ class ServiceEntry:
 
     def items(self, key: str) -> list[Value]:
         """Return the items of a list that may be missing."""
-        return self.said[key].items() if key in self.said else []
+        if key in self.said:
+            with self.said[key].optional():
+                return self.said[key].items()
+        return []
 
 
 def name_of(value: Value) -> str:
@@ -272,7 +275,9 @@ def _read_labels(entry: ServiceEntry) -> None:
     for each in entry.items("label_file"):
         entry.labels |= each.read_variables()
     if "labels" in entry.said:
-        entry.labels |= values.mapping(entry.said["labels"])
+        for name, each in values.pairs(entry.said["labels"]).items():
+            with each.optional():
+                entry.labels[name] = "" if each.content is None else values.scalar(each)
     if (backup := known(entry.said.get("x-corral"), "service.x-corral").get("backup")) is not None:
         for key, each in known(backup, "service.x-corral.backup").items():
             entry.labels[BACKUP_LABEL if key == "every" else f"{BACKUP_LABEL}.{key}"] = each.text()

@@ -42,7 +42,8 @@ _NO_MODELS = "run it as a service with an image"
 
 _OF_RANCHER = {
     **_honoured("health_check metadata retain_ip upgrade_strategy description start_on_create milli_cpu_reservation"),
-    **_honoured("load_balancer_config lb_config certs default_cert", "of a load balancer"),
+    **_honoured("load_balancer_config certs default_cert", "of a load balancer"),
+    **_honoured("lb_config", "of a load balancer; with the image `rancher/lb-service-haproxy`, links lead nowhere"),
     **_honoured("external_ips", "of an external service"),
     **_refused("disks vcpu userdata memory", "it is for virtual machines, which Corral does not run"),
     **_honoured("type", "only `container`"),
@@ -238,7 +239,7 @@ def known(value: Value | None, section: str) -> dict[str, Value]:
     Warns of ignored keys, and raises ComposeError for refused ones, and outside of a catalog for unknown ones.
     """
     keys, found = KEYS[section], {}
-    for name, entry in ({} if value is None else value.entries()).items():
+    for name, entry in (value.entries() if value is not None and value.is_mapping() else {}).items():
         key = keys.get(name)
         if key is None and not name.startswith("x-"):
             advice = suggest(name, keys) or ": docs/compose.md lists all keys"

@@ -44,13 +44,6 @@ def top_level(document: Value) -> dict[str, Value]:
     return found
 
 
-def _is_mapping(value: Value) -> bool:
-    """Whether an entry can be a service; in a catalog's files, a key that is indented too little is none."""
-    with value.optional():
-        value.entries()
-    return isinstance(value.content, dict | None)
-
-
 def _is_legacy(entries: Mapping[str, Value]) -> bool:
     """In version 1 a service may have any name, also that of a top-level key."""
     for name in entries.keys() & KEYS["file"].keys() - {".catalog", "catalog"}:
@@ -141,7 +134,7 @@ class Merger:
                 own = top[section].entries()
                 top[section].spend(len(found[section]))
                 if section == "services":
-                    own = {name: each for name, each in own.items() if _is_mapping(each)}
+                    own = {name: each for name, each in own.items() if each.is_mapping()}
                     visible = found[section] | own
                     own = {name: self._extend(each, visible, ()) for name, each in own.items()}
                 found[section] = _merge_entries({} if top[section].tag in (RESET, OVERRIDE) else found[section], own, 0)

@@ -110,7 +110,7 @@ def questions_of(catalog: Mapping[str, Value]) -> tuple[Question, ...]:
     items = catalog["questions"].items() if "questions" in catalog else []
     if len(items) > MAX_QUESTIONS:
         raise catalog["questions"].error(f"expected at most {MAX_QUESTIONS} questions")
-    found = (_question(each.entries()) for each in items)
+    found = (_question(each.entries()) for each in items if each.is_mapping())
     return tuple({each.variable: each for each in found if each.variable}.values())
 
 

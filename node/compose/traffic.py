@@ -134,8 +134,11 @@ def _rules(value: Value, target_of: Callable[[Value], str]) -> tuple[NamedRule, 
     found: dict[NamedRule, None] = {}
     for each in value.items():
         with each.optional():
-            found[_rule(each, target_of)] = None
-    rules = tuple(found)
+            found |= dict.fromkeys(_checked(each, (_rule(each, target_of),)))
+    return _checked(value, tuple(found))
+
+
+def _checked(value: Value, rules: tuple[NamedRule, ...]) -> tuple[NamedRule, ...]:
     with refused_at(value):
         # The checks want an id where a rule has no selector; any will do.
         with_ids = (msgspec.structs.replace(rule, service_id=1 if target else None) for target, rule in rules)

@@ -151,8 +151,8 @@ class Units:
     def _lacks(self, name: str, where: Value) -> bool:
         """Whether a catalog's files name a service that they do not have: a condition may have left it out."""
         with where.optional():
-            return not self._find(name, where)
-        return True
+            self._find(name, where)
+        return name not in self._named
 
     def _read_sidekicks(self, entries: Sequence[ServiceEntry]) -> dict[ServiceEntry, ServiceEntry]:
         """Return the sidekicks that labels name, each with its primary."""

@@ -85,3 +85,9 @@ def test_other_files_stay_as_they_are(head: str, tail: str) -> None:
 def test_a_mistake_in_an_image_a_volume_or_a_secret_stops_a_template(setting: str) -> None:
     with pytest.raises(ComposeError):
         read(f"web: {{{setting}}}\n{CATALOG}")
+
+
+def test_the_search_for_settings_to_leave_out_is_bounded() -> None:
+    hosts = ", ".join(f"bad{each}" for each in range(300))
+    with pytest.raises(ComposeError, match="more than 2000 values"):
+        read(f"web: {{image: a, extra_hosts: [{hosts}]}}\n{CATALOG}", max_values=2000)

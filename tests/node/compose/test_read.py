@@ -87,7 +87,7 @@ def test_files_come_to_what_is_written_beside_them(case: Path) -> None:
         (f"{BALANCER}labels: {{io.rancher.loadbalancer.target.web: a=1=2}}}}", "5:54: labels: expected [host]"),
         (f"{BALANCER}labels: {{io.rancher.service.selector.container: a}}}}", "5:46: load balancer lb cannot have"),
         (f"{BALANCER}lb_config: {{port_rules: [{{source_port: 1}}]}}}}", "5:71: port_rules: expected either the key"),
-        (f"{BALANCER}lb_config: {{port_rules: [{{source_port: 0, service: web}}]}}}}", "5:70: port_rules: expected a"),
+        (f"{BALANCER}lb_config: {{port_rules: [{{source_port: 0, service: web}}]}}}}", "5:71: port_rules: expected a"),
         ("\ninclude: [compose.yaml]", "5:11: include: files include each other in a cycle"),
         ("configs: [{source: a, mode: 755}]\nconfigs: {a: {content: b}}", "4:5: configs: expected a mode up to octal"),
         ("secrets: [a]\nsecrets: {a: {name: a b, content: b}}", "4:5: secrets: the name of a secret has"),
