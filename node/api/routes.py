@@ -5,6 +5,7 @@ here; each entry does its own authentication.
 """
 
 from dataclasses import dataclass
+from functools import cache
 
 from node.api.definitions.settings import DOWNLOADS
 from node.api.downloads import answer_download
@@ -13,7 +14,7 @@ from node.api.http_server.messages import Handler, Request, Response, Tunnel, Tu
 from node.api.http_server.websocket import SocketServer, Upgrader
 from node.api.pages.assets import answer_asset
 from node.api.pages.ui import pages_or
-from node.api.v1 import Api
+from node.api.v1 import Api, OtherApi
 
 
 async def _not_found(request: Request) -> Response:
@@ -65,11 +66,23 @@ class Routes:
         return None if tunnel is None else tunnel(request)
 
 
+def _catalog(api: Api) -> Handler:
+    @cache
+    def load() -> OtherApi:
+        # Imported late: a node that is never asked need not keep the readers of templates in memory.
+        from node.api.catalog.answers import CatalogApi
+
+        return CatalogApi(api.handle).answer
+
+    return lambda request: api.handle(request, lambda *asked: load()(*asked))
+
+
 def make_routes(api: Api, container_proxy: Tunneller | None = None) -> Routes:
     """Return the table with everything that a node serves."""
     return Routes(
         PathRoute("/v1", api.handle, upgrade=api.upgrade),
         PathRoute("/v1/container-proxy", tunnel=container_proxy),
+        PathRoute("/v1-catalog", _catalog(api)),
         PathRoute("/static", answer_asset),
         PathRoute(DOWNLOADS, answer_download),
         PathRoute("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.

@@ -65,6 +65,8 @@ SMALL_PAGE_BYTES = 64 * 1024
 """JSON up to this size is rendered as a page in the event loop, larger JSON in a thread."""
 Answer = tuple[int, Json | Response]
 """The body as JSON, or a complete response, for example with a file."""
+OtherApi = Callable[[Call, Request, str], Awaitable[Response]]
+"""Answers the request of a known caller; the last argument is its effective method."""
 
 
 OPEN_WARNING = "Access control is off: anyone who reaches this page administers the cluster."
@@ -124,13 +126,13 @@ class Api:
             )
         return replace(self._call(ANONYMOUS, Scope(), urls_of(request, Scope()), "admin"), ticket=claims)
 
-    async def handle(self, request: Request) -> Response:
-        """Answer one request."""
+    async def handle(self, request: Request, other: OtherApi | None = None) -> Response:
+        """Answer one request; that to an `other` API has the same rules for credentials, forgery and errors."""
         exchange = _Exchange(request, {"X-API-Client-IP": request.client})
         headers = exchange.headers
         try:
             await self._renew_index()
-            response = await self._answer(request, exchange)
+            response = await (self._answer(request, exchange) if other is None else self._pass_on(exchange, other))
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
@@ -213,6 +215,14 @@ class Api:
             return body
         may_be_large = "data" in body or "include" in query
         return _json(status, await encode_in_pieces(body) if may_be_large else msgspec.json.encode(body))
+
+    async def _pass_on(self, exchange: _Exchange, other: OtherApi) -> Response:
+        request = exchange.request
+        params = exchange.params = parse_params(request.query)
+        method, query = method_of(request, params), dict(params)
+        browser.check_intent(request, method, urls_of(request, Scope()))
+        call = exchange.call = self._scoped(request, await self._latest_caller(request, query), None, query)
+        return await other(call, request, method)
 
     async def _answer_join(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return what a joining host must know about the cluster."""

@@ -49,6 +49,11 @@ def generated_defaults(questions: Iterable[Generated], stack: str, now: float, r
     return {each.variable: answers[each.variable] for each in ordered if each.generate}
 
 
+def signing_variable(question: Generated) -> str:
+    """Return the variable whose default signs the token that a question generates; empty for other questions."""
+    return question.generate.split(":")[1] if question.generate.startswith("jwt:") else ""
+
+
 def _value(kind: str, argument: str, stack: str, now: float, rng: Random) -> str:
     if kind in LENGTHS:
         return _random_text(kind, argument or str(LENGTHS[kind]), rng)

@@ -69,7 +69,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
         rows_with_pauses = with_checkpoints(chosen, RENDERED_AT_A_TIME)
         keyed = [(_sort_key(_values(call, definition, row).get(name)), row) async for row in rows_with_pauses]
         chosen = await _sorted(keyed, is_reverse=is_reverse)
-    page, pagination = _page(chosen, params, self_url)
+    page, pagination = page_of(chosen, params, self_url)
     includes = list(dict.fromkeys(values_named(params, "include")))
     writer, data = ResourceWriter(is_list=True), []
     async for row in with_checkpoints(page, RENDERED_AT_A_TIME):
@@ -327,7 +327,8 @@ def _start_of(params: Params) -> int:
     return int(marker[1]) if marker else 0
 
 
-def _page(rows: Sequence[Any], params: Params, self_url: str) -> tuple[Sequence[Any], Json | None]:
+def page_of(rows: Sequence[Any], params: Params, self_url: str) -> tuple[Sequence[Any], Json | None]:
+    """Return the rows that `limit` and `marker` select, and the links to other pages."""
     limit, start = _limit_of(params), _start_of(params)
     if limit is None:
         return rows, None

@@ -1,0 +1,180 @@
+"""The templates of one commit of a source, as JSON.  All that reads their files runs in a thread.
+
+The rows of lists are encoded once for each commit.  Their URLs begin with a mark, which `with_base` replaces: the
+address depends on the request.  A template is a stranger's, so what lists show of it is short and printable.
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from random import SystemRandom
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+
+from node.catalog.generating import generated_defaults, signing_variable
+from node.catalog.reading import read_version
+from node.catalog.template import Files, Template, TemplateError
+from node.catalog.versions import is_in_range
+from node.compose.project import DOCKER_FILE, RANCHER_FILE
+from node.compose.questions import Question, read_questions
+
+Json = dict[str, Any]
+
+SCHEME = "catalog://"
+ROOT = "\0/v1-catalog"
+MAX_NAME_CHARS = 200
+MAX_TEXT_CHARS = 1000
+MAX_CATEGORIES = 10
+
+_UNPRINTABLE = re.compile(r"[\s\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]+")
+_NUMBERS = re.compile(r"[0-9]{1,6} [0-9]{1,6}")
+_WEB_URL = re.compile(r"https?://[!#-;=?-~]{1,500}", re.IGNORECASE)
+
+
+def with_base(text: bytes, base: str) -> bytes:
+    """Return JSON with the node's address in its URLs."""
+    return text.replace(msgspec.json.encode(ROOT)[:-1], f'"{base}{ROOT[1:]}'.encode())
+
+
+def one_line(text: str, most: int = MAX_NAME_CHARS) -> str:
+    """Return a stranger's text as a short line that any terminal may print."""
+    return _UNPRINTABLE.sub(" ", text[:most]).strip()
+
+
+def _url(identity: str) -> str:
+    return f"{ROOT}/templates/{quote(identity, safe=':')}"
+
+
+@dataclass(frozen=True, slots=True)
+class ListedTemplate:
+    """A template with what lists need of it."""
+
+    template: Template
+    text: msgspec.Raw
+    categories: tuple[str, ...]
+    """In lower case, as the next two."""
+    names: str
+    words: str
+
+
+class RenderedCatalog:
+    """One commit of a source."""
+
+    def __init__(self, source: str, files: Files, templates: Sequence[Template]) -> None:
+        self.source, self.files = source, files
+        self.listed = {each.folder: self._list(each) for each in templates}
+        self._ranges: dict[tuple[str, str], str | None] = {}
+        """The `upgrade_from` by folder and revision; None for a version that cannot be read."""
+
+    def _list(self, template: Template) -> ListedTemplate:
+        row = self.render_template(template)
+        names, categories = f"{template.folder} {row['name']}".lower(), tuple(map(str.lower, row["categories"]))
+        words = " ".join((names, *categories, row["description"].lower()))
+        return ListedTemplate(template, msgspec.Raw(msgspec.json.encode(row)), categories, names, words)
+
+    def _versions(self, template: Template) -> dict[str, Json]:
+        """Return the versions by their revisions.  Their names are keys of links, so they are made unique."""
+        found, taken = {}, set()
+        for revision, given in template.versions:
+            name = f"{one_line(given)} ({revision})" if one_line(given) in taken else one_line(given)
+            taken.add(name)
+            found[revision] = {"id": f"{self.source}:{template.folder}:{revision}", "version": name}
+        return found
+
+    def render_template(self, template: Template) -> Json:
+        """Return the resource `template`."""
+        identity, versions = f"{self.source}:{template.folder}", self._versions(template)
+        default = versions.get(template.default_revision, {})
+        categories = [one_line(each) for each in template.categories[:MAX_CATEGORIES]]
+        project = template.project_url if _WEB_URL.fullmatch(template.project_url) else ""
+        links = {"self": _url(identity), "icon": template.icon and f"{_url(identity)}?image", "project": project}
+        return {
+            "id": identity,
+            "type": "template",
+            "links": {name: url for name, url in links.items() if url},
+            "actions": {},
+            "catalogId": self.source,
+            "categories": categories,
+            "category": next(iter(categories), ""),
+            "defaultTemplateVersionId": default.get("id", ""),
+            "defaultVersion": default.get("version", ""),
+            "description": one_line(template.description, MAX_TEXT_CHARS),
+            "folderName": template.folder,
+            "license": one_line(template.license),
+            "maintainer": one_line(template.maintainer),
+            "name": one_line(template.name),
+            "path": f"{self.source}/{template.folder}",
+            "problem": one_line(template.problem, MAX_TEXT_CHARS),
+            "projectURL": project,
+            "templateBase": "",
+            "versionLinks": _links(list(versions.values())),
+            "versions": list(versions.values()),
+        }
+
+    def render_version(self, template: Template, revision: str, stack: str, now: float) -> Json:
+        """Return the resource `templateVersion`, with new generated defaults.  Raises TemplateError, ComposeError."""
+        version, row = read_version(self.files, template, revision), self.render_template(template)
+        own, later = self._versions(template)[revision], self.upgrades(template, revision)
+        questions = read_questions(version.files)
+        generated = generated_defaults(questions, stack or template.folder, now, SystemRandom())
+        readme = {"readme": f"{_url(own['id'])}?readme"} if version.readme else {}
+        return {
+            **row,
+            **own,
+            "type": "templateVersion",
+            "links": {**row["links"], "self": _url(own["id"]), "template": _url(row["id"]), **readme},
+            "externalId": SCHEME + own["id"],
+            "files": {DOCKER_FILE: version.files.docker, RANCHER_FILE: version.files.rancher},
+            "questions": [_question(each, generated.get(each.variable)) for each in questions],
+            "templateId": row["id"],
+            "upgradeFrom": one_line(version.upgrade_from),
+            "upgradeVersionLinks": _links(later),
+            "warnings": [one_line(each, MAX_TEXT_CHARS) for each in version.warnings],
+        }
+
+    def render_upgrades(self, template: Template, revision: str) -> Json:
+        """Return what a stack of this revision has and can get."""
+        return {
+            "templateId": f"{self.source}:{template.folder}",
+            "version": self._versions(template).get(revision, {}).get("version"),
+            "upgrades": self.upgrades(template, revision),
+        }
+
+    def upgrades(self, template: Template, revision: str) -> list[Json]:
+        """Return the versions that a revision may be upgraded to, the oldest first; the source may lack it by now."""
+        names, versions = dict(template.versions), self._versions(template)
+        if revision in names:
+            later = list(names)[list(names).index(revision) + 1 :]
+        else:  # Numbers have an order; the digests that are Dokploy's revisions have none.
+            later = [one for one in names if not _NUMBERS.fullmatch(f"{one} {revision}") or int(one) > int(revision)]
+        ranges = ((each, self._range(template, each)) for each in later)
+        name = names.get(revision, "")
+        return [versions[each] for each, wanted in ranges if wanted is not None and is_in_range(name, wanted)]
+
+    def _range(self, template: Template, revision: str) -> str | None:
+        if (key := (template.folder, revision)) not in self._ranges:
+            try:
+                self._ranges[key] = read_version(self.files, template, revision).upgrade_from[:MAX_TEXT_CHARS]
+            except TemplateError:
+                self._ranges[key] = None
+        return self._ranges[key]
+
+
+def _links(versions: Sequence[Json]) -> dict[str, str]:
+    return {each["version"]: _url(each["id"]) for each in versions}
+
+
+def _question(question: Question, generated: str | None) -> Json:
+    same = ("variable", "label", "description", "type", "required", "options", "min", "max")
+    return {
+        **{name: getattr(question, name) for name in same},
+        "default": question.default if generated is None else generated,
+        "generated": generated is not None,
+        "invalidChars": question.invalid_chars,
+        "maxLength": question.max_length,
+        "minLength": question.min_length,
+        "signedWith": signing_variable(question),
+        "validChars": question.valid_chars,
+    }
