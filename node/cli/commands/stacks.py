@@ -14,7 +14,7 @@ from node.cli.lazy import CliGroup
 from node.cli.names import GONE, MAX_LISTED, NamedRow
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean, message_of, state_of
-from node.cli.session import ApiSession, pass_session
+from node.cli.session import ApiSession, Json, pass_session
 from node.cli.waiting import Goal, outcome, wait_for
 from node.store.files import write_private
 
@@ -39,15 +39,29 @@ def command() -> None:
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the stacks of the environment."""
+    rows = session.list("stack", include="services")
+    later = _upgrades_of(session, rows)
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row["name"]),
         Column("STATE", state_of, is_state=True),
         Column("SERVICES", lambda row: sum(each["state"] not in GONE for each in row.get("services") or ())),
+        *([Column("UPGRADE", lambda row: row.get("upgradeAvailable", ""))] if later else []),
         Column("MESSAGE", message_of, is_whole=True),
         age_column(),
     ]
-    session.printer.rows(columns, session.list("stack", include="services"))
+    session.printer.rows(columns, [row | later.get(row["id"], {}) for row in rows])
+
+
+def _upgrades_of(session: ApiSession, stacks: list[Json]) -> dict[str, Json]:
+    """Return the latest version in the catalog, by the id of each stack that can be upgraded to it."""
+    if not any((row.get("externalId") or "").startswith("catalog://") for row in stacks):
+        return {}
+    try:
+        rows = session.client.list("/v1-catalog/upgrades", projectId=session.environment["id"])
+    except CliError:  # A node of an earlier release has no catalog.
+        return {}
+    return {row["id"]: {"upgradeAvailable": row["upgrades"][-1]["version"]} for row in rows if row["upgrades"]}
 
 
 @command.command("create", examples=("node stack create web", 'node stack create web --description "the shop"'))

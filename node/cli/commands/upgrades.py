@@ -336,7 +336,7 @@ _STEPS = {
 """Command → the API's action, what is said in the end, and the help."""
 
 
-def _take_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
+def take_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
     """Take the next step of upgrades, and wait for it."""
     action, done, _ = _STEPS[name]
     found = session.find_all(noun, names, **({} if noun == "service" else {"include": "services"}))
@@ -363,7 +363,7 @@ def _step(noun: str, name: str) -> click.Command:
     @reach_options()
     @pass_session
     def command(session: ApiSession, names: Sequence[str], yes: bool) -> None:
-        _take_step(session, noun, name, names, yes=yes)
+        take_step(session, noun, name, names, yes=yes)
 
     return command
 
@@ -403,7 +403,7 @@ def rollback(
     if number is None:
         if batch_size is not None or interval is not None:
             raise click.UsageError("--batch-size and --interval need --to: the upgrade that is taken back has its own")
-        _take_step(session, "service", "rollback", services, yes=yes)
+        take_step(session, "service", "rollback", services, yes=yes)
         return
     if len(services) > 1:
         raise click.UsageError("--to takes one service: each has its own versions")
@@ -417,7 +417,7 @@ def rollback(
     has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
     previous = {key: value for key, value in (undone.get("previousLaunchConfig") or {}).items() if key != "version"}
     if previous == launch and has_same_builds:
-        _take_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
+        take_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
         return
     strategy = {
         "launchConfig": launch,

@@ -1,0 +1,1 @@
+"""What `node catalog install` and `upgrade` do: ask the questions, show the plan, launch and wait."""

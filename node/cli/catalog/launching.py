@@ -1,0 +1,146 @@
+"""Makes or upgrades a stack from a version of a template: the plan, the question, the change, the wait, the result."""
+
+import json
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from node.cli.client import ApiFailure
+from node.cli.compose.jobs import Job, run_jobs
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack
+from node.cli.errors import CliError, Interrupted
+from node.cli.output import clean
+from node.cli.session import ApiSession
+from node.cli.waiting import outcome
+from node.compose.project import DOCKER_FILE, RANCHER_FILE
+
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class TemplateLaunch:
+    """A version with its answers, for a stack."""
+
+    session: ApiSession
+    name: str
+    version: Json
+    answers: Mapping[str, str]
+    stack_id: str | None = None
+    """Of the stack to upgrade; None makes a new one."""
+
+    def send(self, **params: str) -> Json:
+        """Send the change, or with `dryRun` ask for its plan."""
+        files = self.version["files"]
+        body = {"dockerCompose": files[DOCKER_FILE], "rancherCompose": files[RANCHER_FILE]}
+        body |= {"environment": dict(self.answers), "externalId": self.version["externalId"]}
+        if self.stack_id is None:
+            body |= {"name": self.name, "startOnCreate": True}
+        else:
+            params["action"] = "upgrade"
+        try:
+            return self.session.client.post(self.session.path("stack", self.stack_id), body, params=params)
+        except ApiFailure as failure:
+            failure.why = failure.why and clean(failure.why)  # It may quote the template.
+            if failure.code == "MissingRequired" and "other members" in (failure.why or ""):
+                failure.try_ = f"check them with `node stack inspect {self.name}`, then add --trust-stack-variables"
+            raise
+
+    @property
+    def passwords(self) -> dict[str, str]:
+        """The generated passwords that are used: only this process knows them in the clear."""
+        generated = (each for each in self.version["questions"] if each["type"] == "password" and each["generated"])
+        pairs = ((each["variable"], each["default"]) for each in generated)
+        return {name: value for name, value in pairs if self.answers.get(name) == value}
+
+
+def carry_out(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool = False) -> None:
+    """Show the plan, ask, make the change and wait for it and print the result; `finish` ends an upgrade."""
+    session, plan = launch.session, launch.send(dryRun="true")
+    plan["warnings"] = [*launch.version["warnings"], *plan["warnings"]]
+    text = "\n".join(map(clean, _describe(launch, plan)))
+    if dry_run:
+        session.printer.one(plan | {"id": plan["digest"]}, text)
+        return
+    for line in text.split("\n"):
+        session.note(line)
+    is_privileged = any(each["privileges"] for each in plan["services"] if each["change"] != "unnamed")
+    question = "Give it these privileges on your hosts?" if is_privileged else "Continue?"
+    session.confirm(question, yes=yes or not (is_privileged or sys.stdin.isatty()))
+    row: Json = {}
+    try:
+        row = launch.send(ifPlan=plan["digest"])
+        names = [each["name"] for each in plan["services"] if each["change"] in ("add", "upgrade", "update")]
+        _wait(launch, names, "Started")
+        if finish:
+            session.act("stack", row["id"], "finishupgrade")
+            _wait(launch, names, "Finished")
+        domains = session.list("domain", environmentId=row["id"])
+        row = session.client.get(session.path("stack", row["id"])) | {"urls": [each["url"] for each in domains]}
+    except BaseException as error:
+        # Unless the cluster has refused the change, the passwords may be in use.
+        if row or not (isinstance(error, ApiFailure) and error.status < 500):
+            for line in _password_lines(launch):
+                print(line, file=sys.stderr)
+        raise
+    _print_result(launch, row)
+
+
+def _print_result(launch: TemplateLaunch, row: Json) -> None:
+    """Print the stack's URLs and its generated passwords."""
+    session = launch.session
+    done = outcome(session, "started" if launch.stack_id is None else "upgraded")
+    lines = [clean(f"{done} {launch.name}: {launch.version['name']} {launch.version['version']}"), *row["urls"]]
+    session.printer.one(row | {"passwords": launch.passwords}, "\n".join(lines))
+    for line in () if session.settings.json else _password_lines(launch):
+        print(line, file=sys.stderr if session.settings.quiet else sys.stdout)
+    if row["state"] == "upgraded":
+        session.note(f"next: `node catalog upgrade {launch.name} --finish` removes the old containers")
+        session.note(f"  or: `node catalog upgrade {launch.name} --rollback` brings them back")
+
+
+def _password_lines(launch: TemplateLaunch) -> list[str]:
+    lines = [clean(f"  {name}={value}") for name, value in launch.passwords.items()]
+    return ["Generated passwords, shown only this once:", *lines] if lines else []
+
+
+def _describe(launch: TemplateLaunch, plan: Json) -> Iterator[str]:
+    yield f"{launch.version['name']} {launch.version['version']} as stack {launch.name}{launch.session.where}:"
+    for each in plan["services"]:
+        if each["change"] == "unnamed":
+            yield f"  service {each['name']} stays, though this version lacks it"
+        elif each["change"] != "none":
+            yield f"{'+' if each['change'] == 'add' else '~'} service {each['name']}: {each['change']}"
+        for one in each["differences"]:
+            old = "" if each["change"] == "add" else f"{_shown(one['old'])} → "
+            yield f"    {one['field']}: {old}{_shown(one['new'])}"
+    yield from (f"warning: {each}" for each in plan["warnings"])
+    yield from (f"warning: no host fits {each['name']} now: {each['why']}" for each in plan["unplaced"])
+    for each in plan["services"]:
+        foreign = (name for name in each["secrets"] if not name.startswith(f"{launch.name}."))
+        yield from (f"secret: {each['name']} can read {name}" for name in foreign)
+        yield from (f"privilege: {each['name']} has {text}" for text in each["privileges"])
+
+
+def _shown(value: Any) -> str:
+    return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)
+
+
+def _wait(launch: TemplateLaunch, names: Sequence[str], done: str) -> None:
+    if not launch.session.settings.wait:
+        return
+    report = Report(launch.session, verbose=False)
+
+    def steps(name: str) -> Iterator[None]:
+        yield
+        report.info(f"[{name}]: {done}")
+
+    try:
+        run_jobs(RemoteStack(launch.session, report, launch.name), report, [Job(name, steps(name)) for name in names])
+    except CliError as error:
+        # The advice of `node compose` is to mend files, which this user does not have.
+        undo = f"stack rm {launch.name}" if launch.stack_id is None else f"catalog upgrade {launch.name} --rollback"
+        error.try_ = f"see `node service ls --stack {launch.name}`"
+        error.try_ += "" if isinstance(error, Interrupted) else f"; `node {undo}` takes the change back"
+        raise
