@@ -94,7 +94,7 @@ class Git:
                 start_new_session=True,
             )
         except PermissionError:
-            raise GitError("git cannot be started as another user: run `node install` on this host again") from None
+            raise GitError("git cannot be run as another user: renew the service with `node install --now`") from None
 
     def _variables(self) -> dict[str, str]:
         config = dict(_CONFIG)
@@ -117,7 +117,7 @@ class Git:
         lines = [each.removeprefix("fatal: ") for each in errors.splitlines() if each.strip()]
         said = re.sub(r" after \d+ ms|unable to access '\S+': ", "", "; ".join(lines[-3:]))
         said = re.sub(r"could not read Username.*", "the server wants a valid login", said)
-        if password := self._job.login.partition(":")[2]:
+        if len(password := self._job.login.partition(":")[2]) >= 8:  # A server may quote it; words have shorter ones.
             said = said.replace(password, "…")
         said = "".join(filter(str.isprintable, said))[:240]
         advice = next((advice for pattern, advice in _ADVICE if re.search(pattern, errors)), "git has failed")
@@ -147,7 +147,7 @@ def fetch(job: FetchJob, git: Git) -> FetchResult:
 
 def _refuse_link_local(url: str) -> None:
     """Clouds serve the credentials of a machine there."""
-    with suppress(OSError, UnicodeError):  # Git says so, too; or a proxy knows the name.
+    with suppress(OSError, ValueError):  # Git says so, too; or a proxy knows the name.
         for *_, (text, *_) in socket.getaddrinfo(urlsplit(url).hostname, None):
             address = ipaddress.ip_address(text)
             if (getattr(address, "ipv4_mapped", None) or address).is_link_local:
