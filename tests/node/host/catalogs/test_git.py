@@ -37,8 +37,8 @@ async def fetch(folder: Path, url: str, **fields: Any) -> FetchResult:
 async def test_archive_has_the_wanted_files_but_no_links_and_nothing_large(
     tmp_path: Path, repository: GitRepository
 ) -> None:
-    (repository.root / "shop/templates/blog/README.md").symlink_to("/etc/passwd")
-    commit = repository.commit({"templates/blog/0/README.md": "x" * 1001})
+    (repository.root / "shop/templates/blog/catalogIcon-link.png").symlink_to("/etc/passwd")
+    commit = repository.commit({"templates/blog/catalogIcon-blog.png": "x" * 1001})
     with repository.daemon() as url:
         result = await fetch(tmp_path, url, limits=FetchLimits(file_bytes=1000))
         assert await fetch(tmp_path, url, known=commit) == FetchResult()
@@ -75,7 +75,7 @@ async def test_mistakes_are_told_in_plain_words(tmp_path: Path, repository: GitR
 async def test_repository_beyond_a_limit_is_refused(
     tmp_path: Path, repository: GitRepository, limits: FetchLimits, words: str
 ) -> None:
-    repository.commit({"templates/blog/0/README.md": Random(1).randbytes(200_000)})
+    repository.commit({"templates/blog/catalogIcon-blog.png": Random(1).randbytes(200_000)})
     with repository.daemon() as url:
         assert words in (await fetch(tmp_path, url, limits=limits)).error
 
