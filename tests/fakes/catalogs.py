@@ -57,7 +57,8 @@ class GitRepository:
         return subprocess.check_output(argv, cwd=self.root / "shop", env=variables, text=True).strip()
 
     def commit(self, files: Mapping[str, str | bytes]) -> str:
-        self.git("init", "--quiet", "--initial-branch=main")
+        if not (self.root / "shop/.git").exists():
+            self.git("init", "--quiet", "--initial-branch=main")
         for name, content in files.items():
             (path := self.root / "shop" / name).parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content.encode() if isinstance(content, str) else content)

@@ -14,6 +14,16 @@ def ask(node: LightNode, method: str, path: str, body: object = None) -> Any:
     return node.ask(method, path, body, timeout=60).body
 
 
+def refresh(node: LightNode, source: Any) -> Any:
+    """The cluster's key may be replaced just then."""
+
+    def look() -> Any:
+        row = ask(node, "POST", f"{SOURCES}/{source['id']}?action=refresh")
+        return None if "try again" in (row["error"] or "") else row
+
+    return eventually(look, "the password can be read")
+
+
 def archives(node: LightNode) -> set[str]:
     return {path.name for path in node.data.glob("catalogs/*.zip")}
 
@@ -32,16 +42,15 @@ def test_private_source_reaches_all_hosts_and_outlives_its_server_and_the_host_t
         assert "check the URL, the user name and the password" in refusal["detail"]
         made = ask(first, "POST", SOURCES, {**wanted, "password": PASSWORD})
         assert (made["commit"], made["templateCount"], made["password"]) == (commit, 1, None)
-        refresh = f"{SOURCES}/{made['id']}?action=refresh"
         eventually(lambda: archives(first) == archives(second) == archives(third), "all hosts have the copy")
 
         light.kill(first)
         light.leader(among=[second, third])
         do(second, "host", "rm", "h1", "--force", "--yes")
         commit = repository.commit(template_files("wiki"))
-        refreshed = ask(third, "POST", refresh)
+        refreshed = refresh(third, made)
         assert (refreshed["commit"], refreshed["templateCount"], refreshed["error"]) == (commit, 2, None)
-    failed = ask(second, "POST", refresh)
+    failed = refresh(second, made)
     assert (failed["commit"], failed["transitioning"]) == (commit, "error")
     assert "not reachable" in failed["error"]
     eventually(lambda: len(archives(third)) == 2, "the host without git has the new copy")
