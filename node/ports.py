@@ -256,6 +256,9 @@ class ExecSpec(msgspec.Struct, frozen=True, kw_only=True):
     output: bool = True
 
 
+CopyMode = Literal["stat", "read", "write"]
+
+
 class ExecSession(Protocol):
     """A running command; each call may raise EngineError."""
 
@@ -378,6 +381,12 @@ class StreamingEngine(Engine, Protocol):
 
     def exec(self, external_id: str, spec: ExecSpec) -> AbstractAsyncContextManager[ExecSession]:
         """Run a command in a running container; at the end of the block its connection is closed."""
+
+    def attach(self, external_id: str) -> AbstractAsyncContextManager[ExecSession]:
+        """Connect to the main process of a container, which need not have started."""
+
+    def archive(self, external_id: str, path: str, mode: CopyMode) -> AbstractAsyncContextManager[ExecSession]:
+        """Read a path as a tar archive, or unpack one in a folder; `stat` gives Docker's JSON, if the path exists."""
 
     def stats(self, external_id: str) -> AbstractAsyncContextManager[AsyncIterator[Mapping[str, Any]]]:
         """Read a container's stats about once a second, in the format of Docker's API."""

@@ -56,15 +56,15 @@ def _find(session: ApiSession, rows: Sequence[NamedRow], text: str) -> tuple[Nam
         raise (also_missing if "/" in text or missing is None else missing) from None
 
 
-def find_running(session: ApiSession, text: str) -> NamedRow:
-    """Return the named container, or a running one of the named service."""
+def find_running(session: ApiSession, text: str, *, or_stopped: bool = False) -> NamedRow:
+    """Return the named container, or a running one of the named service; `or_stopped`, if none runs."""
     named = find_named(session, [text])
     if named.containers:
         return named.containers[0]
     service = named.services[0]
     found = containers_of(session, service)
-    for each in sorted(found, key=lambda each: is_sidekick(each.row)):
-        if each.row.get("state") == "running":
+    for each in sorted(found, key=lambda each: (each.row.get("state") != "running", is_sidekick(each.row))):
+        if each.row.get("state") == "running" or (or_stopped and each.row.get("state") == "stopped"):
             return each
     states = ", ".join(f"{each.names[0]} is {each.row.get('state')}" for each in found[:MAX_LISTED])
     try_ = f"see `node service inspect {service.names[0]}`"

@@ -44,6 +44,9 @@ ENTRIES = {
     "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),
     "logs": _entry("logs", "Show the logs of containers and services."),
     "exec": _entry("execs", "Run a command in a container."),
+    "run": _entry("runs", "Run a one-off container, and show its output."),
+    "cp": _entry("copies", "Copy files to or from a container."),
+    "port-forward": _entry("forwards", "Reach ports of a container from this machine."),
     "dns": _entry("dns", "Look up a name as a container does, and see who answers."),
     "stats": _entry("stats", "Show what containers and services use: CPU, memory, network, disks."),
     "docker": _entry("docker", "Run docker against the Docker engine of any host."),
@@ -82,13 +85,12 @@ DOCKER_VERBS = {
 }
 """What people type who know Docker, and the command that does it."""
 BY_DOCKER = (
-    "attach", "build", "builder", "commit", "cp", "diff", "export", "image", "images", "import", "load",
+    "attach", "build", "builder", "commit", "diff", "export", "image", "images", "import", "load",
     "network", "pause", "plugin", "port", "push", "rename", "rmi", "save", "search", "system", "tag", "top", "unpause",
     "wait",
 )  # fmt: skip
 """Commands of Docker that the Docker of each host does by itself."""
 HINTS = {
-    "run": "container create NAME IMAGE",
     "create": "container create NAME IMAGE",
     "drain": "host drain HOST",
     "cordon": "host deactivate HOST",

@@ -38,6 +38,7 @@ from node.installation.container import DOCKER_SOCKET, HOST_ROOT, on_host
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import (
+    CopyMode,
     Connection,
     ContainerNetwork,
     ContainerSpec,
@@ -376,6 +377,12 @@ class DockerEngine:
     def exec(self, external_id: str, spec: ExecSpec) -> AbstractAsyncContextManager[ExecSession]:
         """Run a command in a container."""
         return self._streaming.exec(external_id, spec)
+
+    def attach(self, external_id: str) -> AbstractAsyncContextManager[ExecSession]:
+        return self._streaming.attach(external_id)
+
+    def archive(self, external_id: str, path: str, mode: CopyMode) -> AbstractAsyncContextManager[ExecSession]:
+        return self._streaming.archive(external_id, path, mode)
 
     def stats(self, external_id: str) -> AbstractAsyncContextManager[AsyncIterator[Mapping[str, Any]]]:
         """Read a container's stats."""

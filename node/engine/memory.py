@@ -14,7 +14,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-import msgspec
+import msgspecfrom typing import NoReturn
+
 import trio
 
 from node.engine.memory_copier import MemoryCopier
@@ -330,6 +331,12 @@ class MemoryEngine:
             yield session
         finally:
             session.close()
+
+    def attach(self, external_id: str) -> NoReturn:
+        raise EngineError("invalid", "containers in memory have no process to attach to")
+
+    def archive(self, external_id: str, path: str, mode: str) -> NoReturn:
+        raise EngineError("invalid", "containers in memory have no files")
 
     @asynccontextmanager
     async def stats(self, external_id: str) -> AsyncIterator[AsyncIterator[Mapping[str, Any]]]:

@@ -42,6 +42,16 @@ class RawAnswer:
         except trio.BrokenResourceError:
             return b""
 
+    async def read_head(self) -> bytes:
+        """Return the head of the answer to a request that `send` has sent; EngineError if Docker refuses."""
+        try:
+            head, self._rest = await _read_head(self._stream)
+        except trio.BrokenResourceError as error:
+            raise EngineError("unavailable", f"Docker broke off ({error.__cause__ or error})") from error
+        if (status := _status_of(head)) >= 300:
+            raise await _failure(self._stream, status, self._rest)
+        return head
+
     async def send(self, data: bytes) -> None:
         """Send on an upgraded connection."""
         try:
@@ -94,9 +104,9 @@ async def ask_raw(url: str, path: str, query: Mapping[str, str]) -> AsyncIterato
 
 
 @asynccontextmanager
-async def upgrade_raw(url: str, path: str, body: Mapping[str, object]) -> AsyncIterator[RawAnswer]:
+async def upgrade_raw(url: str, path: str, body: Mapping[str, object] | None) -> AsyncIterator[RawAnswer]:
     """Send a request that turns the connection into the input and output of a command."""
-    content = json.dumps(body).encode()
+    content = b"" if body is None else json.dumps(body).encode()
     head = (
         f"POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
         f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n\r\n"

@@ -14,9 +14,10 @@ from typing import Any, Protocol
 
 import trio
 
+from node.engine.archives import DockerArchive, open_archive
 from node.engine.cutting import Demultiplexer, LogCutter
 from node.engine.raw import RawAnswer, ask_raw, upgrade_raw
-from node.ports import BOTH, EngineError, ExecSpec, LogLine
+from node.ports import BOTH, CopyMode, EngineError, ExecSpec, LogLine
 from node.untrusted_files import read_head
 
 MAX_STATS_BYTES = 1024 * 1024
@@ -83,6 +84,22 @@ class Streaming:
             finally:
                 with trio.move_on_after(HANG_UP_TIMEOUT, shield=True):
                     await session.hang_up()
+
+    @asynccontextmanager
+    async def attach(self, external_id: str) -> AsyncIterator["DockerAttachment"]:
+        """Connect to the main process."""
+        prefix, found = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
+        spec = ExecSpec(command=(), tty=bool(found["Config"]["Tty"]))
+        path = f"{prefix}/containers/{external_id}/attach?stream=1&stdin=1&stdout=1&stderr=1"
+        async with upgrade_raw(self._url, path, None) as answer:
+            yield DockerAttachment(self._call, "", external_id, spec, answer)
+
+    @asynccontextmanager
+    async def archive(self, external_id: str, path: str, mode: CopyMode) -> AsyncIterator[DockerArchive]:
+        """Read or write files."""
+        prefix, _ = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
+        async with open_archive(self._url, f"{prefix}/containers/{external_id}", path, mode) as session:
+            yield session
 
     def _inspect(self, client: Any, external_id: str) -> Any:
         found = client.inspect_container(external_id)
@@ -202,6 +219,22 @@ class DockerExec:
             if isinstance(pid := found.get("Pid"), int) and pid > 0:
                 return await trio.to_thread.run_sync(find_process, pid, self._external_id)
             await trio.sleep(PAUSE)  # The command is about to start.
+        return None
+
+
+class DockerAttachment(DockerExec):
+    """The main process of a container; it goes on when the connection ends."""
+
+    async def resize(self, columns: int, rows: int) -> None:
+        with suppress(EngineError):  # It has ended, or has no terminal.
+            await self._call(lambda client: client.resize(self._external_id, height=rows, width=columns))
+
+    async def exit_code(self) -> int | None:
+        for _ in range(CODE_TRIES * 10):
+            found = await self._call(lambda client: client.inspect_container(self._external_id)["State"])
+            if not found["Running"]:
+                return int(found["ExitCode"])
+            await trio.sleep(PAUSE)
         return None
 
 

@@ -7,7 +7,7 @@ Sizes are checked before anything is decoded.
 import msgspec
 
 from node.logs import describe_error
-from node.ports import LogLine
+from node.ports import CopyMode, LogLine
 from protocol.errors import DecodeError
 
 MAX_REQUEST_BYTES = 256 * 1024
@@ -41,6 +41,20 @@ class RunCommand(_Record, frozen=True, tag="exec"):
     output: bool = True
 
 
+class Attach(_Record, frozen=True, tag="attach"):
+    """Connect to the main process of a container; an empty output says when that is done."""
+
+    container: int
+
+
+class CopyFiles(_Record, frozen=True, tag="copy"):
+    """Read or write files of a container, as a tar archive."""
+
+    container: int
+    path: str
+    mode: CopyMode
+
+
 class ReadStats(_Record, frozen=True, tag="stats"):
     """Read the stats of containers, and of the host itself, once a second."""
 
@@ -66,7 +80,7 @@ class ReceiveVolumes(_Record, frozen=True, tag="volumes"):
     is_last: bool
 
 
-StreamRequest = ReadLog | RunCommand | ReadStats | ReachDocker | ReachPort | ReceiveVolumes
+StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | ReachDocker | ReachPort | ReceiveVolumes
 
 
 class Lines(_Record, frozen=True, tag=1):

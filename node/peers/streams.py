@@ -6,7 +6,7 @@ node is a host of the cluster, and that the container belongs to the cluster and
 
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -28,6 +28,8 @@ from node.peers.stream_ends import (
     run_stream_end,
 )
 from node.peers.stream_messages import (
+    Attach,
+    CopyFiles,
     Ended,
     ExecOutput,
     Input,
@@ -147,7 +149,7 @@ class Streams:
         if self.count >= MAX_STREAMS:
             raise StreamFailed(f"{MAX_STREAMS} logs and commands are open on this host already")
         match request:
-            case ReadLog() | RunCommand():
+            case ReadLog() | RunCommand() | Attach() | CopyFiles():
                 self._external_id(request.container)
             case ReachPort():
                 self._address(request.container)
@@ -192,7 +194,7 @@ class Streams:
                 case ReadLog():
                     async with _while_connected(stream):
                         ended = await self._read_log(request, stream)
-                case RunCommand():
+                case RunCommand() | Attach() | CopyFiles():
                     ended = await self._run_command(request, stream)
                 case ReachDocker():
                     async with self.engine.connect() as connection:
@@ -223,11 +225,20 @@ class Streams:
                     await stream.send(part)
         return Ended()
 
-    async def _run_command(self, request: RunCommand, stream: StreamEnd) -> Ended | None:
-        spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin, output=request.output)
-        ended: Ended | None = None
+    def _open_session(self, request: RunCommand | Attach | CopyFiles) -> AbstractAsyncContextManager[ExecSession]:
         external_id = self._external_id(request.container)
-        async with self.engine.exec(external_id, spec) as session, trio.open_nursery() as nursery:
+        if isinstance(request, Attach):
+            return self.engine.attach(external_id)
+        if isinstance(request, CopyFiles):
+            return self.engine.archive(external_id, request.path, request.mode)
+        spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin, output=request.output)
+        return self.engine.exec(external_id, spec)
+
+    async def _run_command(self, request: RunCommand | Attach | CopyFiles, stream: StreamEnd) -> Ended | None:
+        ended: Ended | None = None
+        async with self._open_session(request) as session, trio.open_nursery() as nursery:
+            if isinstance(request, Attach):
+                await stream.send(ExecOutput(BOTH, b""))
             nursery.start_soon(_pass_input, stream, session, nursery.cancel_scope, session.resize)
             while (output := await session.receive()) is not None:
                 await stream.send(ExecOutput(*output))

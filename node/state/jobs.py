@@ -84,3 +84,18 @@ def without_host(row: Container) -> Container:
         return msgspec.structs.replace(left, seen=msgspec.structs.replace(row.seen, external_id=None))
     seen = ContainerStatus(starts=row.seen.starts)
     return msgspec.structs.replace(left, desired="stopped", job_stop="by-hand", seen=seen)
+
+
+ONE_OFF_LABEL = "corral.one_off"
+"""Marks a container of `node run`: `keep`, or `remove` once it has ended."""
+
+
+def awaits_attach(row: Container) -> bool:
+    """Whether a stopped container is to be created all the same, so that a client can attach before it starts."""
+    return row.service_id is None and ONE_OFF_LABEL in row.launch.labels and not row.seen.starts
+
+
+def is_used_up(row: Container) -> bool:
+    """Whether a container has ended, and was to be removed then."""
+    is_wanted = row.service_id is None and row.launch.labels.get(ONE_OFF_LABEL) == "remove"
+    return is_wanted and row.desired != "removed" and row.seen.has_only_exited and row.seen.starts > row.restarts_wanted

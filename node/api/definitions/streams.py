@@ -17,11 +17,14 @@ from node.api.http_server.errors import ApiError
 from node.auth import tickets
 from node.auth.access import Caller, still
 from node.model import Container, Host, State, Table
+from node.peers.stream_messages import Attach, CopyFiles, ReachPort
 from node.plan import docker_access
 from node.state.tables.members import roles_in
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The claims of tickets; each gives access to one kind of websocket."""
+REQUEST = "Request"
+"""In the claim EXEC: another stream than a command, with the same rights."""
 HOLDER = "holder"
 """The claim that says who got the ticket, and in which environment."""
 
@@ -49,6 +52,21 @@ CONTAINER_PROXY = Definition(
             later="the certificate of a container cannot be verified",
         ),
     },
+    acl={"admin": "c", "project": "c"},
+)
+CONTAINER_COPY = Definition(
+    id="containerCopy",
+    plural="containerCopies",
+    fields={
+        "mode": define("enum", "cR", options=("stat", "read", "write")),
+        "path": define("string", "cR", min_length=1, max_length=4096),
+    },
+    acl={"admin": "c", "project": "c"},
+)
+CONTAINER_FORWARD = Definition(
+    id="containerForward",
+    plural="containerForwards",
+    fields={"port": define("int", "cR", min=1, max=65535)},
     acl={"admin": "c", "project": "c"},
 )
 
@@ -132,7 +150,24 @@ def has_process(call: Call, row: Container) -> bool:
     return row.seen.external_id is not None and row.host_id is not None
 
 
+def _like_exec(name: str, states: frozenset[str], input: str | None, request: Callable[[int, Input], Any]) -> Action:
+    """Define an action whose stream goes over the websocket of commands."""
+
+    def access(call: Call, row: Container, data: Input) -> SocketAccess:
+        opened = {REQUEST: msgspec.to_builtins(request(row.id, data))}
+        return SocketAccess("exec/", {**claims_of(call, row), EXEC: opened}, longest="path")
+
+    def when(call: Call, row: Container) -> bool:
+        return has_process(call, row) and call.state.feature_level >= 4 and (name != "forward" or bool(row.address))
+
+    return Action(name, states, input=input, output="hostAccess", access=access, when=when, status=200)
+
+
+_MADE = frozenset({"running", "stopped"})
 CONTAINER_STREAMS = (
+    _like_exec("attach", _MADE, None, lambda row_id, data: Attach(row_id)),
+    _like_exec("copy", _MADE, "containerCopy", lambda row_id, data: CopyFiles(row_id, data["path"], data["mode"])),
+    _like_exec("forward", _MADE - {"stopped"}, "containerForward", lambda row_id, data: ReachPort(row_id, data["port"])),
     Action(
         "execute", frozenset({"running"}), input="containerExec", output="hostAccess", access=_exec, when=has_process
     ),

@@ -22,6 +22,7 @@ from node.api.definitions.logs import LOGS, QUERY_CLAIM
 from node.api.definitions.streams import (
     DOCKER,
     EXEC,
+    REQUEST,
     STATS,
     find_stats_sources,
     is_there,
@@ -41,6 +42,9 @@ from node.model import Container, State
 from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
+    Attach,
+    CopyFiles,
+    ReachPort,
     Ended,
     ExecOutput,
     Input,
@@ -160,6 +164,10 @@ class _Serving:
             await socket.close(GONE, "the container is gone")
             return
         has_control = _has_control(params)
+        if REQUEST in wanted:
+            other = msgspec.convert(wanted[REQUEST], Attach | CopyFiles | ReachPort)
+            await self._talk(socket, row.host_id, other, partial(_both_ways, has_control=has_control), reads=False)
+            return
         request = RunCommand(
             row.id,
             tuple(wanted["Cmd"]),

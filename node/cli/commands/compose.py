@@ -11,6 +11,7 @@ import msgspec
 
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
+from node.cli.commands.runs import like_service, run_container, run_options
 from node.cli.compose.deployment import Deployment, choose_services, interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import AS_IT_IS, Where, drop_unused_copies, localize, name_homes
@@ -21,7 +22,7 @@ from node.cli.confirming import abandon_option, name_left_data
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
 from node.cli.inputs import check_name
-from node.cli.lazy import CliCommand, CliGroup
+from node.cli.lazy import CONTEXT_SETTINGS, CliCommand, CliGroup
 from node.cli.names import GONE, candidates_of
 from node.cli.options import list_options, progress_options, reach_options
 from node.cli.output import clean
@@ -37,7 +38,6 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 HINTS = {
     "exec": "exec -it STACK/SERVICE sh",
-    "run": "container create NAME IMAGE",
     "build": "docker HOST build",
     "ls": "stack ls",
     "kill": "compose stop",
@@ -457,6 +457,30 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
         click.echo(json.dumps(list(whole["services"]) if only_names else whole, indent=2))
     else:
         click.echo("".join(f"{name}\n" for name in whole["services"]) if only_names else render_yaml(whole), nl=False)
+
+
+@command.command(
+    "run",
+    context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
+    examples=("node compose run --rm web ./manage.py migrate",),
+)
+@click.option("--env", "-e", "variables", multiple=True, metavar="NAME=VALUE", help="Environment variable.")
+@click.option("--no-tty", "-T", is_flag=True, help="Give it no terminal, even if this is one.")
+@run_options
+@click.argument("service")
+@click.argument("words", metavar="[COMMAND]...", nargs=-1, type=click.UNPROCESSED)
+@reach_options(env=False)
+@pass_session
+def run(
+    session: ApiSession, /, service: str, words: tuple[str, ...], variables: tuple[str, ...], no_tty: bool, **own: Any
+) -> int:
+    """Run a one-off container with the settings that a service has in the cluster, without its ports and labels."""
+    work = _open(session, [service])
+    [name] = choose_services(work.project, [service])
+    work.stack.require(name)
+    body = like_service(session, session.find("service", f"{work.stack.name}/{name}"), words, variables)
+    has_tty = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
+    return run_container(session, body | {"tty": has_tty, "stdinOpen": not own["detach"]}, **own)
 
 
 @command.command("diff", examples=("node compose diff", "node compose diff web --json"))

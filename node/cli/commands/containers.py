@@ -28,12 +28,13 @@ HINTS = {
     "history": "history NAME",
     "logs": "logs NAME",
     "ps": "container ls",
-    "run": "container create NAME IMAGE",
+    "run": "run IMAGE",
+    "cp": "cp NAME:PATH PATH",
     "stats": "stats NAME",
     "prune": "docker HOST container prune",
     **{
         name: f"docker HOST {name} NAME"
-        for name in ("attach", "commit", "cp", "diff", "export", "pause", "port", "top", "unpause", "wait")
+        for name in ("attach", "commit", "diff", "export", "pause", "port", "top", "unpause", "wait")
     },
 }
 
@@ -108,7 +109,7 @@ def create(
 ) -> None:
     """Create a container from IMAGE that belongs to no service."""
     body = {"name": check_name(name, "container"), "startOnCreate": not no_start, **launch_config(image, **launch)}
-    _check_unused(session, name)
+    check_unused(session, name)
     if restart is not None:
         body["restartPolicy"] = read_restart(restart)
     if host is not None:
@@ -118,7 +119,7 @@ def create(
     session.printer.one(made, f"{made['id']}  {name}")
 
 
-def _check_unused(session: ApiSession, name: str) -> None:
+def check_unused(session: ApiSession, name: str) -> None:
     """Refuse a second container of a name, as Docker does.  The API allows it, for Rancher's clients."""
     alike = [row for row in session.list("container") if str(row.get("name")).lower() == name.lower()]
     if found := [row["id"] for row in alike if row.get("state") not in LEAVING]:

@@ -126,7 +126,7 @@ def _serve(connection: socket.socket, far: "ClientSocket", places: threading.Sem
     from node.cli.sockets import SocketEnded
 
     try:
-        _pass(connection, far)
+        pass_bytes(connection, far)
     except (SocketEnded, OSError):
         pass  # The end of either is that of the other.
     finally:
@@ -135,7 +135,7 @@ def _serve(connection: socket.socket, far: "ClientSocket", places: threading.Sem
         places.release()
 
 
-def _pass(connection: socket.socket, far: "ClientSocket") -> None:
+def pass_bytes(connection: socket.socket, far: "ClientSocket") -> None:
     """Pass bytes both ways until the far side has ended; neither side is read while the other does not take more."""
     has_input = True
     while True:

@@ -59,8 +59,8 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:
-        with clean_ending(), _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
-            return _Talk(socket, sys.stdin.fileno() if interactive else None, resizes).run()
+        with clean_ending():
+            return talk(socket, interactive=interactive, has_tty=has_tty)
     except SocketEnded as ended:
         what = f"lost the connection to the command in {name}"
         raise CliError(what, str(ended), WHERE_TO_LOOK) from None
@@ -68,6 +68,12 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
         raise Interrupted(f"closed the connection to the command in {name}") from None
     finally:
         socket.close()
+
+
+def talk(socket: "ClientSocket", *, interactive: bool, has_tty: bool) -> int:
+    """Connect this program's input and output to a command, and return its exit code."""
+    with _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
+        return _Talk(socket, sys.stdin.fileno() if interactive else None, resizes).run()
 
 
 def _own_words(name: str, words: tuple[str, ...]) -> tuple[str, ...]:
@@ -90,6 +96,8 @@ class _Talk:
 
     def run(self) -> int:
         """Transfer input and output until the command has ended, and return its exit code."""
+        if (code := self._pass_output()) is not None:  # It may have come with an earlier message.
+            return code
         if self._resizes is not None:
             self._send_size()
         while True:

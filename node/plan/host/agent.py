@@ -43,7 +43,7 @@ from node.plan.host.shared_namespaces import (
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
-from node.state.jobs import has_ended, is_job, starts_again
+from node.state.jobs import awaits_attach, has_ended, is_job, starts_again
 from node.state.resources.holds import keeps
 from node.state.resources.slot_volumes import bounded
 from node.state.rules.privileges import PULL_LABEL
@@ -425,6 +425,8 @@ def _next_step(
     if row.desired == "removed" or row.removed is not None:
         return None if there is None else _away(row.uuid, there, f"{row.title} is removed")
     if row.desired == "stopped":
+        if there is None and awaits_attach(row):
+            return _make(state, row, attempt, starts=False)
         if there is None or there.status != "running":
             return None
         return Stop(
@@ -532,7 +534,8 @@ def _with_secrets(
     secrets: HostSecrets,
 ) -> AnyAction | _Wait | None:
     """Have each start use the latest values.  The leader restarts the containers of services, and the host others."""
-    if not row.launch.secret_names or row.desired != "running" or row.removed is not None:
+    is_wanted = row.desired == "running" or isinstance(step, Create)
+    if not row.launch.secret_names or not is_wanted or row.removed is not None:
         return step
     if step is None and there is not None and row.service_id is None and row.launch.secrets:
         step = _renew_secrets(row, there, attempt, secrets.version_for(row))
@@ -673,7 +676,7 @@ def _observe_absent(row: Container, attempt: Attempt) -> ContainerStatus:
     if row.desired == "removed":
         # A running step may still create it: wait for its end.
         return msgspec.structs.replace(before, status="gone") if attempt.busy is None else row.seen
-    if row.desired == "stopped":
+    if row.desired == "stopped" and not awaits_attach(row):
         return before
     if attempt.taken_address is not None:
         # No error: it gets another address and is made with that.

@@ -34,7 +34,7 @@ from node.model import (
 )
 from node.state.builds import build_for, pin_build
 from node.state.handlers import handles
-from node.state.jobs import kind_of_stop
+from node.state.jobs import is_used_up, kind_of_stop
 from node.state.resources.addresses import next_address, parse_subnet
 from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import NOTHING, amounts_of, reserved_by, reserved_on
@@ -414,6 +414,8 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             _forget_other_copies(txn, observed)
         if observed.removed is not None:
             _retain_address(txn, observed)
+        elif txn.feature_level >= 4 and is_used_up(observed):
+            set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
     return Done("host", host.id)
 
 

@@ -1,0 +1,172 @@
+"""`run`: a one-off container, as with `docker run`.
+
+Its host creates it without starting it.  It is started once its input and output are connected, so no byte is lost.
+"""
+
+import contextlib
+import secrets
+import sys
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+from node.cli.commands.containers import check_unused
+from node.cli.commands.execs import talk
+from node.cli.completing import complete_names
+from node.cli.ending import clean_ending
+from node.cli.errors import CliError, Interrupted
+from node.cli.finding import containers_of
+from node.cli.inputs import check_name, launch_config, launch_options, read_pairs
+from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
+from node.cli.names import LEAVING, NamedRow
+from node.cli.options import reach_options
+from node.cli.output import clean, message_of
+from node.cli.session import ApiSession, pass_session
+
+Json = dict[str, Any]
+F = TypeVar("F", bound=Callable[..., Any])
+
+POLL_SECONDS = 0.1
+TELL_AFTER = 2.0
+ONE_OFF_LABEL = "corral.one_off"
+"""As in node.state.jobs, which help does not load."""
+_OF_SERVICE = ("healthCheck", "labels", "networkLaunchConfig", "dataVolumesFromLaunchConfigs", "netAlias", "ports")
+"""What would give a one-off container the traffic of a service, or needs its sidekicks."""
+
+
+def run_options(func: F) -> F:
+    """The options that `run_container` takes."""
+    for option in (
+        click.option("--name", help="Its name; default: a random one."),
+        click.option("--entrypoint", metavar="PROGRAM", help="Instead of that of the image."),
+        click.option("--workdir", "-w", metavar="PATH", help="Working directory."),
+        click.option("--user", "-u", metavar="USER[:GROUP]", help="Who runs the command."),
+        click.option("--detach", "-d", is_flag=True, help="Print its name once it has started, and return."),
+        click.option("--rm", "removes", is_flag=True, help="Remove it when it has ended."),
+    ):
+        func = option(func)
+    return func
+
+
+@click.command(
+    "run",
+    cls=CliCommand,
+    context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
+    examples=(
+        "node run --rm -it alpine:3 sh",
+        "node run --rm -i --stack shop postgres:16 psql -h db < dump.sql",
+        "node run -d --name web -p 8081:80 --host h2 nginx:1.8-alpine",
+    ),
+)
+@click.option("--interactive", "-i", is_flag=True, help="Pass standard input to it.")
+@click.option("--tty", "-t", is_flag=True, help="Give it a terminal.")
+@click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run it on.")
+@click.option("--stack", metavar="STACK", shell_complete=complete_names("stack"), help="Find its services by name.")
+@run_options
+@click.argument("image")
+@launch_options(starts=False)
+@reach_options(env=False)
+@pass_session
+def command(
+    session: ApiSession, /, image: str, interactive: bool, tty: bool, host: str | None, stack: str | None, **more: Any
+) -> int:
+    """Run a container that belongs to no service, show its output, and exit with its code.  Ctrl-C stops it.
+
+    Put options before IMAGE; everything after it is the command.  Paths in --volume are those of its host.
+    """
+    own = {name: more.pop(name) for name in ("name", "entrypoint", "workdir", "user", "detach", "removes")}
+    more["words"] = more["words"][1:] if more["words"][:1] == ("--",) else more["words"]
+    body = launch_config(image, **more) | {"tty": tty, "stdinOpen": interactive}
+    if tty and interactive and not own["detach"] and not sys.stdin.isatty():
+        raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
+    if host is not None:
+        body["requestedHostId"] = session.find("host", host).id
+    if stack is not None:
+        body["dnsSearch"] = [_domain_of(session.find("stack", stack).names[0])]
+    return run_container(session, body, **own)
+
+
+def _domain_of(stack: str) -> str:
+    return f"{stack.lower()}.rancher.internal"
+
+
+def like_service(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
+    """Return a container with the settings of a service; with volumes, on a host that has their data."""
+    launch = service.row["launchConfig"]
+    body = {name: value for name, value in launch.items() if name not in _OF_SERVICE and value is not None}
+    body["environment"] = (launch.get("environment") or {}) | read_pairs(variables, "--env", session.variables)
+    body["dnsSearch"] = [_domain_of(service.names[0].partition("/")[0]), *(launch.get("dnsSearch") or ())]
+    hosts = [each.row["hostId"] for each in containers_of(session, service) if each.row["state"] not in LEAVING]
+    body |= {"requestedHostId": hosts[0]} if hosts and launch.get("dataVolumes") else {}
+    return body | ({"command": list(words)} if words else {})
+
+
+def run_container(session: ApiSession, body: Json, *, detach: bool, removes: bool, **given: str | None) -> int:
+    """Create the container, and return its exit code; with `detach`, 0 once it has started."""
+    name = check_name(given["name"] or f"run-{secrets.token_hex(4)}", "container")
+    if given["name"]:
+        check_unused(session, name)
+    labels = {**body.get("labels", {}), ONE_OFF_LABEL: "remove" if detach and removes else "keep"}
+    body = body | {"name": name, "labels": labels, "startOnCreate": detach}
+    body |= {field: given[key] for key, field in (("user", "user"), ("workdir", "workingDir")) if given[key]}
+    body |= {} if given["entrypoint"] is None else {"entryPoint": [given["entrypoint"]]}
+    made = session.client.post(session.path("container"), body)
+    has_ended = is_left = False
+    try:
+        with clean_ending():
+            if not detach:
+                code, has_ended = _attach(session, made), True
+                return code
+            _wait(session, made, lambda row: row["startCount"] or row["state"] in LEAVING)
+            is_left = True
+            click.echo(name)
+            return 0
+    except KeyboardInterrupt:
+        raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
+    finally:
+        if not is_left and (removes or not has_ended):
+            _clean_up(session, made, removes=removes)
+
+
+def _attach(session: ApiSession, made: Json) -> int:
+    from node.cli.sockets import SocketEnded, connect_with
+
+    if "attach" not in _wait(session, made, lambda row: row["externalId"])["actions"]:
+        raise CliError(f"cannot attach to {made['name']}", None, "use -d and `node logs`")
+    access = session.act("container", made["id"], "attach")
+    with contextlib.closing(connect_with(session.target, access, "&control=true")) as socket:
+        try:
+            socket.receive()  # Its host is attached.
+            session.act("container", made["id"], "start")
+            _wait(session, made, lambda row: row["startCount"])
+            return talk(socket, interactive=made["stdinOpen"], has_tty=made["tty"])
+        except SocketEnded as ended:
+            raise CliError(f"lost the connection to {made['name']}", clean(str(ended))) from None
+
+
+def _wait(session: ApiSession, made: Json, is_ready: Callable[[Json], object]) -> Json:
+    """Return the container once it is ready; say what it waits for if that takes long."""
+    began, told = time.monotonic(), ""
+    while not is_ready(row := session.client.get(session.path("container", made["id"]))):
+        message = clean(message_of(row) or "")
+        if row["state"] == "error" or row["state"] in LEAVING:
+            raise CliError(f"cannot run {made['name']}", message or f"it is {row['state']}")
+        if message != told and time.monotonic() - began > TELL_AFTER:
+            session.note(f"{made['name']}: {(told := message)}")
+        time.sleep(POLL_SECONDS)
+    return row
+
+
+def _clean_up(session: ApiSession, made: Json, *, removes: bool) -> None:
+    """One that has never started is removed in any case."""
+    path = session.path("container", made["id"])
+    try:
+        row = session.client.get(path)
+        if removes or not row["startCount"]:
+            session.client.delete(path)
+        elif "stop" in row["actions"]:
+            session.act("container", made["id"], "stop")
+    except CliError as error:
+        session.note(f"{made['name']} is left ({error.message}): `node container rm {made['name']}` removes it")
