@@ -55,6 +55,7 @@ from node.host.names_check import ask_names
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Readmission, Rejoiner
 from node.host.recovery import Recoverer
+from node.host.redeployer import Redeployer
 from node.host.repositories import Repositories
 from node.host.restored import RestoredHosts
 from node.host.secret_comparer import SecretComparer
@@ -146,6 +147,7 @@ class Node:
             DiskWatch(me, consensus, engine).part,
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
             ImagePuller(me, consensus, engine, seal_private=identity.seal_private).part,
+            Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng).part,
             self._names.part,
             self._balancers.part,
             self.host_reporter.part,

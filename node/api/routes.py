@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from node.api.definitions.settings import DOWNLOADS
+from node.api.definitions.webhooks import PATH as WEBHOOKS
 from node.api.downloads import answer_download
 from node.api.http_server.errors import http_error
 from node.api.http_server.messages import Handler, Request, Response, Tunnel, Tunneller
@@ -83,6 +84,7 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None) -> Routes:
         PathRoute("/v1", api.handle, upgrade=api.upgrade),
         PathRoute("/v1/container-proxy", tunnel=container_proxy),
         PathRoute("/v1-catalog", _catalog(api)),
+        PathRoute(WEBHOOKS, api.webhooks.handle),
         PathRoute("/static", answer_asset),
         PathRoute(DOWNLOADS, answer_download),
         PathRoute("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.

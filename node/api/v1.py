@@ -50,6 +50,7 @@ from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_
 from node.api.resources.session_tokens import answer_token
 from node.api.resources.transform import transform
 from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_socket
+from node.api.webhooks import Webhooks
 from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
 from node.commands import AnyCommand, Batch
@@ -93,6 +94,7 @@ class Api:
         """The node must have a state."""
         self._node, self._replica, self._sockets = context, context.replica, sockets or {}
         self._index = Index(context.replica.state)
+        self.webhooks = Webhooks(context)
         self._compressor = Compressor(context.offload)
         self._catch_up = None if context.linearizable_read is None else CatchUp(context.linearizable_read)
 

@@ -14,6 +14,7 @@ from node.model import (
     ServiceHealth,
     ServiceState,
     StackConfig,
+    UsualPace,
     WantedLink,
 )
 from node.model.features import Since
@@ -28,6 +29,7 @@ class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fiel
     uuid: str
     links: dict[str, str] = {}
     """Alias → service: `db` in the same stack, or `other/db`."""
+    pace: Annotated[UsualPace | None, Since(4)] = None
 
 
 class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -96,6 +98,7 @@ class CreateService(Command, ServiceConfig, frozen=True, kw_only=True, forbid_un
 
     uuid: str
     stack_id: int
+    pace: Annotated[UsualPace | None, Since(4)] = None
 
 
 class AddBuiltInBalancer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

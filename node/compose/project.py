@@ -2,12 +2,22 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import NamedTuple
 
 import msgspec
 
-from node.model import LaunchConfig, PortRule, Service, ServiceConfig, ServiceKind, ServiceLink, Sidekick, State
+from node.model import (
+    LaunchConfig,
+    PortRule,
+    Service,
+    ServiceConfig,
+    ServiceKind,
+    ServiceLink,
+    Sidekick,
+    State,
+    UsualPace,
+)
 from node.state.rules.privileges import host_privileges
 from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
@@ -80,6 +90,11 @@ class UpgradeStrategy:
     start_first: bool = False
     roll_back_after_ms: int | None = None
     monitor_ms: int = 0
+
+    @property
+    def as_usual(self) -> UsualPace | None:
+        """What a new service keeps of it; None if that is the default."""
+        return None if self == UpgradeStrategy() else UsualPace(**asdict(self))
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,9 @@ async def open_archive(url: str, container: str, path: str, mode: CopyMode) -> A
     query = urlencode({"path": path, "noOverwriteDirNonDir": "true"})
     version = "HTTP/1.1\r\nTransfer-Encoding: chunked" if mode == "write" else "HTTP/1.0"
     async with connect_raw(url) as connection:
-        await connection.send(f"{_METHODS[mode]} {container}/archive?{query} {version}\r\nHost: docker\r\n\r\n".encode())
+        await connection.send(
+            f"{_METHODS[mode]} {container}/archive?{query} {version}\r\nHost: docker\r\n\r\n".encode()
+        )
         yield DockerArchive(connection, mode)
 
 

@@ -38,10 +38,10 @@ from node.installation.container import DOCKER_SOCKET, HOST_ROOT, on_host
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import (
-    CopyMode,
     Connection,
     ContainerNetwork,
     ContainerSpec,
+    CopyMode,
     DiskSpace,
     EngineContainer,
     EngineError,

@@ -12,10 +12,9 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mappi
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, NoReturn
 
-import msgspecfrom typing import NoReturn
-
+import msgspec
 import trio
 
 from node.engine.memory_copier import MemoryCopier

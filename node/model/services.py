@@ -8,9 +8,10 @@ from node.model.builds import ImageBuild
 from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
+from node.model.redeploys import Redeploy, RedeployRequest, Webhook
 from node.model.row import StatefulRow
 from node.model.traffic import BalancerConfig, Domain, ExternalTarget
-from node.model.upgrades import LaunchVersion, RollingRestart, ToServiceUpgrade, Upgrade
+from node.model.upgrades import LaunchVersion, RollingRestart, ToServiceUpgrade, Upgrade, UsualPace
 
 
 class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -39,6 +40,10 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     state: Literal["active", "removing", "removed"] = "active"
     previous: StackFiles | None = None
     """Its files before an upgrade that is neither finished nor rolled back."""
+    webhooks: Annotated[tuple[Webhook, ...], Since(4)] = ()
+    redeploy: Annotated[Redeploy | None, Since(4)] = None
+    redeploy_request: Annotated[RedeployRequest | None, Since(4)] = None
+    """Set while the next one has yet to begin."""
 
 
 ServiceState = Literal[
@@ -168,6 +173,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """Names in `depends_on` that it does not wait for, until its state changes."""
     upgrade: Upgrade | None = None
     """The upgrade that is neither finished nor rolled back."""
+    pace: Annotated[UsualPace | None, Since(4)] = None
+    """That of its last upgrade, or else of its compose file; redeploys use it."""
     upgrade_failure: str = ""
     """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
     succession: ToServiceUpgrade | None = None

@@ -32,6 +32,13 @@ class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Start the new container before the old one stops: the service never has fewer containers than its scale."""
 
 
+class UsualPace(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """How a service is usually upgraded; the fields are as in `Upgrade`."""
+
+    roll_back_after_ms: int | None = None
+    monitor_ms: int = 0
+
+
 class Superseded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """An unfinished upgrade whose place another one has taken; `after` and `interim` are as in `Upgrade`."""
 

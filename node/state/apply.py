@@ -42,6 +42,7 @@ from node.state.tables import (  # Each registers its handlers.
     members as members,
     pull_tasks as pull_tasks,
     purge as purge,
+    redeploys as redeploys,
     registries as registries,
     secret_files as secret_files,
     service_links as service_links,

@@ -7,6 +7,7 @@ import signal
 from collections.abc import Iterator
 from typing import IO
 
+import httpx
 import pytest
 
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node, running
@@ -29,6 +30,18 @@ def test_command_runs_on_the_host_that_has_the_container(asked: LightNode) -> No
     ran = run_node("exec", "--url", asked.url, "far", "echo", "hello")
     assert (ran.code, ran.out, ran.err) == (0, "hello\n", "")
     assert run_node("exec", "--url", asked.url, "far", "sh", "-c", "exit 7").code == 7
+
+
+def test_port_is_forwarded_until_ctrl_c_also_after_a_connection_has_failed(asked: LightNode) -> None:
+    with running("port-forward", "far", ":81", ":80", "--url", asked.url) as forward:
+        assert forward.stdout is not None
+        closed, web = (forward.stdout.readline().decode().split()[2] for _ in range(2))
+        with pytest.raises(httpx.TransportError):
+            httpx.get(f"http://{closed}/", timeout=PATIENCE, trust_env=False)
+        assert httpx.get(f"http://{web}/page", timeout=PATIENCE, trust_env=False).text.endswith("/page\n")
+        forward.send_signal(signal.SIGINT)
+        _, err = forward.communicate(timeout=PATIENCE)
+    assert (forward.returncode, web.startswith("127.0.0.1:"), b"Traceback" in err) == (130, True, False), err
 
 
 def test_figures_come_from_the_host_that_has_the_container(asked: LightNode) -> None:

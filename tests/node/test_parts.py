@@ -28,6 +28,7 @@ from node.commands import (
     CreateEnvironment,
     CreateService,
     CreateStack,
+    RedeployStack,
     RotateCa,
     RotateKeys,
     UpdateService,
@@ -52,6 +53,7 @@ from node.host.key_rotator import KeyRotator
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Rejoiner
+from node.host.redeployer import Redeployer
 from node.host.restored import RestoredHosts
 from node.host.secret_keys import KeyDistributor
 from node.host.shared_keys import SharedKeys
@@ -306,6 +308,16 @@ async def pull_that_was_cut_off_begins_again(folder: Path) -> None:
         await strike(fault, image_puller.wakeup)
         await until(lambda: [pull.status for pull in replica.ended()] == ["done"], seconds=200)
         assert engine.pulls == ["nginx"] * 2
+
+
+async def redeploy_goes_on(folder: Path) -> None:
+    fault, replica = Fault(), FakeReplica()
+    part = Redeployer(fault.within(replica, "state"), lambda: True, replica.now_ms, Random(1))
+    async with supervised("redeployer", part.run):
+        await strike(fault, part.wakeup)
+        replica.apply(RedeployStack(id=replica.apply(STACK).id))
+        part.wakeup.set()
+        await until(lambda: all(row.redeploy and row.redeploy.ended for row in replica.state.stacks.values()))
 
 
 async def backup_gets_its_answer(folder: Path) -> None:
@@ -753,6 +765,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "disk watch": cluster_hears_of_a_full_disk,
     "tunnel health": cluster_hears_of_a_tunnel_that_is_down,
     "health checks": health_of_containers_is_told,
+    "redeployer": redeploy_goes_on,
     "image puller": pull_that_was_cut_off_begins_again,
     "upgrader": upgrade_is_followed,
     "names": names_are_published,

@@ -69,9 +69,10 @@ from node.api.definitions.streams import (
     SUBSCRIBE,
 )
 from node.api.definitions.unsupported import UNSUPPORTED
-from node.api.definitions.upgrades import LAUNCH_VERSION
+from node.api.definitions.upgrades import LAUNCH_VERSION, UPGRADE_PACE
 from node.api.definitions.volume_moves import VOLUME_MOVES
 from node.api.definitions.volume_tasks import VOLUME_TASK
+from node.api.definitions.webhooks import REDEPLOY, REDEPLOY_STEP, WEBHOOK
 from node.model import Environment, ServiceKind
 
 SCHEMA = Definition(
@@ -103,6 +104,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     DEVICE_REQUEST,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE,
     *STATE_BACKUPS, *CATALOG_SOURCES,
+    WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE,
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,

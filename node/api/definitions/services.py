@@ -37,7 +37,7 @@ from node.api.definitions.links import add_link, consumed_services, consuming_se
 from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
 from node.api.definitions.placements import PLACEMENT_LINK
 from node.api.definitions.streams import SERVICE_LINKS
-from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, upgrade_values
+from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, pace_of, pace_values, upgrade_values
 from node.api.derived.builds import describe_mixed_builds, digest_values
 from node.api.derived.conditions import CONDITION, TROUBLES, Condition, describe_failure, service_condition
 from node.api.derived.container_states import container_state
@@ -129,6 +129,7 @@ def _values(call: Call, row: Service) -> Values:
         "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
         "upgradeFailure": row.upgrade_failure or None,
+        "upgradePace": row.pace and pace_values(row.pace),
         "vip": row.vip or None,
     }
 
@@ -157,6 +158,7 @@ def _create(call: Call, data: Input) -> Creation:
         "stack_id": data["environmentId"],
         "launch": launch,
         "sidekicks": sidekicks,
+        "pace": pace_of(data.get("upgradePace")) if call.state.feature_level >= 4 else None,
         "domains": _domains_of(data, launch),
         "has_vip": bool(said.get("has_vip")) and has_vips(call.state),
     }
@@ -252,6 +254,7 @@ SERVICE = Definition(
         "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
         "upgrade": define("serviceUpgrade", "N"),
         "upgradeFailure": define("string", "N", description="why its last upgrade was taken back", is_filter=False),
+        "upgradePace": define("upgradePace", "cN", description="for redeploys; each upgrade sets it"),
         "vip": define(
             "string", "cN", max_length=255, later="the cluster chooses stable addresses: set assignServiceIpAddress"
         ),
@@ -323,6 +326,7 @@ _OF_CONTAINERS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
     "domainWarnings",
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
+    "upgradePace",
 )
 
 DNS_SERVICE = replace(

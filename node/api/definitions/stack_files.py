@@ -235,7 +235,8 @@ def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:
     for each in plan:
         if each.wanted and "create" in each.steps:
             said = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
-            yield StackService(uuid=call.draw_uuid(), **said)
+            pace = each.wanted.strategy.as_usual if call.state.feature_level >= 4 else None
+            yield StackService(uuid=call.draw_uuid(), pace=pace, **said)
 
 
 def _changes(plan: Sequence["Planned"], ids: dict[str, int], abandon: bool) -> Iterator[UpdateService | UpgradeService]:

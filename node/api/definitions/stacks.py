@@ -28,12 +28,14 @@ from node.commands import (
     ChangeStackUpgrade,
     CreateStack,
     DeactivateService,
+    RedeployStack,
     RemoveStack,
     UpdateStack,
     UpgradeMove,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
 from node.state.service_states import UNFINISHED, states_before, upgrade_state
+from node.state.tables.redeploys import next_number
 
 _OUTPUTS = "outputs of a stack are not built"
 
@@ -66,8 +68,23 @@ def _values(call: Call, row: Stack) -> Values:
         "previousEnvironment": row.previous and (row.previous.variables or None),
         "previousExternalId": row.previous and row.previous.external_id,
         "rancherCompose": row.rancher_compose,
+        "redeploy": redeploy_values(row),
         "warnings": list(row.warnings),
     }
+
+
+def redeploy_values(stack: Stack, number: int | None = None) -> Values | None:
+    """Return the redeploy with this number, or a later one; without a number, the latest that was asked for."""
+    redeploy = stack.redeploy
+    is_waiting = stack.redeploy_request is not None if number is None else number >= next_number(stack)
+    if is_waiting:
+        return {"number": next_number(stack), "state": "requested", "services": []}
+    if redeploy is None:
+        return None
+    steps = redeploy.steps.values()
+    ending = "failed" if any(each.status == "failed" for each in steps) else "done"
+    services = [{"name": each.name, "state": each.status, "message": each.message or None} for each in steps]
+    return {"number": redeploy.number, "state": "running" if redeploy.ended is None else ending, "services": services}
 
 
 def _health_of(services: Iterable[Service], conditions: Mapping[str, Condition]) -> str:
@@ -130,6 +147,7 @@ _FIELDS = {
     "previousEnvironment": define("map[string]", "N"),
     "previousExternalId": define("string", "N", is_filter=False),
     "rancherCompose": define("string", "c", is_filter=False, is_private=True),
+    "redeploy": define("redeploy", "N", description="the latest that was asked for"),
     "startOnCreate": define("boolean", "cN", is_filter=False),
     "warnings": define(
         "array[string]", description="what its files say that has no effect, or another one", is_private=True
@@ -165,6 +183,12 @@ STACK = Definition(
         Action("activateservices", _KEPT, output="environment", command=_activate_services),
         Action("deactivateservices", _KEPT, output="environment", command=_deactivate_services),
         Action("upgrade", UNFINISHED | {"active"}, input="environmentUpgrade", output="environment", command=_upgrade),
+        Action(
+            "redeploy",
+            UNFINISHED | {"active", "rolling-back", "finishing-upgrade"},
+            output="environment",
+            command=lambda call, row, data: RedeployStack(id=row.id),
+        ),
         _move("finishupgrade", "upgraded", "canceled-upgrade"),
         _move("cancelupgrade", "upgrading"),
         _move("continueupgrade", "canceled-upgrade"),

@@ -163,11 +163,11 @@ def _like_exec(name: str, states: frozenset[str], input: str | None, request: Ca
     return Action(name, states, input=input, output="hostAccess", access=access, when=when, status=200)
 
 
-_MADE = frozenset({"running", "stopped"})
+_RUNS, _MADE = frozenset({"running"}), frozenset({"running", "stopped"})
 CONTAINER_STREAMS = (
     _like_exec("attach", _MADE, None, lambda row_id, data: Attach(row_id)),
     _like_exec("copy", _MADE, "containerCopy", lambda row_id, data: CopyFiles(row_id, data["path"], data["mode"])),
-    _like_exec("forward", _MADE - {"stopped"}, "containerForward", lambda row_id, data: ReachPort(row_id, data["port"])),
+    _like_exec("forward", _RUNS, "containerForward", lambda row_id, data: ReachPort(row_id, data["port"])),
     Action(
         "execute", frozenset({"running"}), input="containerExec", output="hostAccess", access=_exec, when=has_process
     ),

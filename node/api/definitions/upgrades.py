@@ -26,7 +26,7 @@ from node.commands import (
     UpgradeService,
     UpgradeToService,
 )
-from node.model import ImageBuild, LaunchVersion, Service
+from node.model import ImageBuild, LaunchVersion, Service, UsualPace
 from node.state.launch_history import version_numbered
 from node.state.rules.kept_data import ABANDON_SINCE
 from node.state.service_kinds import runs_containers
@@ -181,3 +181,30 @@ LAUNCH_VERSION = Definition(
     is_fleeting=True,
 )
 """What a service has run: to go back to one, upgrade to its configs."""
+
+_PACE_FIELDS = {
+    "batchSize": "batch_size",
+    "intervalMillis": "interval_ms",
+    "monitorMillis": "monitor_ms",
+    "rollbackAfterMillis": "roll_back_after_ms",
+    "startFirst": "start_first",
+}
+UPGRADE_PACE = Definition(
+    id="upgradePace",
+    plural="upgradePaces",
+    fields={name: define("int", "cN", min=0) for name in _PACE_FIELDS} | {"startFirst": define("boolean", "cN")},
+    acl={"admin": "c", "project": "c"},
+)
+"""How redeploys upgrade a service; the fields are those of an upgrade, which checks them."""
+
+
+def pace_of(data: Input | None) -> UsualPace | None:
+    """Return the pace that a client has sent."""
+    if data is None:
+        return None
+    return UsualPace(**{field: data[name] for name, field in _PACE_FIELDS.items() if data.get(name)})
+
+
+def pace_values(pace: UsualPace) -> Values:
+    """Return the `upgradePace` of a service."""
+    return {name: getattr(pace, field) for name, field in _PACE_FIELDS.items()}

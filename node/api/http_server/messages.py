@@ -11,8 +11,8 @@ import msgspec
 import trio
 
 KIB = 1024
-_TOKEN = re.compile(r"(/scripts/)[^/]+", re.IGNORECASE)
-"""The join token in `/v1/scripts/TOKEN`."""
+_TOKEN = re.compile(r"(/scripts/|/v1-webhooks/[^/]*/)[^/]+", re.IGNORECASE)
+"""The join token in `/v1/scripts/TOKEN`, and the secret of a webhook."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Request:
 
     @property
     def loggable_path(self) -> str:
-        """The path without its join token, if it contains one."""
+        """The path without its token, if it contains one."""
         return _TOKEN.sub(r"\1…", self.path)
 
     def header(self, name: str) -> str | None:

@@ -462,7 +462,7 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
 @command.command(
     "run",
     context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
-    examples=("node compose run --rm web ./manage.py migrate",),
+    examples=("node compose run --rm web ./manage.py migrate", "node compose run --rm -T db psql -h db < dump.sql"),
 )
 @click.option("--env", "-e", "variables", multiple=True, metavar="NAME=VALUE", help="Environment variable.")
 @click.option("--no-tty", "-T", is_flag=True, help="Give it no terminal, even if this is one.")

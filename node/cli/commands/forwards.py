@@ -65,7 +65,7 @@ def _listen(address: str, port: int) -> socket.socket:
     try:
         return socket.create_server((address, port), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
     except OSError as error:
-        raise CliError(f"cannot listen on {address}:{port}", error.strerror, "name another port: LOCAL:REMOTE") from None
+        raise CliError(f"cannot listen on {address}:{port}", error.strerror, "choose another LOCAL port") from None
 
 
 def _find(session: ApiSession, target: str) -> NamedRow:
@@ -77,7 +77,9 @@ def _find(session: ApiSession, target: str) -> NamedRow:
     return found
 
 
-def _accept(session: ApiSession, target: str, connection: socket.socket, port: int, places: threading.Semaphore) -> None:
+def _accept(
+    session: ApiSession, target: str, connection: socket.socket, port: int, places: threading.Semaphore
+) -> None:
     from node.cli.sockets import SocketEnded, connect_with
 
     def serve() -> None:

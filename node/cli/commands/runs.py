@@ -32,8 +32,17 @@ POLL_SECONDS = 0.1
 TELL_AFTER = 2.0
 ONE_OFF_LABEL = "corral.one_off"
 """As in node.state.jobs, which help does not load."""
-_OF_SERVICE = ("healthCheck", "labels", "networkLaunchConfig", "dataVolumesFromLaunchConfigs", "netAlias", "ports")
-"""What would give a one-off container the traffic of a service, or needs its sidekicks."""
+_OF_SERVICE = (
+    "healthCheck",
+    "labels",
+    "networkLaunchConfig",
+    "dataVolumesFromLaunchConfigs",
+    "netAlias",
+    "ports",
+    "publishAllPorts",
+    "restartPolicy",
+)
+"""What would give a one-off container the traffic of a service, start it again, or needs its sidekicks."""
 
 
 def run_options(func: F) -> F:
@@ -93,13 +102,13 @@ def _domain_of(stack: str) -> str:
 
 
 def like_service(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
-    """Return a container with the settings of a service; with volumes, on a host that has their data."""
+    """Return a container with the settings of a service, on a host that has its image and its data."""
     launch = service.row["launchConfig"]
     body = {name: value for name, value in launch.items() if name not in _OF_SERVICE and value is not None}
     body["environment"] = (launch.get("environment") or {}) | read_pairs(variables, "--env", session.variables)
     body["dnsSearch"] = [_domain_of(service.names[0].partition("/")[0]), *(launch.get("dnsSearch") or ())]
     hosts = [each.row["hostId"] for each in containers_of(session, service) if each.row["state"] not in LEAVING]
-    body |= {"requestedHostId": hosts[0]} if hosts and launch.get("dataVolumes") else {}
+    body |= {"requestedHostId": hosts[0]} if hosts else {}
     return body | ({"command": list(words)} if words else {})
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from node.cli.commands.upgrades import FOR_STACKS
+from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, count, name_left_data, yes_option
 from node.cli.errors import CliError
@@ -156,5 +157,5 @@ def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
         session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
 
 
-for _each in FOR_STACKS:
+for _each in (*FOR_STACKS, redeploy, webhook):
     command.add_command(_each)

@@ -9,7 +9,7 @@ import msgspec
 from node.cli.commands.pulls import check_pulled, has_other_build, watch
 from node.cli.compose.jobs import Job, about, run_jobs
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack, has_containers, launch_bodies, service_body, way_out
+from node.cli.compose.stack import RemoteStack, has_containers, launch_bodies, pace_body, service_body, way_out
 from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import GONE, is_sidekick
@@ -339,14 +339,7 @@ class Deployment:
 
 
 def _strategy(wanted: ComposeService) -> Json:
-    return {
-        "batchSize": wanted.strategy.batch_size,
-        "intervalMillis": interval(wanted.strategy.interval_ms),
-        "startFirst": wanted.strategy.start_first,
-        "rollbackAfterMillis": wanted.strategy.roll_back_after_ms,
-        "monitorMillis": wanted.strategy.monitor_ms or None,
-        **launch_bodies(wanted.config),
-    }
+    return pace_body(wanted) | {"intervalMillis": interval(wanted.strategy.interval_ms)} | launch_bodies(wanted.config)
 
 
 def interval(milliseconds: int) -> int:

@@ -173,6 +173,7 @@ class RemoteStack:
         body |= {name: value for name, value in self._routing(service).items() if value}
         if KINDS[config.kind].has_containers:
             body |= {"scale": config.scale, "retainIp": config.retain_ip}
+            body |= {"upgradePace": pace_body(service)} if service.strategy.as_usual else {}
         if config.launch != NO_LAUNCH:
             body |= launch_bodies(config)
         self._note(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body))
@@ -253,6 +254,17 @@ def service_body(config: ServiceConfig) -> Json:
     """Return the fields of a service that can change without new containers."""
     described = {"description": config.description} if config.description else {}
     return {"metadata": config.metadata, "dependsOn": config.depends_on, **described}
+
+
+def pace_body(service: ComposeService) -> Json:
+    """Return the fields that say how fast a service is upgraded."""
+    return {
+        "batchSize": service.strategy.batch_size,
+        "intervalMillis": service.strategy.interval_ms,
+        "startFirst": service.strategy.start_first,
+        "rollbackAfterMillis": service.strategy.roll_back_after_ms,
+        "monitorMillis": service.strategy.monitor_ms or None,
+    }
 
 
 def launch_bodies(config: ServiceConfig) -> Json:

@@ -28,7 +28,7 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Host: frozenset({"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volumes"}),
     PullTask: frozenset({"hosts"}),
     Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),
-    Stack: frozenset({"previous", "warnings"}),
+    Stack: frozenset({"previous", "redeploy", "warnings"}),
 }
 """Fields that do not count: reports, and copies of what was counted before.  Their handlers bound them."""
 

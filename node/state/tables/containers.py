@@ -412,11 +412,15 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             _remember_volumes(txn, observed)
         if seen.starts and not row.seen.starts:
             _forget_other_copies(txn, observed)
-        if observed.removed is not None:
-            _retain_address(txn, observed)
-        elif txn.feature_level >= 4 and is_used_up(observed):
-            set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
+        _note_end(txn, observed)
     return Done("host", host.id)
+
+
+def _note_end(txn: Txn, row: Container) -> None:
+    if row.removed is not None:
+        _retain_address(txn, row)
+    elif txn.feature_level >= 4 and is_used_up(row):
+        set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
 
 
 def _with_first_start(txn: Txn, row: Container, seen: ContainerStatus) -> Container:

@@ -63,7 +63,7 @@ def add_services(
     for each in services:
         with naming(each.name):
             said = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
-            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, **said))
+            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, pace=each.pace, **said))
     own = {each.name: tuple(each.links.items()) for each in services if each.links}
     for name, pairs in (own | links).items():
         with naming(name):

@@ -38,6 +38,7 @@ from node.model import (
     ToServiceUpgrade,
     Upgrade,
     UpgradePace,
+    UsualPace,
 )
 from node.state.builds import kept_builds
 from node.state.handlers import handles
@@ -133,7 +134,8 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     done = move_service(txn, row, "upgrade")
     moved = skipping(txn.table(Service)[row.id], command.skip_dependencies)
     if txn.feature_level >= 4:
-        moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1))
+        pace = UsualPace(**{name: getattr(command, name) for name in UsualPace.__struct_fields__})
+        moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1), pace=pace)
     if not STAGES[moved.state].upgrades:
         txn.put(with_launch(moved, launch, sidekicks, builds, txn.at))
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):

@@ -68,6 +68,11 @@ DIFFERENCES = (
         "options that Docker has today",
     ),
     (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
+    (
+        r"type (webhook|redeploy(Step)?|upgradePace)|\w+ (field|actions) extra (redeploy|upgradePace)",
+        "a CI job or a registry has a stack upgraded to the newest builds of its tags",
+    ),
+    (r"type container(Copy|Forward)|\w+ actions extra (attach|copy|forward)", "`node run`, `cp` and `port-forward`"),
     (r"\w+ field extra upgradeFailure", "an upgrade that is taken back may leave the one before it `upgraded`"),
     (r"\w+ field assignServiceIpAddress\.(update|description)", "a running service can get a stable address"),
     (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),

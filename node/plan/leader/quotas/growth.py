@@ -203,6 +203,11 @@ def _stack_upgrade(state: State, command: c.UpgradeStack) -> Growth:
     return NOTHING if row is None else Growth(row.environment_id, stored)
 
 
+def _of_stack(state: State, command: c.AddWebhook | c.RedeployStack | c.AdvanceRedeploy) -> Growth:
+    row = state.stacks.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, size_of(command) + REST_BYTES)
+
+
 def _service_change(state: State, command: c.UpdateService) -> Growth:
     row = state.services.get(command.id)
     if row is None:
@@ -386,6 +391,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ReportPull: _reserved(_pull_seen),
     c.GiveUpPull: _reserved(_pull_seen),
     **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_whole)),
+    **dict.fromkeys((c.AddWebhook, c.RedeployStack), _of_stack),
+    c.AdvanceRedeploy: _reserved(_of_stack),
     c.SealCaKey: _reserved(_whole),
     **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_whole)),
     **dict.fromkeys((c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_whole)),

@@ -32,6 +32,7 @@ GOES_ON = frozenset(
         c.RemoveService,
         c.RemoveServiceLink,
         c.RemoveStack,
+        c.RemoveWebhook,
         c.RestartContainer,
         c.SetAccountState,
         c.SetContainerDesired,

@@ -457,6 +457,11 @@ export interface Container extends Resource {
   readonly workingDir: string | null;
 }
 
+export interface ContainerCopy extends Resource {
+  readonly mode: "stat" | "read" | "write";
+  readonly path: string;
+}
+
 export interface ContainerEvent extends Resource {
   readonly accountId: string | null;
   readonly created: string | null;
@@ -480,6 +485,10 @@ export interface ContainerExec extends Resource {
   readonly attachStdout: boolean;
   readonly command: readonly string[];
   readonly tty: boolean;
+}
+
+export interface ContainerForward extends Resource {
+  readonly port: number;
 }
 
 export interface ContainerLogs extends Resource {
@@ -600,6 +609,7 @@ export interface Environment extends Resource {
   readonly previousEnvironment: Readonly<Record<string, string>> | null;
   readonly previousExternalId: string | null;
   readonly rancherCompose: string;
+  readonly redeploy: Redeploy | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly startOnCreate: boolean | null;
@@ -1143,6 +1153,7 @@ export interface LoadBalancerService extends Resource {
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
   readonly upgradeFailure: string | null;
+  readonly upgradePace: UpgradePace | null;
   readonly uuid: string | null;
   readonly vip: string | null;
 }
@@ -1413,6 +1424,18 @@ export interface RecoveryPlan extends Resource {
 
 export interface RecreateOnQuorumStrategyConfig extends Resource {
   readonly quorum: number | null;
+}
+
+export interface Redeploy extends Resource {
+  readonly number: number;
+  readonly services: readonly RedeployStep[];
+  readonly state: "requested" | "running" | "done" | "failed";
+}
+
+export interface RedeployStep extends Resource {
+  readonly message: string | null;
+  readonly name: string;
+  readonly state: "upgrading" | "upgraded" | "unchanged" | "stopped" | "failed";
 }
 
 export interface Register extends Resource {
@@ -1699,6 +1722,7 @@ export interface Service extends Resource {
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
   readonly upgradeFailure: string | null;
+  readonly upgradePace: UpgradePace | null;
   readonly uuid: string | null;
   readonly vip: string | null;
 }
@@ -1923,6 +1947,14 @@ export interface Ulimit extends Resource {
   readonly soft: number;
 }
 
+export interface UpgradePace extends Resource {
+  readonly batchSize: number | null;
+  readonly intervalMillis: number | null;
+  readonly monitorMillis: number | null;
+  readonly rollbackAfterMillis: number | null;
+  readonly startFirst: boolean | null;
+}
+
 export interface UserPreference extends Resource {
   readonly accountId: string;
   readonly name: string;
@@ -2107,6 +2139,16 @@ export interface VolumeTask extends Resource {
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
   readonly volumes: readonly string[];
+}
+
+export interface Webhook extends Resource {
+  readonly accountId: string;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly environmentId: string;
+  readonly name: string | null;
+  readonly state: "active" | "removed";
+  readonly url: string | null;
 }
 
 export interface WheelPart extends Resource {

@@ -91,6 +91,7 @@ def test_commands_that_may_hold_much_have_an_estimate() -> None:
     assert {name for name in large if name[1] not in ("why", "who")} == {
         ("RemoveServiceLink", "link"),
         ("ForgetVolume", "name"),
+        ("RemoveWebhook", "key"),
         ("DropDomainCertificate", "name"),
     }
 

@@ -39,7 +39,9 @@ def test_full_log_takes_only_what_hosts_and_the_leader_need_and_what_removes(kin
 
 
 def test_all_that_hosts_and_planners_make_goes_on_when_the_log_is_full() -> None:
-    made = set[str]().union(*(commands_made_in(file) for each in MADE_BY_HOSTS for file in NODE.glob(each)))
+    files = {file for each in MADE_BY_HOSTS for file in NODE.glob(each)}
+    # A redeploy acts for a person, one command at a time, and tells them of a refusal.
+    made = set[str]().union(*map(commands_made_in, files - {NODE / "plan/leader/redeploys.py"}))
     assert {"SetContainerDesired", "ReportContainers", "SealCaKey", "RemoveHost"} <= made
     assert [kind.__name__ for kind in KINDS if kind.__name__ in made and is_refused(kind)] == []
 

@@ -1,0 +1,104 @@
+"""Webhooks, which are parts of their stacks, and the types of a redeploy; node.api.webhooks answers the URLs."""
+
+from collections.abc import Iterable, Iterator
+from typing import get_args
+
+import msgspec
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id, parse_id
+from node.api.definitions.common import LABEL_CHARS
+from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.keys import url_for_hosts
+from node.api.http_server.errors import ApiError
+from node.auth.keys import new_api_key
+from node.commands import AddWebhook, RemoveWebhook
+from node.model import RedeployStatus, Stack, State, Webhook
+
+PATH = "/v1-webhooks"
+
+
+class WebhookRow(msgspec.Struct, frozen=True):
+    """A webhook with its stack."""
+
+    stack: Stack
+    hook: Webhook
+
+    @property
+    def id(self) -> str:
+        return f"{format_id('environment', self.stack.id)}-{self.hook.key}"
+
+
+def webhooks_of(stacks: Iterable[Stack]) -> Iterator[WebhookRow]:
+    """Yield the webhooks of those stacks that are not being removed."""
+    return (WebhookRow(stack, hook) for stack in stacks if stack.state == "active" for hook in stack.webhooks)
+
+
+def find_webhook(state: State, text: str) -> WebhookRow | None:
+    """Return the webhook with this id."""
+    stack = state.stacks.get(parse_id(text.partition("-")[0]) or 0)
+    return next((row for row in webhooks_of([stack] if stack else ()) if row.id == text), None)
+
+
+def _values(call: Call, row: WebhookRow) -> Values:
+    return {
+        "accountId": format_id("project", row.stack.environment_id),
+        "created": row.hook.created,
+        "environmentId": format_id("environment", row.stack.id),
+        "name": row.hook.name,
+        "state": "active" if find_webhook(call.state, row.id) else "removed",
+    }
+
+
+def _create(call: Call, data: Input) -> Creation:
+    stack, key = call.state.stacks.get(data["environmentId"]), new_api_key(call.rng)
+    if stack is None or not call.owns(stack.environment_id):
+        raise ApiError("InvalidReference", "there is no such stack: see `node stack ls`", field="environmentId")
+    own = key.access[:8].lower()
+    row = WebhookRow(stack, Webhook(key=own, name=data.get("name") or own, secret_hash=key.stored))
+    url = f"{url_for_hosts(call)}{PATH}/{row.id}/{key.secret}"
+    return Creation(AddWebhook(id=stack.id, webhook=row.hook), {"url": url}, row.id)
+
+
+WEBHOOK = Definition(
+    id="webhook",
+    plural="webhooks",
+    fields={
+        "accountId": define("reference[account]"),
+        "created": define("date"),
+        "environmentId": define("reference[environment]", "cR"),
+        "id": define("string"),
+        "name": define("string", "cN", max_length=63, valid_chars=LABEL_CHARS),
+        "state": define("enum", options=("active", "removed")),
+        "url": define("string", "N", is_once=True, is_filter=False, description="a POST to it redeploys the stack"),
+    },
+    links=(Relationship("environment", "environment", lambda call, row: row.stack),),
+    acl={"admin": "crd", "project": "crd"},
+    rows=lambda call: webhooks_of(call.state.stacks.values()),
+    find=lambda call, text: find_webhook(call.state, text),
+    may_see=lambda call, row: call.owns(row.stack.environment_id),
+    identify=lambda row: row.id,
+    values=_values,
+    create=_create,
+    delete=lambda call, row: RemoveWebhook(id=row.stack.id, key=row.hook.key),
+)
+REDEPLOY = Definition(
+    id="redeploy",
+    plural="redeploys",
+    fields={
+        "number": define("int"),
+        "services": define("array[redeployStep]"),
+        "state": define("enum", options=("requested", "running", "done", "failed")),
+    },
+    acl={"admin": "", "project": ""},
+)
+REDEPLOY_STEP = Definition(
+    id="redeployStep",
+    plural="redeploySteps",
+    fields={
+        "message": define("string", "N"),
+        "name": define("string"),
+        "state": define("enum", options=get_args(RedeployStatus)),
+    },
+    acl={"admin": "", "project": ""},
+)

@@ -1,0 +1,125 @@
+"""Answers the URLs of webhooks, `/v1-webhooks/ID/SECRET`: a POST redeploys the stack.  The body is ignored.
+
+A wrong URL costs one hash, and leaves no trace.  Calls before a redeploy begins share it, and only the first is a
+command; the first few are audited.
+"""
+
+from collections import Counter
+from urllib.parse import parse_qsl
+
+import msgspec
+import trio
+
+from node.api.calls.call import NodeContext
+from node.api.definitions.definition import Values
+from node.api.definitions.stacks import redeploy_values
+from node.api.definitions.webhooks import PATH, WebhookRow, find_webhook
+from node.api.http_server.errors import JSON, ApiError
+from node.api.http_server.messages import Request, Response
+from node.auth.keys import secret_matches
+from node.commands import RedeployStack
+from node.model import AuditEntry, RefusedError
+from node.ports import Unavailable
+from node.state.tables.redeploys import is_requested, next_number
+
+READ_TIMEOUT = 5.0
+WAIT_TIMEOUT = 1800.0
+LOOK_AGAIN = 0.25
+MAX_WAITING = 16
+"""Calls that wait for one stack on this node."""
+MAX_AUDITED = 10
+"""Calls of one stack's webhooks in a minute, besides those that are commands."""
+_STATUS = {"done": 200, "failed": 422}
+"""Not 5xx for a failure: callers would repeat it."""
+
+
+class Webhooks:
+    """The handler of these URLs."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._waiting: Counter[int] = Counter()
+        self._calls: Counter[int] = Counter()
+        self._minute = 0
+
+    async def handle(self, request: Request) -> Response:
+        """Answer one request."""
+        try:
+            if request.method != "POST":
+                raise ApiError("Method not allowed", "send a POST", headers=(("Allow", "POST"),))
+            row = self._find(request)
+            if (waits := dict(parse_qsl(request.query)).get("wait", "false")) not in ("true", "false"):
+                raise ApiError("InvalidOption", "wait is `true` or `false`", field="wait")
+            number = await self._ask(request)
+            if waits == "false":
+                return _answer(202, {"number": number, "state": "requested", "services": []})
+            return await self._wait(row.stack.id, number)
+        except ApiError as error:
+            return error.response()
+
+    def _find(self, request: Request) -> WebhookRow:
+        identity, _, secret = request.path[len(PATH) + 1 :].partition("/")
+        row = find_webhook(self._node.replica.state, identity)
+        if row is None or not secret_matches(row.hook.secret_hash, secret):
+            raise ApiError("Not Found", "there is no such webhook: `node stack webhook create STACK` makes one")
+        return row
+
+    async def _ask(self, request: Request) -> int:
+        """Return the number of a redeploy that begins after this call."""
+        node, row = self._node, self._find(request)
+        try:
+            # In an older state the webhook may not be revoked yet, or a redeploy wait that has begun.
+            if node.linearizable_read is not None:
+                await node.linearizable_read(READ_TIMEOUT)
+            row = self._find(request)
+            is_new = not is_requested(row.stack, is_restricted=row.hook.is_confined)
+            if is_new:
+                who = f"webhook {row.hook.name}"
+                await node.replica.submit(RedeployStack(id=row.stack.id, who=who, is_restricted=row.hook.is_confined))
+        except RefusedError as refused:
+            error = ApiError(refused.code, str(refused))
+        except Unavailable as missing:
+            error = ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after)
+        else:
+            self._audit(request, row, 202, is_new=is_new)
+            stack = node.replica.state.stacks[row.stack.id]
+            return next_number(stack) - (stack.redeploy_request is None)
+        self._audit(request, row, error.status, is_new=False)
+        raise error
+
+    def _audit(self, request: Request, row: WebhookRow, status: int, *, is_new: bool) -> None:
+        now = self._node.now_ms()
+        if now // 60_000 != self._minute:
+            self._minute, self._calls = now // 60_000, Counter()
+        self._calls[row.stack.id] += not is_new
+        if is_new or self._calls[row.stack.id] <= MAX_AUDITED:
+            entry = AuditEntry(
+                created=now,
+                event="api.stack.redeploy",
+                who=f"webhook {row.hook.name}",
+                client=request.client,
+                environment_id=row.stack.environment_id,
+                resource_type="environment",
+                resource_id=row.id.partition("-")[0],
+                code=status,
+            )
+            self._node.audit(entry)
+
+    async def _wait(self, stack_id: int, number: int) -> Response:
+        if self._waiting[stack_id] >= MAX_WAITING:
+            raise ApiError("ServiceUnavailable", f"it will be redeployed, but {MAX_WAITING} calls wait already")
+        self._waiting[stack_id] += 1
+        give_up_at = trio.current_time() + WAIT_TIMEOUT
+        try:
+            while (stack := self._node.replica.state.stacks.get(stack_id)) is not None and stack.state == "active":
+                values = redeploy_values(stack, number) or {}
+                if values["state"] in _STATUS or trio.current_time() >= give_up_at:
+                    return _answer(_STATUS.get(values["state"], 504), values)
+                await trio.sleep(LOOK_AGAIN)
+        finally:
+            self._waiting -= Counter([stack_id])
+        raise ApiError("Not Found", "the stack was removed")
+
+
+def _answer(status: int, values: Values) -> Response:
+    return Response(status, msgspec.json.encode({"type": "redeploy", **values}) + b"\n", (("Content-Type", JSON),))

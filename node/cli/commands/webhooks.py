@@ -1,0 +1,116 @@
+"""`stack redeploy`, and `stack webhook`: the URLs with which a CI job or a registry does the same."""
+
+import time
+from typing import Any
+
+import click
+
+from node.cli.completing import complete_names
+from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.lazy import CliCommand, CliGroup
+from node.cli.names import NamedRow, candidates_of
+from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.output import Column, age_column, clean
+from node.cli.session import ApiSession, pass_session
+from node.cli.waiting import SLOW_POLL_SECONDS, display_for
+
+Json = dict[str, Any]
+
+_stack = click.argument("stack", shell_complete=complete_names("stack"))
+
+
+@click.command("redeploy", cls=CliCommand, examples=("node stack redeploy shop", "node stack redeploy shop --no-wait"))
+@_stack
+@wait_options()
+@reach_options()
+@pass_session
+def redeploy(session: ApiSession, stack: str) -> None:
+    """Resolve the tags of a stack again, and upgrade the running services whose image has changed.
+
+    An upgrade that fails is rolled back.  One that works can be rolled back until the next new image.
+    """
+    found = session.find("stack", stack)
+    result = session.act("stack", found.id, "redeploy")["redeploy"]
+    if session.settings.wait:
+        result = _watch(session, found, result["number"])
+    if failed := [_line(each) for each in result["services"] if each["state"] == "failed"]:
+        raise CliError(f"the redeploy of {found.names[0]} has failed", "; ".join(failed), "mend that and try again")
+    lines = "\n".join(map(_line, result["services"])) or f"the redeploy of {found.names[0]} is {result['state']}"
+    session.printer.one({"id": found.id, **result}, lines)
+
+
+def _line(step: Json) -> str:
+    return clean(f"{step['name']}: {step['state']}" + (f" ({step['message']})" if step["message"] else ""))
+
+
+def _watch(session: ApiSession, stack: NamedRow, number: int) -> Json:
+    """Return this redeploy, or a later one, once it has ended; the timeout counts while nothing moves."""
+    display, later = display_for(session), f"it goes on: see `node stack inspect {stack.names[0]}`"
+    before, moved_at = None, time.monotonic()
+    try:
+        while True:
+            row = session.client.get(session.path("stack", stack.id), include="services")
+            result: Json = row["redeploy"]
+            if result["number"] >= number and result["state"] in ("done", "failed"):
+                return result
+            busy = [each for each in row.get("services") or () if each["transitioning"] == "yes"]
+            lines = [clean(f"{each['name']}: {each['transitioningMessage']}") for each in busy]
+            display.show(lines or ["looking for new images"])
+            if (result, lines) != before:
+                before, moved_at = (result, lines), time.monotonic()
+            elif time.monotonic() - moved_at > session.settings.wait_timeout:
+                raise NotConverged(f"the redeploy of {stack.names[0]} is not done yet", "; ".join(lines), later)
+            time.sleep(SLOW_POLL_SECONDS)
+    except KeyboardInterrupt:
+        raise Interrupted("stopped waiting for the redeploy", try_=later) from None
+    finally:
+        display.end()
+
+
+@click.group("webhook", cls=CliGroup, examples=("node stack webhook create shop", "node stack webhook ls shop"))
+def webhook() -> None:
+    """Create, list and revoke secret URLs that redeploy a stack."""
+
+
+@webhook.command("create", examples=("node stack webhook create shop", "node stack webhook create shop --name ci"))
+@_stack
+@click.option("--name", help="What the audit log calls it.")
+@one_options()
+@reach_options()
+@pass_session
+def create(session: ApiSession, stack: str, name: str | None) -> None:
+    """Print a new URL, once; a POST to it is `stack redeploy`, and with ?wait=true it answers with the outcome."""
+    body = {"environmentId": session.find("stack", stack).id, "name": name}
+    made = session.client.post(f"{session.scope}/webhooks", body)
+    session.printer.one(made, made["url"])
+    session.note("keep it secret; it is not shown again, and works with the address of any host")
+
+
+def _list(session: ApiSession, stack: str) -> list[Json]:
+    return session.client.list(f"{session.scope}/webhooks", environmentId=session.find("stack", stack).id)
+
+
+@webhook.command("ls", examples=("node stack webhook ls shop", "node stack webhook ls shop --json"))
+@_stack
+@list_options()
+@reach_options()
+@pass_session
+def ls(session: ApiSession, stack: str) -> None:
+    """List the webhooks of a stack, without their URLs."""
+    columns = [Column("ID", lambda row: row["id"]), Column("NAME", lambda row: row["name"]), age_column()]
+    session.printer.rows(columns, _list(session, stack))
+
+
+@webhook.command("rm", examples=("node stack webhook rm shop ci", "node stack webhook rm shop 1e5-0406c45f"))
+@_stack
+@click.argument("name", metavar="WEBHOOK")
+@one_options()
+@reach_options()
+@pass_session
+def rm(session: ApiSession, stack: str, name: str) -> None:
+    """Revoke a webhook, by its name or id."""
+    rows = candidates_of(_list(session, stack))
+    found = next((each for each in rows if name in (each.id, *each.names)), None)
+    if found is None:
+        raise CliError(f"{stack} has no webhook {name}", None, f"see `node stack webhook ls {stack}`")
+    session.printer.one(session.client.delete(f"{session.scope}/webhooks/{found.id}"), f"removed {found.names[0]}")

@@ -1,0 +1,150 @@
+"""Decides the next step of a stack's redeploy: pull the tags, then upgrade the services that have a new build.
+
+Pure.  Pulls and upgrades are the ordinary ones.  An upgrade stays unfinished as the way back, until the next new build.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Literal
+
+import msgspec
+
+from node.commands import AdvanceRedeploy, CreatePullTask, FinishUpgrade, UpgradeService
+from node.model import ImageBuild, PullTask, Redeploy, RedeployStatus, RedeployStep, Service, Stack, State, UsualPace
+from node.state.service_kinds import runs_containers
+from node.state.service_states import STAGES, rolls_back_well
+from node.state.tables.redeploys import next_number
+
+APART_MS = 3000
+"""Between two redeploys of a stack, so that callers can flood neither the log nor a registry."""
+LONGEST_MS = 3_600_000
+INTERVAL_MS = 1000
+ROLL_BACK_AFTER_MS = 300_000
+MONITOR_MS = 5000
+"""These three unless the service has its own: no person watches."""
+
+
+class RedeployMove(msgspec.Struct, frozen=True):
+    """What to do for one service: submit the command, and then note the step."""
+
+    service: Service
+    command: CreatePullTask | FinishUpgrade | UpgradeService | None = None
+    step: RedeployStep | None = None
+
+
+def has_redeploy(stack: Stack) -> bool:
+    """Whether one is asked for or under way."""
+    is_running = stack.redeploy is not None and stack.redeploy.ended is None
+    return stack.state == "active" and (is_running or stack.redeploy_request is not None)
+
+
+def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRedeploy | RedeployMove | None:
+    """Return the next step of a stack that `has_redeploy`, or None if it has to wait."""
+    redeploy = stack.redeploy
+    if redeploy is None or redeploy.ended is not None:
+        is_early = redeploy is not None and abs(now - (redeploy.ended or 0)) < APART_MS
+        return None if is_early else AdvanceRedeploy(id=stack.id, number=next_number(stack))
+    services = [row for row in state.services.values() if row.stack_id == stack.id and runs_containers(row)]
+    left = [row for row in services if _is_open(redeploy, row)]
+    if not left:
+        return AdvanceRedeploy(id=stack.id, number=redeploy.number, ends=True)
+    if now - redeploy.began > LONGEST_MS:
+        return outcome(left[0], "failed", f"not done after {LONGEST_MS // 60_000} minutes: it is {left[0].state}")
+    name = f"redeploy {redeploy.number} of {stack.uuid}"
+    pulls = {row.image: row for row in state.pull_tasks.values() if row.name == name}
+    for row in (row for row in left if row.id not in redeploy.steps and STAGES[row.state].runs):
+        for image in (each for each in _tags_of(row) if _needs_pull(pulls.get(each))):
+            mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
+            pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
+            return RedeployMove(row, pull)
+    return next(filter(None, (_plan_service(row, redeploy, left, pulls) for row in left)), None)
+
+
+def outcome(row: Service, status: RedeployStatus, message: str = "") -> RedeployMove:
+    """Return the move that only notes what has become of a service."""
+    return RedeployMove(row, step=RedeployStep(name=row.name, status=status, message=message))
+
+
+def _is_open(redeploy: Redeploy, row: Service) -> bool:
+    step = redeploy.steps.get(row.id)
+    return row.removed is None if step is None else step.status == "upgrading"
+
+
+def _tags_of(row: Service) -> list[str]:
+    """Return the images whose builds a registry can change."""
+    return [image for image, build in row.builds.items() if build.digest and "@" not in image]
+
+
+def _needs_pull(task: PullTask | None) -> bool:
+    """First the hosts that have the tag pull it; all do if none has it, as after `docker rmi`."""
+    if task is None:
+        return True
+    return task.mode == "cached" and all(each.status == "done" and each.build is None for each in task.hosts)
+
+
+def _plan_service(
+    row: Service, redeploy: Redeploy, left: Sequence[Service], pulls: dict[str, PullTask]
+) -> RedeployMove | None:
+    if (step := redeploy.steps.get(row.id)) is not None:
+        return _watch(row, step)
+    if not STAGES[row.state].runs:
+        return outcome(row, "stopped")
+    needed = {name.lower() for name in row.depends_on}
+    if any(pulls[each].finished is None for each in _tags_of(row)) or any(each.name.lower() in needed for each in left):
+        return None
+    builds = dict(row.builds)
+    for image in _tags_of(row):
+        if (failure := _failure_of(pulls[image])) is not None:
+            return outcome(row, "failed", f"cannot pull {image}: {failure}")
+        builds[image] = next(_other_builds(pulls[image], builds[image]), builds[image])
+    failed = [each.name for each in redeploy.steps.values() if each.status == "failed" and each.name.lower() in needed]
+    if builds != row.builds:
+        return outcome(row, "failed", f"it depends on {failed[0]}, which failed") if failed else _upgrade(row, builds)
+    if row.state == "upgrading" and row.upgrade is not None and row.upgrade.roll_back_after_ms is not None:
+        # An earlier leader may have begun it.
+        return RedeployMove(row, step=RedeployStep(name=row.name, status="upgrading", stamp=row.upgrade.previous_stamp))
+    return outcome(row, "unchanged", "" if _tags_of(row) else "it runs no tag of a registry")
+
+
+def _failure_of(task: PullTask) -> str | None:
+    """Return why no host has the newest build, or None."""
+    if any(each.status == "done" and each.build is not None for each in task.hosts):
+        return None
+    return next((each.message or "failed" for each in task.hosts if each.status == "failed"), "no host is active")
+
+
+def _other_builds(task: PullTask, runs: ImageBuild) -> Iterator[ImageBuild]:
+    """A host whose pull has failed may have an older build."""
+    found = (each.build for each in task.hosts if each.status == "done" and each.build is not None)
+    return (each for each in found if each.digest not in ("", runs.digest) and each.id != runs.id)
+
+
+def _upgrade(row: Service, builds: dict[str, ImageBuild]) -> RedeployMove | None:
+    if row.state in ("canceling-upgrade", "canceled-upgrade") or row.succession is not None:
+        return outcome(row, "failed", f"it is {row.state}: finish that upgrade or roll it back first")
+    if row.state == "upgraded":  # Else a rollback would skip the version that runs now.
+        return RedeployMove(row, FinishUpgrade(id=row.id))
+    if row.state == "finishing-upgrade" or rolls_back_well(row):
+        return None
+    pace = row.pace or UsualPace(interval_ms=INTERVAL_MS)
+    command = UpgradeService(
+        id=row.id,
+        launch=row.launch,
+        builds=builds,
+        batch_size=pace.batch_size,
+        interval_ms=pace.interval_ms,
+        start_first=pace.start_first,
+        roll_back_after_ms=pace.roll_back_after_ms or ROLL_BACK_AFTER_MS,
+        monitor_ms=pace.monitor_ms or MONITOR_MS,
+    )
+    stamp = row.version_stamp if row.upgrade is None else row.upgrade.previous_stamp
+    return RedeployMove(row, command, RedeployStep(name=row.name, status="upgrading", stamp=stamp))
+
+
+def _watch(row: Service, step: RedeployStep) -> RedeployMove | None:
+    if row.state == "upgrading" or rolls_back_well(row):
+        return None
+    if row.upgrade_failure or row.version_stamp == step.stamp:
+        return outcome(row, "failed", row.upgrade_failure or "the upgrade was rolled back")
+    if row.state in ("canceling-upgrade", "canceled-upgrade", "removing", "removed"):
+        return outcome(row, "failed", f"it is {row.state}")
+    return outcome(row, "upgraded")

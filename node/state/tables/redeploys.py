@@ -1,0 +1,81 @@
+"""What commands mean for webhooks and redeploys; node.plan.leader.redeploys decides the steps."""
+
+from msgspec.structs import asdict, replace
+
+from node.commands import AddWebhook, AdvanceRedeploy, RedeployStack, RemoveWebhook
+from node.model import Done, Redeploy, RedeployRequest, RefusedError, Stack
+from node.state.handlers import handles
+from node.state.tables.stacks import live_stack
+from node.state.txn import Txn
+
+MAX_WEBHOOKS = 10
+MAX_TEXT = 100
+MAX_STEP_MESSAGE = 300
+
+
+def _active_stack(txn: Txn, stack_id: int) -> Stack:
+    stack = live_stack(txn, stack_id)
+    if stack.state != "active":
+        raise RefusedError("Conflict", f"stack {stack.name} is being removed")
+    return stack
+
+
+@handles(AddWebhook)
+def add_webhook(txn: Txn, command: AddWebhook) -> Done:
+    stack, hook = _active_stack(txn, command.id), command.webhook
+    if max(len(hook.key), len(hook.name), len(hook.secret_hash)) > MAX_TEXT:
+        raise RefusedError("MaxLengthExceeded", f"the name of a webhook has at most {MAX_TEXT} characters", "name")
+    if any(hook.key == each.key or hook.name == each.name for each in stack.webhooks):
+        raise RefusedError("NotUnique", f"stack {stack.name} has a webhook {hook.name}: choose another name", "name")
+    if len(stack.webhooks) >= MAX_WEBHOOKS:
+        raise RefusedError("MaxLimitExceeded", f"stack {stack.name} has {MAX_WEBHOOKS} webhooks: remove one first")
+    txn.put(
+        replace(stack, webhooks=(*stack.webhooks, replace(hook, created=txn.at, is_confined=command.is_restricted)))
+    )
+    return Done("stack", stack.id)
+
+
+@handles(RemoveWebhook)
+def remove_webhook(txn: Txn, command: RemoveWebhook) -> Done:
+    stack = live_stack(txn, command.id)
+    txn.put(replace(stack, webhooks=tuple(each for each in stack.webhooks if each.key != command.key)))
+    return Done("stack", stack.id)
+
+
+def is_requested(stack: Stack, *, is_restricted: bool) -> bool:
+    """Whether one more request of such a caller would change nothing."""
+    return stack.redeploy_request is not None and (is_restricted or not stack.redeploy_request.is_confined)
+
+
+@handles(RedeployStack)
+def redeploy_stack(txn: Txn, command: RedeployStack) -> Done:
+    stack = _active_stack(txn, command.id)
+    if stack.previous is not None:
+        way = f"`node stack finish {stack.name}` or `node stack rollback {stack.name}`"
+        raise RefusedError("Conflict", f"the upgrade of {stack.name} to new files is not finished: first {way}")
+    if not is_requested(stack, is_restricted=command.is_restricted):
+        request = RedeployRequest(who=command.who[:MAX_TEXT], is_confined=command.is_restricted)
+        txn.put(replace(stack, redeploy_request=request))
+    return Done("stack", stack.id)
+
+
+def next_number(stack: Stack) -> int:
+    """Return the number of the redeploy that serves a request of this moment."""
+    return 1 if stack.redeploy is None else stack.redeploy.number + 1
+
+
+@handles(AdvanceRedeploy)
+def advance_redeploy(txn: Txn, command: AdvanceRedeploy) -> Done:
+    stack = live_stack(txn, command.id)
+    redeploy, request = stack.redeploy, stack.redeploy_request
+    if redeploy is not None and redeploy.ended is None and command.number == redeploy.number:
+        steps = redeploy.steps
+        if command.step is not None:
+            steps = steps | {command.service_id: replace(command.step, message=command.step.message[:MAX_STEP_MESSAGE])}
+        txn.put(replace(stack, redeploy=replace(redeploy, steps=steps, ended=txn.at if command.ends else None)))
+    elif request is not None and command.number == next_number(stack):
+        begun = Redeploy(number=command.number, began=txn.at, **asdict(request))
+        txn.put(replace(stack, redeploy=begun, redeploy_request=None))
+    else:
+        raise RefusedError("Conflict", f"stack {stack.name} has no redeploy {command.number} under way")
+    return Done("stack", stack.id)
