@@ -48,6 +48,7 @@ from node.host.image_puller import ImagePuller
 from node.host.join_secrets import JoinSecrets
 from node.host.key_rotator import KeyRotator
 from node.host.local_identity import LocalIdentity
+from node.host.local_images import LocalImages
 from node.host.lookups import Lookups
 from node.host.metadata import MetadataServer
 from node.host.names import Names
@@ -146,8 +147,9 @@ class Node:
             EngineHealth(me, consensus, engine, self._agent, self._has_lost_rules).part,
             DiskWatch(me, consensus, engine).part,
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
-            ImagePuller(me, consensus, engine, seal_private=identity.seal_private).part,
             Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng).part,
+            ImagePuller(me, consensus, engine, seal_private=identity.seal_private, fetch=self._images.fetch).part,
+            self._images.part,
             self._names.part,
             self._balancers.part,
             self.host_reporter.part,
@@ -301,6 +303,7 @@ class Node:
             balancers=self._balancers,
             quiesced=self._quiescer.held if self._quiescer else tuple,
             signing_key=self._keys.lasting,
+            fetch=lambda image: self._images.fetch(image),
             on_list=self._guard.note if self._guard else lambda containers: None,
         )
         self._names = self._make_names(folder)
@@ -438,7 +441,23 @@ class Node:
         self._mover: VolumeMover = VolumeMover(
             me, consensus, engine, self._agent, lambda *to: self._streams.open(*to), identity.seal_private
         )
-        self._streams: Streams = Streams(me, consensus, engine, self.link, receive_volumes=self._mover.receive)
+        self._streams: Streams = Streams(
+            me,
+            consensus,
+            engine,
+            self.link,
+            receive_volumes=self._mover.receive,
+            serve_images=lambda *what: self._images.serve(*what),
+        )
+        self._images: LocalImages = LocalImages(
+            me,
+            consensus,
+            engine.local_images,
+            self.link,
+            self._streams.open,
+            self._adapters.now_ms,
+            identity.seal_private,
+        )
 
     def _make_for_api(self, identity: Identity, folder: DataFolder) -> None:
         """Create what the API uses besides the state."""
@@ -560,6 +579,7 @@ class Node:
             lost=lambda: self._names.lost,
             usages=self._usages,
             volumes=self._volumes,
+            images=self._images,
             repositories=self._repositories,
             catalogs=self._catalogs,
             cluster_secrets=self._catalogs.secrets,

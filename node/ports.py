@@ -13,6 +13,7 @@ import msgspec
 
 from node.commands import AnyCommand
 from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
+from node.model.local_images import BuildOptions, HostImages, LocalImage
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind
 
@@ -368,6 +369,32 @@ class Engine(Protocol):
         """Call `wake` at each event of images and of the cluster's containers, and when the engine starts or stops."""
 
 
+ReadBytes = Callable[[], Awaitable[bytes]]
+"""Returns the next bytes, or b"" at the end."""
+WriteBytes = Callable[[bytes], Awaitable[None]]
+
+
+class ImageStore(Protocol):
+    """The local images of an engine: see node.model.local_images.  Each call may raise EngineError."""
+
+    async def find(self) -> HostImages: ...
+
+    async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+        """Build from a tar archive, with logins by registry; return the id of the image, which has no name yet."""
+
+    async def save(self, image_id: str, write: WriteBytes) -> None:
+        """Write the archive of an image."""
+
+    async def load(self, read: ReadBytes) -> str:
+        """Load an archive without tags, and return the id of its image."""
+
+    async def keep(self, image: LocalImage) -> None:
+        """Give an image its name and origin; `other-platform` if this host cannot run it."""
+
+    async def remove(self, image: LocalImage) -> None:
+        """Remove an image, unless a container has it."""
+
+
 class StreamingEngine(Engine, Protocol):
     """An engine that also streams logs, commands and stats, and knows the network of a container.
 
@@ -393,6 +420,9 @@ class StreamingEngine(Engine, Protocol):
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         """Return how a running container reaches others; EngineError if it does not run."""
+
+    @property
+    def local_images(self) -> ImageStore: ...
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         """Connect to the engine's socket, which gives root rights on this host."""

@@ -84,6 +84,8 @@ class Kind(IntEnum):
     """Ask a host for a part of the archive of a catalog: node.host.catalogs.store."""
     CATALOG_FETCH = 55
     """Ask a host to fetch a catalog with git: node.host.catalogs.part."""
+    IMAGES = 60
+    """Ask a host for its local images: node.host.local_images."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -102,6 +104,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.INTRODUCE: 4,
     Kind.CATALOG_PART: 4,
     Kind.CATALOG_FETCH: 4,
+    Kind.IMAGES: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT})

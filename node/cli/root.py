@@ -42,6 +42,7 @@ ENTRIES = {
     "volume": _entry("volumes", "List the volumes on all hosts, and remove those that nothing uses."),
     "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),
     "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),
+    "image": _entry("images", "Push, list and prune images that need no registry."),
     "logs": _entry("logs", "Show the logs of containers and services."),
     "exec": _entry("execs", "Run a command in a container."),
     "run": _entry("runs", "Run a one-off container, and show its output."),
@@ -85,13 +86,16 @@ DOCKER_VERBS = {
 }
 """What people type who know Docker, and the command that does it."""
 BY_DOCKER = (
-    "attach", "build", "builder", "commit", "diff", "export", "image", "images", "import", "load",
-    "network", "pause", "plugin", "port", "push", "rename", "rmi", "save", "search", "system", "tag", "top", "unpause",
+    "attach", "builder", "commit", "diff", "export", "import", "load",
+    "network", "pause", "plugin", "port", "rename", "rmi", "save", "search", "system", "tag", "top", "unpause",
     "wait",
 )  # fmt: skip
 """Commands of Docker that the Docker of each host does by itself."""
 HINTS = {
     "create": "container create NAME IMAGE",
+    "build": "compose build",
+    "images": "image ls",
+    "push": "image push IMAGE",
     "drain": "host drain HOST",
     "cordon": "host deactivate HOST",
     "up": "compose up",

@@ -10,7 +10,7 @@ from typing import Any
 
 from node.compose import values
 from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
-from node.compose.keys import NO_BUILD, known, required
+from node.compose.keys import known, required
 from node.compose.merging import host_entries
 from node.compose.mounts import Mounts, read_devices, read_driver, read_gpus
 from node.compose.ports import read_exposed, read_ports
@@ -19,6 +19,7 @@ from node.compose.traffic import read_kind, read_selector
 from node.model import HealthCheck, Quorum, ServiceKind, Ulimit
 from node.model.hosts import NAME_LABEL
 from node.model.launch import CAPABILITIES
+from node.model.local_images import local_reference
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.backups import BACKUP_LABEL, read_schedule
@@ -30,6 +31,7 @@ CPU_PERIOD = 100_000
 ROLL_BACK_AFTER_MS = 120_000
 LEGACY_BATCH_SIZE = 2
 """Files of version 1 keep the default of rancher-compose."""
+_PULLS = ("always", "missing", "if_not_present")
 _AFFINITY = "io.rancher.scheduler.affinity:"
 _CONSTRAINT = re.compile(r"([^=!]++)([=!])=(.+)\Z")
 _TEMPLATE = re.compile(r"\{\{ ?\.(?:Node|Service|Task)\.")
@@ -256,10 +258,22 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEn
     return entry
 
 
+def is_built(said: Mapping[str, Value]) -> bool:
+    """Whether the image of an entry is built: with `build` it comes from a registry only if the files ask for that."""
+    is_named = "image" in said and said["image"].content != local_reference("")
+    pulls = is_named and "pull_policy" in said and said["pull_policy"].text() in _PULLS
+    return "build" in said and said["build"].source.reading.read_file is not None and not pulls
+
+
 def _read_image(entry: ServiceEntry) -> None:
     said = entry.said
-    if "image" not in said and "build" in entry.value.entries():
-        raise entry.value.entries()["build"].key_error(f"build is not supported: {NO_BUILD}")
+    if is_built(said):
+        said.setdefault("image", said["build"].holding(local_reference("")))
+    elif "build" in said and entry.value.source.reading.read_file is None:
+        why = "the API builds no images: use `node compose up` in the project's folder"
+        if "image" not in said:
+            raise said["build"].key_error(f"build is not supported: {why}")
+        said["build"].warn(f"build is ignored: {why}")
     image = entry.places["image_uuid"] = required(entry.value, said, "image")
     entry.launch["image_uuid"] = f"docker:{image.text()}"
     if "type" in said:
@@ -267,7 +281,7 @@ def _read_image(entry: ServiceEntry) -> None:
     policy = said["pull_policy"].text() if "pull_policy" in said else "missing"
     if policy == "always":
         entry.labels["io.rancher.container.pull_image"] = "always"
-    elif policy not in ("missing", "if_not_present"):
+    elif policy not in _PULLS and not is_built(said):
         said["pull_policy"].warn(f"pull_policy {policy} is ignored: a host pulls an image if it lacks it")
 
 

@@ -36,7 +36,7 @@ def _refused(names: str, why: str) -> dict[str, Key]:
     return dict.fromkeys(names.split(), Key("refused", why))
 
 
-NO_BUILD = "hosts do not build images: build it, push it to a registry, and name it in `image`"
+_BY_HAND = "use `docker build` and `node image push`"
 _ONE_NETWORK = "all services of an environment share one network"
 _NO_MODELS = "run it as a service with an image"
 
@@ -69,8 +69,11 @@ _SERVICE = {
     **_translated("network_mode net", "`service:NAME` and `container:NAME` make one service a sidekick of the other"),
     **_translated("volumes_from", "one service becomes a sidekick of the other"),
     **_translated("restart", "containers start again unless a file of version 2 or later says `no` or `on-failure`"),
-    **_translated("pull_policy", "`always` pulls for each new container; otherwise hosts pull what they lack"),
-    **_ignored("build dockerfile", NO_BUILD),
+    **_translated(
+        "pull_policy",
+        "`always` pulls for each new container; `build` builds at each `up`; otherwise hosts pull what they lack",
+    ),
+    **_honoured("build dockerfile", "by `node compose`, not through the API: docs/projects.md"),
     **_ignored("mac_address", "each container gets its own"),
     **_ignored("attach develop", "it is for development on one machine"),
     **_ignored("annotations", "use `labels`"),
@@ -102,6 +105,16 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
         **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
     },
     "service.x-corral.backup": _honoured("every keep mode command", "become labels `corral.backup…`"),
+    "service.build": {
+        **_honoured("context", "a folder, or the URL of a git repository"),
+        **_honoured("dockerfile dockerfile_inline args target labels no_cache pull extra_hosts"),
+        **_honoured("network", "`default`, `host` or `none`"),
+        **_ignored("cache_from cache_to no_cache_filter", "the host that builds has its own cache"),
+        **_ignored("tags", "the image is named after its stack and service"),
+        **_ignored("platforms", "the image is for the host that builds it"),
+        **_ignored("shm_size ulimits isolation provenance sbom", "the defaults of the host's Docker apply"),
+        **_refused("secrets ssh additional_contexts entitlements privileged", f"it needs BuildKit: {_BY_HAND}"),
+    },
     "service.extends": _honoured("service file"),
     "service.env_file": _honoured("path required format"),
     "service.depends_on": {

@@ -84,6 +84,10 @@ def _in_one_form(base: Value, over: Value, depth: int) -> tuple[object, object]:
     """Return the contents of two values, where a key has several forms in the same one."""
     is_text = isinstance(base.content, str) or isinstance(over.content, str)
     if base.content is not None and over.content is not None and depth > 0:
+        if over.key == "build" and depth == 1:
+            return _long_build(base), _long_build(over)
+        if over.key == "args" and depth == 2 and not is_text:
+            return pairs(base), pairs(over)
         if over.key in _PAIRS and not is_text and (depth == 1 or over.key == "labels"):
             earlier, later = pairs(base), pairs(over)
             if over.key in ("depends_on", "networks"):
@@ -94,6 +98,10 @@ def _in_one_form(base: Value, over: Value, depth: int) -> tuple[object, object]:
         if over.key == "extra_hosts" and depth == 1 and type(base.content) is not type(over.content):
             return host_entries(base), host_entries(over)
     return base.content, over.content
+
+
+def _long_build(value: Value) -> object:
+    return {"context": value} if isinstance(value.content, str) else value.content
 
 
 def host_entries(value: Value) -> list[Value]:

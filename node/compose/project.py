@@ -18,6 +18,7 @@ from node.model import (
     State,
     UsualPace,
 )
+from node.model.local_images import BuildOptions
 from node.state.rules.privileges import host_privileges
 from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
@@ -122,6 +123,19 @@ class ComposeService:
 
 
 @dataclass(frozen=True, slots=True)
+class ComposeBuild:
+    """How the local image `name` is built."""
+
+    name: str
+    options: BuildOptions
+    folder: str
+    """The context; empty if that is a URL."""
+    inline: str | None = None
+    """The text of the Dockerfile, if the compose file has it."""
+    is_always: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Project:
     """One stack."""
 
@@ -142,6 +156,8 @@ class Project:
     """The mounted paths that the files give as relative ones, each with `copy` or `data` if they say which it is."""
     host: str = ""
     """The host on which the files keep the stack."""
+    builds: Mapping[str, ComposeBuild] = field(default_factory=dict, repr=False)
+    """By the image that stands for the result in the services."""
 
 
 def described(state: State, service: Service) -> ComposeService:

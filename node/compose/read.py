@@ -13,6 +13,7 @@ from itertools import combinations, islice
 import msgspec
 
 from node.compose import values
+from node.compose.builds import read_builds
 from node.compose.document import MAX_VALUES, ComposeError, ReadFile, Reading, Source, Value, suggest
 from node.compose.entry import ServiceEntry, name_of, read_entry
 from node.compose.keys import known
@@ -164,6 +165,7 @@ def _project(
     mark_references(entries, mounts.secrets, reading)
     _check_networks(entries, tree["networks"])
     _check_addresses(entries)
+    builds = read_builds(name, entries)
     units = Units(name, entries, set(placeholders), services.keys() - active)
     names = {key: service_name(key) for key in services} | {
         each.value.key: units.primary[each].name for each in entries
@@ -180,6 +182,7 @@ def _project(
         mounts.secrets,
         warnings,
         beside=dict.fromkeys(mounts.beside, ""),
+        builds=builds,
     )
 
 

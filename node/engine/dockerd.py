@@ -23,6 +23,7 @@ from docker.transport.unixconn import UnixHTTPConnection
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.creating import UUID_LABEL, create_container
 from node.engine.errors import engine_error
+from node.engine.image_store import DockerImages
 from node.engine.images import ask_digest, find_build, pull_image
 from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, never_started
 from node.engine.log_limits import LogLimits
@@ -125,6 +126,7 @@ class DockerEngine:
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
+        self.local_images = DockerImages(url, self._call)
         self._has_swept = False
         """Whether files of containers that were removed while no daemon ran are gone."""
         self._kept_mtu: tuple[str, int] | None = None

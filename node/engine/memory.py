@@ -18,9 +18,11 @@ import msgspec
 import trio
 
 from node.engine.memory_copier import MemoryCopier
+from node.engine.memory_images import MemoryImages
 from node.engine.memory_shell import Exit, Print, Sleep, Step, run_script
 from node.engine.memory_streams import MemoryExec, MemoryLog, MemoryServer, make_stats, read_log
 from node.model import EngineHealth, ImageBuild
+from node.model.local_images import is_local
 from node.ports import (
     BOTH,
     USES_LABEL,
@@ -96,6 +98,10 @@ class MemoryEngine:
     volumes: dict[str, set[str]] = field(default_factory=dict)
     """Anonymous volume, or one that has moved here → the files that were written to it."""
     volume_makers: dict[str, str] = field(default_factory=dict)
+    local_images: MemoryImages = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.local_images = MemoryImages(lambda image: any(each.seen.image_id == image for each in self._held.values()))
 
     async def version(self) -> EngineVersion:
         await self._reach()
@@ -122,6 +128,8 @@ class MemoryEngine:
         return self._build_of(image)
 
     def _build_of(self, image: str) -> ImageBuild | None:
+        if is_local(image):
+            return ImageBuild(id=found.id) if (found := self.local_images.kept.get(image)) else None
         if image in self.builds:
             return self.builds[image]
         if self.images is None:

@@ -7,14 +7,15 @@ to HTTP/1.0 has no chunks and ends with its connection; an upgraded connection h
 """
 
 import json
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from math import inf
 from urllib.parse import urlencode
 
 import trio
 
 from node.engine.errors import code_of_words, without_ids
-from node.ports import EngineError, EngineErrorCode
+from node.ports import EngineError, EngineErrorCode, ReadBytes
 
 HEAD_BYTES = 64 * 1024
 READ_BYTES = 32 * 1024
@@ -32,13 +33,13 @@ class RawAnswer:
         self._stream = stream
         self._rest = rest
 
-    async def receive(self) -> bytes:
+    async def receive(self, size: int = READ_BYTES) -> bytes:
         """Return the next bytes, or b"" at the end."""
         if self._rest:
             rest, self._rest = self._rest, b""
             return rest
         try:
-            return bytes(await self._stream.receive_some(READ_BYTES))
+            return bytes(await self._stream.receive_some(size))
         except trio.BrokenResourceError:
             return b""
 
@@ -95,11 +96,11 @@ async def reach_port(address: str, port: int) -> AsyncIterator[RawAnswer]:
 
 
 @asynccontextmanager
-async def ask_raw(url: str, path: str, query: Mapping[str, str]) -> AsyncIterator[RawAnswer]:
-    """Send a request, and read its endless answer."""
+async def ask_raw(url: str, path: str, query: Mapping[str, str], *, patient: bool = False) -> AsyncIterator[RawAnswer]:
+    """Send a request, and read its endless answer; if `patient`, that may begin late."""
     target = f"{path}?{urlencode(query)}" if query else path
     head = f"GET {target} HTTP/1.0\r\nHost: docker\r\n\r\n".encode("ascii")
-    async with _exchange(url, head) as answer:
+    async with _exchange(url, head, inf if patient else HEAD_TIMEOUT) as answer:
         yield answer
 
 
@@ -115,11 +116,33 @@ async def upgrade_raw(url: str, path: str, body: Mapping[str, object] | None) ->
         yield answer
 
 
-@asynccontextmanager
-async def _exchange(url: str, request: bytes) -> AsyncIterator[RawAnswer]:
+async def post_raw(url: str, target: str, headers: Mapping[str, str], read: ReadBytes) -> AsyncGenerator[bytes]:
+    """Send an archive in chunks, and yield the lines of the answer."""
+    fields = {"Host": "docker", "Connection": "close", "Content-Type": "application/x-tar", **headers}
+    head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
     stream = await _connect(url)
     try:
-        with trio.move_on_after(HEAD_TIMEOUT) as waiting:
+        with suppress(trio.BrokenResourceError):  # Docker has refused, and its answer says why.
+            await stream.send_all(f"POST {target} HTTP/1.1\r\n{head}Transfer-Encoding: chunked\r\n\r\n".encode())
+            while data := await read():
+                await stream.send_all(b"%x\r\n%b\r\n" % (len(data), data))
+            await stream.send_all(b"0\r\n\r\n")
+        answer, held = await _begin(stream, b""), b""
+        # Docker writes each JSON object as a chunk of its own, or several whole ones: all other lines are framing.
+        while data := await answer.receive():
+            *lines, held = (held + data).split(b"\n")
+            for line in lines:
+                if line.startswith(b"{"):
+                    yield line
+    finally:
+        await trio.aclose_forcefully(stream)
+
+
+@asynccontextmanager
+async def _exchange(url: str, request: bytes, timeout: float = HEAD_TIMEOUT) -> AsyncIterator[RawAnswer]:
+    stream = await _connect(url)
+    try:
+        with trio.move_on_after(timeout) as waiting:
             answer = await _begin(stream, request)
         if waiting.cancelled_caught:
             raise EngineError("unavailable", f"Docker did not answer within {HEAD_TIMEOUT:g} s")
@@ -142,7 +165,8 @@ async def _connect(url: str) -> trio.SocketStream:
 
 async def _begin(stream: trio.SocketStream, request: bytes) -> RawAnswer:
     try:
-        await stream.send_all(request)
+        if request:
+            await stream.send_all(request)
         head, rest = await _read_head(stream)
     except trio.BrokenResourceError as error:
         raise EngineError("unavailable", f"Docker broke off ({error.__cause__ or error})") from error

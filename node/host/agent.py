@@ -6,7 +6,7 @@ different containers run in parallel; node.plan.host.agent decides which and in 
 
 import dataclasses
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -22,6 +22,7 @@ from node.host.builds import name_of, resolve
 from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.logs import describe_error
 from node.model import Host, ImageBuild, RefusedError, State, host_of_node
+from node.model.local_images import is_local
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
 from node.plan.host.agent_steps import (
@@ -78,6 +79,9 @@ REMOVE_TIMEOUT = 5.0
 REMOVE_ROUNDS = 3
 LAST_STEPS_TIMEOUT = 60.0
 
+Fetch = Callable[[str], Awaitable[None]]
+"""Gets a local image from another host."""
+
 log = logging.getLogger("corral.agent")
 
 
@@ -99,6 +103,7 @@ class Agent:
         signing_key: Callable[[], bytes] = bytes,
         on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
         quiesced: Callable[[], Collection[str]] = tuple,
+        fetch: Fetch | None = None,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
         domains; `is_refused` tells whether another host says that this one is no member; `signing_key` makes
@@ -116,6 +121,7 @@ class Agent:
         self._signing_key = signing_key
         self._on_list = on_list
         self._quiesced = quiesced
+        self._fetch = fetch
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
         self._reporting = trio.Lock()
@@ -337,7 +343,7 @@ class Agent:
                         self._pulls[action.key] = scope
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
                         await self._balancers.prepare(action.key)
-                    result = await carry_out(self._engine, self._with_key(action), self._seal_private)
+                    result = await carry_out(self._engine, self._with_key(action), self._seal_private, self._fetch)
             except EngineError as error:
                 level = logging.DEBUG if has_other_way(self._memory, action, error.code) else logging.WARNING
                 log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
@@ -372,7 +378,9 @@ class Agent:
                 self.wakeup.set()
 
 
-async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b"") -> StepResult:
+async def carry_out(
+    engine: Engine, action: AnyAction, seal_private: bytes = b"", fetch: Fetch | None = None
+) -> StepResult:
     """Carry out one step, or raise EngineError; `seal_private` opens registry passwords and secrets."""
     # First of all: a container whose new secrets cannot be opened keeps running with the old ones.
     sealed = action.secrets if isinstance(action, Launch) else None
@@ -383,17 +391,19 @@ async def carry_out(engine: Engine, action: AnyAction, seal_private: bytes = b""
             action, spec=replace(action.spec, launch=expand_launch(action.spec.launch, values))
         )
     with hiding(values):
-        return await _take_step(engine, action, secrets, seal_private)
+        return await _take_step(engine, action, secrets, seal_private, fetch)
 
 
-async def _take_step(engine: Engine, action: AnyAction, secrets: SecretFiles | None, seal_private: bytes) -> StepResult:
+async def _take_step(
+    engine: Engine, action: AnyAction, secrets: SecretFiles | None, seal_private: bytes, fetch: Fetch | None
+) -> StepResult:
     if isinstance(action, Restart):
         await engine.stop(action.external_id, action.timeout)
     if secrets is not None:
         await engine.write_secrets(action.key, secrets)
     match action:
         case Pull():
-            return await pull_image(engine, action, seal_private)
+            return await pull_image(engine, action, seal_private, fetch)
         case Resolve():
             return await _resolve(engine, action, seal_private)
         case Create():
@@ -423,12 +433,16 @@ async def _create(engine: Engine, action: Create) -> None:
         await _start_new(engine, made)
 
 
-async def pull_image(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
+async def pull_image(engine: Engine, action: Pull, seal_private: bytes, fetch: Fetch | None = None) -> str | None:
     """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too.
 
     Return a warning in the second case.  Raises EngineError.
     """
     image, login = action.image, action.login
+    if is_local(image):
+        if fetch is not None:
+            await fetch(image)
+        return None
     try:
         await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
     except EngineError as error:

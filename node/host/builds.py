@@ -5,6 +5,7 @@ import logging
 import trio
 
 from node.model import ImageBuild
+from node.model.local_images import is_local
 from node.plan.host.agent_steps import Resolve
 from node.ports import Engine, EngineError, Login
 
@@ -22,6 +23,8 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None) -> ImageBu
     image, here = step.image, await engine.find_image(step.image, step.platform)
     if here is None:
         raise EngineError("image-missing", f"no such image: {image}")
+    if is_local(image):
+        return ImageBuild(id=here.id)
     if not step.asks or not (here.digest or step.always) or "@" in image:
         return here
     newest = await _ask(engine, image, login)

@@ -11,7 +11,7 @@ import trio
 from msgspec.structs import replace
 
 from node.commands import AnyCommand, ReportPull
-from node.host.agent import pull_image
+from node.host.agent import Fetch, pull_image
 from node.logs import name_error
 from node.model import Done, PullTask, RefusedError, State, host_of_node
 from node.parts import Part
@@ -43,12 +43,21 @@ class PullerReplica(Protocol):
 class ImagePuller:
     """The pull loop of this host."""
 
-    def __init__(self, me: NodeId, replica: PullerReplica, engine: Engine, *, seal_private: bytes = b"") -> None:
+    def __init__(
+        self,
+        me: NodeId,
+        replica: PullerReplica,
+        engine: Engine,
+        *,
+        seal_private: bytes = b"",
+        fetch: Fetch | None = None,
+    ) -> None:
         """`seal_private` opens the registry passwords for image pulls."""
         self._me = me
         self._replica = replica
         self._engine = engine
         self._seal_private = seal_private
+        self._fetch = fetch
         self._busy: set[int] = set()
         self._limit = trio.CapacityLimiter(AT_ONCE)
         self.wakeup = Wakeup()
@@ -92,7 +101,7 @@ class ImagePuller:
                 host = host_of_node(state, self._me)
                 login = None if host is None else find_login(state, task.environment_id, task.image, host)
                 pull = Pull(key=task.uuid, image=task.image, why=why, login=login)
-                return self._done(task, await pull_image(self._engine, pull, self._seal_private))
+                return self._done(task, await pull_image(self._engine, pull, self._seal_private, self._fetch))
         except EngineError as error:
             log.warning("the pull of %s failed: %s", task.image, error)
             if task.mode == "all" and await self._has(task.image):

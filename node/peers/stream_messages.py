@@ -7,6 +7,7 @@ Sizes are checked before anything is decoded.
 import msgspec
 
 from node.logs import describe_error
+from node.model.local_images import BuildOptions
 from node.ports import CopyMode, LogLine
 from protocol.errors import DecodeError
 
@@ -80,7 +81,35 @@ class ReceiveVolumes(_Record, frozen=True, tag="volumes"):
     is_last: bool
 
 
-StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | ReachDocker | ReachPort | ReceiveVolumes
+class AddImage(_Record, frozen=True, tag="add image"):
+    """Build a local image from the context that follows; without `build`, load the archive that follows."""
+
+    name: str
+    build: BuildOptions | None = None
+
+
+class SendImage(_Record, frozen=True, tag="send image"):
+    """Send the archive of a local image, to a host of the same environment."""
+
+    reference: str
+
+
+class FetchImage(_Record, frozen=True, tag="fetch image"):
+    """Get a local image from another host."""
+
+    reference: str
+
+
+class RemoveImage(_Record, frozen=True, tag="remove image"):
+    """Remove a local image, unless something needs it."""
+
+    reference: str
+
+
+ImageRequest = AddImage | SendImage | FetchImage | RemoveImage
+StreamRequest = (
+    ReadLog | RunCommand | Attach | CopyFiles | ReadStats | ReachDocker | ReachPort | ReceiveVolumes | ImageRequest
+)
 
 
 class Lines(_Record, frozen=True, tag=1):

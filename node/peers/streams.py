@@ -32,6 +32,7 @@ from node.peers.stream_messages import (
     CopyFiles,
     Ended,
     ExecOutput,
+    ImageRequest,
     Input,
     InputEnd,
     ReachDocker,
@@ -41,6 +42,7 @@ from node.peers.stream_messages import (
     ReceiveVolumes,
     Resize,
     RunCommand,
+    SendImage,
     Stats,
     StreamRequest,
     decode_stream_request,
@@ -81,6 +83,7 @@ class Streams:
     link: HasLink
     proc: Path = field(default=Path("/proc"))
     receive_volumes: Callable[[ReceiveVolumes, StreamEnd], Awaitable[Ended]] | None = None
+    serve_images: Callable[[ImageRequest, StreamEnd], Awaitable[Ended]] | None = None
     count: int = 0
     """How many streams this host serves now."""
 
@@ -133,6 +136,8 @@ class Streams:
                 request = decode_stream_request(payload)
                 if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
                     raise StreamFailed("only hosts of the cluster read what runs here")
+                if isinstance(request, SendImage) and not self._shares_environment(caller.node):
+                    raise StreamFailed("images stay in their environment")
                 self._check(request)
             except (DecodeError, StreamFailed) as error:
                 await channel.send_all(encode_frame(Frame(Kind.FAILED, 1, str(error).encode())))
@@ -143,6 +148,10 @@ class Streams:
                 with trio.move_on_after(FAREWELL_TIMEOUT):
                     while await stream.receive() is not None:
                         pass
+
+    def _shares_environment(self, node: NodeId) -> bool:
+        one, other = (host_of_node(self.replica.state, each) for each in (self.me, node))
+        return one is not None and other is not None and one.environment_id == other.environment_id
 
     def _check(self, request: StreamRequest) -> None:
         """Raise StreamFailed for a request that cannot be served."""
@@ -205,8 +214,8 @@ class Streams:
                 case ReadStats():
                     async with _while_connected(stream):
                         await self._read_stats(request, stream)
-                case ReceiveVolumes() if self.receive_volumes is not None:
-                    ended = await self.receive_volumes(request, stream)
+                case _:
+                    ended = await self._hand_over(request, stream)
         except* EngineError as errors:
             ended = Ended(error=str(first_error(errors)))
         except* StreamFailed as errors:
@@ -214,6 +223,12 @@ class Streams:
         except* StreamClosed:
             ended = None
         return ended
+
+    async def _hand_over(self, request: ReceiveVolumes | ImageRequest, stream: StreamEnd) -> Ended | None:
+        """Serve the requests that other parts answer."""
+        if isinstance(request, ReceiveVolumes):
+            return None if self.receive_volumes is None else await self.receive_volumes(request, stream)
+        return None if self.serve_images is None else await self.serve_images(request, stream)
 
     async def _read_log(self, request: ReadLog, stream: StreamEnd) -> Ended:
         external_id = self._external_id(request.container)

@@ -11,6 +11,7 @@ from node.engine.dockerd import CALLS_AT_ONCE, DockerEngine
 from node.ports import ERR, OUT, ExecSpec, StreamingEngine
 from scripts.lablib import Lab
 from tests.live.engine_lab import client_of, one_host
+from tests.node.engine.images_contract import ImagesContract
 from tests.node.engine.streams_contract import PATIENCE, StreamsContract, read_log
 
 LISTENS = "while read -r kind line; do if [ $kind = 2 ]; then echo $line >&2; else echo $line; fi; done <>/said"
@@ -98,3 +99,7 @@ class TestDockerStreams(StreamsContract):
                 await trio.sleep(0.05)
         assert [(line.kind, line.line) for line in found] == [(OUT, long)]
         assert ERR not in {line.kind for line in found}
+
+
+class TestDockerImages(ImagesContract):
+    pass

@@ -50,6 +50,7 @@ from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.host.image_puller import ImagePuller
 from node.host.key_rotator import KeyRotator
+from node.host.local_images import LocalImages
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Rejoiner
@@ -67,7 +68,7 @@ from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError, PeerCaller
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
-from node.ports import DiskSpace, EngineVolume
+from node.ports import DiskSpace, EngineError, EngineVolume
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
@@ -93,7 +94,7 @@ from tests.fakes.metadata import MetadataHost
 from tests.fakes.overlay import OverlayInMemory
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sites import Site
-from tests.fakes.states import grown, launch, node_id
+from tests.fakes.states import grown, launch, node_id, with_service, with_stack
 from tests.node.api.client import context_of
 from tests.node.api.http_server.test_server import ask as ask_server
 from tests.node.api.sockets.test_streaming import NoLink
@@ -360,6 +361,17 @@ async def volumes_are_measured(folder: Path) -> None:
             await part.refresh(replica.state.hosts.values())
             await trio.sleep(2)
         assert part.latest(1) == engine.named_volumes
+
+
+async def local_images_are_looked_at(folder: Path) -> None:
+    replica = FakeReplica(with_service(with_stack(grown(1)), launch=launch(image_uuid="docker:corral.internal/a:1")))
+    fault, store = Fault(), MemoryEngine(now_ms).local_images
+    part = LocalImages(node_id(1), replica, fault.within(store, "find"), cast(Any, NoLink()), cast(Any, None), now_ms)
+    async with supervised("local images", part.run):
+        for _ in range(2):
+            fault.is_armed = True
+            await until(lambda: not fault.is_armed, seconds=200)
+            fault.error = EngineError("unavailable", "planted")
 
 
 async def rest_of_a_move_is_deleted(folder: Path) -> None:
@@ -772,6 +784,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "audit writer": audit_log_is_written,
     "secret keys": environment_is_given_its_key,
     "domain certificates": domain_is_given_a_certificate,
+    "local images": local_images_are_looked_at,
     "volumes": volumes_are_measured,
     "volume mover": rest_of_a_move_is_deleted,
     "state backups": backup_is_made,

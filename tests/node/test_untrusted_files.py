@@ -9,7 +9,15 @@ import pytest
 from node.untrusted_files import HEAD_BYTES, read_head
 from tests.test_imports import sources
 
-OWN_FILES = {"anonymous_volumes.py": 2, "own_containers.py": 1, "pulled.py": 1, "rsync.py": 1, "secret_folder.py": 3}
+OWN_FILES = {
+    "anonymous_volumes.py": 2,
+    "own_containers.py": 1,
+    "pulled.py": 1,
+    "rsync.py": 1,
+    "secret_folder.py": 3,
+    "build_context.py": 2,
+    "memory_images.py": 2,
+}
 """How often modules of the engine read files that no container can write."""
 
 

@@ -30,7 +30,7 @@ from node.state.tables.members import find_account
 UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
 UNTOLD = ("publish", "scripts", "userPreference")
-READING = ("exportconfig", "logs", "lookup")
+READING = ("exportconfig", "images", "logs", "lookup")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 
 _VERBS = {"POST": "create", "PUT": "update", "DELETE": "delete"}

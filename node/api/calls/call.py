@@ -30,6 +30,8 @@ from node.model import (
     State,
     Wheel,
 )
+from node.model.local_images import HostImages
+from node.peers.stream_messages import RemoveImage
 from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
@@ -98,6 +100,14 @@ class AsksNames(Protocol):
 
     async def ask(self, container: Container, query: bytes) -> Lookup:
         """Raise LookupFailed if the container's host cannot be asked."""
+
+
+class ReachesImages(Protocol):
+    """The local images of hosts: node.host.local_images."""
+
+    async def ask(self, hosts: Collection[Host]) -> dict[int, HostImages]: ...
+
+    async def request(self, host: Host, request: RemoveImage) -> None: ...
 
 
 class ReadsLogs(Protocol):
@@ -225,6 +235,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     lost: Callable[[], Collection[NodeId]] = frozenset
     """The members whose hosts do not answer."""
     logs: ReadsLogs | None = None
+    images: ReachesImages | None = None
     comparer: ComparesSecrets | None = None
     volumes: HostVolumes | None = None
     repositories: ReadsRepositories | None = None

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.hardware import info_of
+from node.api.definitions.local_images import IMAGE_ACTIONS
 from node.api.definitions.networking import labels_named, machine_of
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
@@ -198,6 +199,7 @@ HOST = Definition(
         Action("remove", _INACTIVE, output="host", command=_remove),
         *MOVE_ACTIONS,
         *HOST_STREAMS,
+        *IMAGE_ACTIONS,
     ),
     acl={"admin": "rud", "project": "rud"},
     rows=rows_of("hosts"),

@@ -22,7 +22,9 @@ _SIDEKICKS = "only a service's containers share volumes or a network: make a ser
 _MACHINES = "virtual machines are not built"
 
 _OF_RANCHER: dict[str, Field] = {
-    "build": define("dockerBuild", "cN", later="build the image, push it, and name it in imageUuid"),
+    "build": define(
+        "dockerBuild", "cN", later="use `node compose build` or `node image push`, and name the image in imageUuid"
+    ),
     "capAdd": define("array[enum]", "cN", options=CAPABILITIES),
     "capDrop": define("array[enum]", "cN", options=CAPABILITIES),
     "command": define(_TEXTS, "cN", is_private=True),

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.expose_maps import maps_of_environment
 from node.api.definitions.links import maps_of
+from node.api.definitions.local_images import LIST_IMAGES
 from node.api.definitions.logs import PROJECT_LOG_ACTION
 from node.api.definitions.members import members_of
 from node.api.definitions.networking import all_labels, machine_of
@@ -211,6 +212,7 @@ PROJECT = Definition(
         *PROJECT_LINKS,
     ),
     actions=(
+        LIST_IMAGES,
         Action("update", frozenset({"active", "inactive"}), output="account", command=_update),
         Action(
             "remove",

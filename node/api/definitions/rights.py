@@ -19,7 +19,7 @@ VIEWABLE: tuple[Role, ...] = (
 
 _GUARDED = ("host", "physicalHost", "machine", "volume", "loadBalancerService", "backupRepository", "volumeTask")
 """Types that restricted members can only read."""
-READING = ("logs",)
+READING = ("images", "logs")
 """Actions that change nothing."""
 
 

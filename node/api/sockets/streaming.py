@@ -18,6 +18,7 @@ import trio
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.definitions.local_images import IMAGE, why_no_build
 from node.api.definitions.logs import LOGS, QUERY_CLAIM
 from node.api.definitions.streams import (
     DOCKER,
@@ -42,6 +43,7 @@ from node.model import Container, State
 from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
+    AddImage,
     Attach,
     CopyFiles,
     Ended,
@@ -87,6 +89,7 @@ def stream_routes(streams: Opens, replica: Watched) -> SocketRoutes:
         "stats": stats,
         "containerstats": stats,
         "hoststats": stats,
+        "imagesocket": SocketRoute(serving.for_holders(serving.image), IMAGE),
         "dockersocket": SocketRoute(serving.docker, DOCKER),
     }
 
@@ -106,7 +109,7 @@ class _Serving:
             def why_not() -> str | None:
                 state, now_ms = self._replica.state, call.now + int((trio.current_time() - began) * 1000)
                 claims = call.ticket or {}
-                why = why_lost(state, claims, now_ms)
+                why = why_lost(state, claims, now_ms) or (why_no_build(state, claims) if IMAGE in claims else None)
                 return why_no_shell(Index(state, call.index), claims) if why is None and EXEC in claims else why
 
             if (why := why_not()) is not None:
@@ -201,6 +204,18 @@ class _Serving:
             nursery.start_soon(_close_once, why_not, socket, nursery.cancel_scope)
             await self._talk(socket, host_id, ReachDocker(), talk, reads=False)
             nursery.cancel_scope.cancel()
+
+    async def image(self, call: Call, socket: Socket, params: Params) -> None:
+        """Build or load an image.  The reason of a closing has no room for the error of a build."""
+        claim = (call.ticket or {})[IMAGE]
+
+        async def talk(socket: Socket, stream: StreamEnd) -> Ended | None:
+            ended = await _both_ways(socket, stream, has_control=True)
+            if ended is not None and ended.error:
+                await socket.send_text(f":error {ended.error}")
+            return ended
+
+        await self._talk(socket, claim["hostId"], msgspec.convert(claim["request"], AddImage), talk, reads=False)
 
     async def stats(self, call: Call, socket: Socket, params: Params) -> None:
         claim = (call.ticket or {})[STATS]

@@ -12,6 +12,7 @@ import msgspec
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import like_service, run_container, run_options
+from node.cli.compose.building import use_images
 from node.cli.compose.deployment import Deployment, choose_services, interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import AS_IT_IS, Where, drop_unused_copies, localize, name_homes
@@ -27,7 +28,6 @@ from node.cli.names import GONE, candidates_of
 from node.cli.options import list_options, progress_options, reach_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, is_coloured, pass_session
-from node.compose.keys import NO_BUILD
 from node.compose.plan import Planned, PlanOptions
 from node.compose.syntax import render_yaml
 from node.compose.write import resolved
@@ -38,7 +38,6 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 HINTS = {
     "exec": "exec -it STACK/SERVICE sh",
-    "build": "docker HOST build",
     "ls": "stack ls",
     "kill": "compose stop",
     "top": "stats STACK/SERVICE",
@@ -224,7 +223,7 @@ def _shown(value: Any) -> str:
 @_pace(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
-@_lacking("--build", why=NO_BUILD)
+@click.option("--build", is_flag=True, help="Build the images first, and go on as with --upgrade.")
 @_shared
 @pass_session
 def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
@@ -233,16 +232,19 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     Services that exist get new containers only with --upgrade.  The old ones are kept until --confirm-upgrade, so that
     --rollback can start them again.
     """
-    pull = given.pop("pull")
+    pull, builds = given.pop("pull"), given.pop("build")
+    given["upgrade"] |= builds
     where = Where(given.pop("on"), given.pop("here"), given.pop("anywhere"))
     if sum(map(bool, where)) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
     options = PlanOptions(interval_ms=given.pop("interval"), **given)
-    if options.rollback and (options.confirm_upgrade or options.prune):
-        raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune")
+    if options.rollback and (options.confirm_upgrade or options.prune or builds):
+        raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
     work = _open(
         session, services, warns=not options.rollback, deploys=not (only_plan or options.rollback), where=where
     )
+    if not options.rollback:
+        use_images(work, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps)
     plan = work.plan(services, options)
     if only_plan:
         _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
@@ -257,6 +259,22 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     _finish(work, choose_services(work.project, services), follows=not detach)
 
 
+@command.command("build", examples=("node compose build", "node compose build web --no-cache"))
+@_services
+@click.option("--no-cache", is_flag=True, help="Run every step again.")
+@click.option("--pull", is_flag=True, help="Pull the base images, also if the host has them.")
+@_shared
+@pass_session
+def build(session: ApiSession, /, services: tuple[str, ...], **flags: bool) -> None:
+    """Build the images of services on a host; `up --upgrade` runs them."""
+    work = _open(session, services, warns=True, deploys=True)
+    built = use_images(work, services, "all", no_deps=True, flags=[name for name, is_on in flags.items() if is_on])
+    if session.settings.json:
+        click.echo(json.dumps(built, indent=2))
+    elif not built:
+        work.report.warn("Nothing to build: none of these services has `build`")
+
+
 @command.command("create", examples=("node compose create", "node compose create web"))
 @_services
 @_shared
@@ -264,6 +282,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
     work = _open(session, services, warns=True, deploys=True)
+    use_images(work, services, "missing")
     work.up(plan := work.plan(services, PlanOptions("create")), starts=False)
     _warn_of_unapplied(work, plan)
     _finish(work, choose_services(work.project, services))
@@ -386,6 +405,7 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     Of OLD the files need only the name.  To give a service itself new containers, use `up --upgrade`.
     """
     work = _open(session, [new], warns=True, deploys=True)
+    use_images(work, [new], "missing", no_deps=True)
     old, new = work.project.names.get(old, old), choose_services(work.project, [new])[0]
     if given["pull"]:
         work.pull([new], cached=False)
@@ -494,6 +514,7 @@ def diff(session: ApiSession, services: tuple[str, ...]) -> None:
     """
     try:
         work = _open(session, services, warns=True)
+        use_images(work, services, "nothing")
         found = work.plan(services, PlanOptions("diff", no_deps=True, prune=not services))
     except CliError as error:
         error.show()

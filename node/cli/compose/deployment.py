@@ -18,6 +18,7 @@ from node.cli.waiting import is_global, is_taken_back
 from node.compose.document import suggest
 from node.compose.plan import STOPPED, PlanError, Planned, PlanOptions, needed_by, plan_project
 from node.compose.project import ComposeService, Project
+from node.model.local_images import is_local
 from node.state.jobs import runs_once
 from node.state.rules.affinity import HOST_LABEL
 from node.state.service_kinds import runs_containers
@@ -273,7 +274,8 @@ class Deployment:
             (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None
             for config in configs
             for launch in launches_of(config.launch, config.sidekicks)
-            if runs_containers(config) and not launch.is_balancer
+            if runs_containers(config)
+            and not (launch.is_balancer or is_local(launch.image) or launch.image in self.project.builds)
         }
         for image, labels in pulls:
             self.report.info(f"Pulling {image}")

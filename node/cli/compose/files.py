@@ -86,6 +86,7 @@ def check_stack_variables(options: FileOptions, project: Project) -> None:
     configs = [each.config for each in project.services.values()]
     guarded = [f"{name} has privileges on its host" for name in privileged_services(configs)]
     guarded += [f"{each.name} is a load balancer" for each in configs if each.balancer is not None]
+    guarded += [f"{each.name} is built on a host" for each in project.builds.values()]
     if project.from_stack and guarded and not options.trust_stack_variables:
         raise CliError(
             f"service {guarded[0]}, and the files take variables from the cluster",

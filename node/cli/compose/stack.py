@@ -18,6 +18,7 @@ from node.compose.plan import PlanError, PlanOptions, RunningService, RunningSta
 from node.compose.project import ComposeService, Project, named_volumes, with_names
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
+from node.state.units import launches_of
 
 Json = dict[str, Any]
 
@@ -236,6 +237,12 @@ class RemoteStack:
 def has_containers(row: Json) -> bool:
     """Whether a service runs containers of its own."""
     return runs_containers(_config(row))
+
+
+def images_of(row: Json) -> list[str]:
+    """Return the images of a service and its sidekicks."""
+    config = _config(row)
+    return [each.image for each in launches_of(config.launch, config.sidekicks)]
 
 
 def way_out(row: Json) -> str:

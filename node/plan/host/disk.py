@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from node.model import ImageBuild, LaunchConfig, State
+from node.model import Container, ImageBuild, LaunchConfig, Service, State
 from node.model.images import split_image
 from node.plan.leader.builder import Steps
 from node.ports import DiskSpace, PulledImage
@@ -16,6 +16,8 @@ KEPT_FOR = 24 * 3600.0
 """Seconds for which an image stays when nothing needs it: it may have been pulled in advance, or be needed again."""
 KEPT_WHEN_FULL = 300.0
 
+ImageUse = tuple[Container | Service, LaunchConfig, ImageBuild | None]
+
 
 def is_nearly_full(space: DiskSpace, *, was: bool) -> bool:
     """Whether the disk is nearly full; if it `was`, it takes half as much space again to end that."""
@@ -26,7 +28,7 @@ def is_nearly_full(space: DiskSpace, *, was: bool) -> bool:
 def find_unneeded(state: State, environment_id: int, pulled: Sequence[PulledImage]) -> Steps[list[str]]:
     """Return the ids of the images that no container of the environment needs, and no version that a service keeps."""
     needed: set[str] = set()
-    for launch, build in _uses(state, environment_id):
+    for _, launch, build in image_uses(state, environment_id):
         needed |= {build.id, build.digest} if build else set()
         # A host that lacks a build from no registry uses the tag.
         needed |= set() if build and build.digest else {_key(launch.image)}
@@ -34,17 +36,18 @@ def find_unneeded(state: State, environment_id: int, pulled: Sequence[PulledImag
     return [each.id for each in pulled if needed.isdisjoint((each.id, *map(_key, each.names)))]
 
 
-def _uses(state: State, environment_id: int) -> Iterator[tuple[LaunchConfig, ImageBuild | None]]:
+def image_uses(state: State, environment_id: int) -> Iterator[ImageUse]:
+    """Yield each container, and each version that a service keeps, with its launch config and build."""
     for row in state.containers.values():
         if row.environment_id == environment_id and row.removed is None:
-            yield row.launch, row.build
+            yield row, row.launch, row.build
     for service in state.services.values():
         if service.environment_id == environment_id and service.removed is None:
             versions = [(each.launch, each.sidekicks, each.builds) for each in versions_of(service)]
             if (upgrade := service.upgrade) is not None:
                 versions.append((upgrade.previous, upgrade.previous_sidekicks, upgrade.previous_builds))
             for launch, sidekicks, builds in versions:
-                yield from ((each, builds.get(each.image)) for each in launches_of(launch, sidekicks))
+                yield from ((service, each, builds.get(each.image)) for each in launches_of(launch, sidekicks))
 
 
 def _key(name: str) -> str:

@@ -45,6 +45,16 @@ class Answer:
         return list(self.body["data"])
 
 
+class NoImages:
+    """Hosts that do not answer which local images they have, and remove any."""
+
+    async def ask(self, hosts: object) -> dict[int, Any]:
+        return {}
+
+    async def request(self, host: object, request: object) -> None:
+        pass
+
+
 class NoLogs:
     """The logs of containers that print nothing."""
 
@@ -109,6 +119,7 @@ class Client:
             usages=usages,
             backups=EmptyBackups(),
             comparer=KeyHolder(),
+            images=NoImages(),
             repositories=EmptyRepository(),
             catalogs=EmptyCatalogs(),
             cluster_secrets=ClusterSecrets(PRIVATE, replica, replica.rng),

@@ -85,6 +85,11 @@ DIFFERENCES = (
     (r"type domain|\w+ field extra domain(s|Warnings)", "host names under which services are published with HTTPS"),
     (r"environment field extra warnings", "what the compose files of a stack say without effect"),
     (r"environment field previous(Environment|ExternalId)\.\w+", "the cluster sets them itself at an upgrade"),
+    (
+        r"type (imageList|(build|load|remove)ImageInput)|host actions extra (build|load|remove)image"
+        r"|project actions extra images",
+        "images are built on hosts and pushed to them, without a registry",
+    ),
     (r"type historyEvent", "what has happened to a resource, and why"),
     (r"type hostEvacuation|host actions extra evacuate", "drains a host, as later releases of Rancher 1 do"),
     (

@@ -73,7 +73,7 @@ def let_through(caller: str, *, foreign: bool = False) -> set[tuple[str, str]]:
 
 def changes(caller: str) -> set[tuple[str, str]]:
     """Of that, what is more than reading."""
-    reads = ("list", "get", "?logs")
+    reads = ("list", "get", "?logs", "?images")
     return {(type_, name) for type_, name in let_through(caller) if name not in reads and name[0] != "/"}
 
 

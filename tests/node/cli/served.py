@@ -3,6 +3,7 @@
 The server runs in a thread of its own, as the CLI blocks.
 """
 
+import itertools
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -25,6 +26,7 @@ from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
 from node.engine.memory import MemoryEngine, _Held
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
+from node.host.local_images import LocalImages
 from node.host.volumes import Volumes
 from node.model import Done, RefusedError, State
 from node.peers.link import LinkDownError
@@ -208,7 +210,7 @@ def serving(folder: Path) -> Iterator[Served]:
     served = Served(folder / "api.sock", "", replica, chores, engine, feed, FakeLookups(), ca_pem())
     shown = Shown()
     show(shown, folder, "127.0.0.1")
-    ready = threading.Event()
+    ready, moments = threading.Event(), itertools.count(1)
     handles: list[tuple[trio.lowlevel.TrioToken, trio.Event]] = []
 
     async def main() -> None:
@@ -216,6 +218,9 @@ def serving(folder: Path) -> Iterator[Served]:
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
         audit_writer = AuditWriter(ME, replica)
         volumes = Volumes(ME, replica, engine, NoLink())
+        streams = Streams(ME, replica, engine, NoLink())
+        images = LocalImages(ME, replica, engine.local_images, NoLink(), streams.open, lambda: next(moments))
+        streams.serve_images = images.serve
         context = context_of(
             replica,
             join_info=lambda: msgspec.json.encode({"ca": served.ca}),
@@ -223,6 +228,7 @@ def serving(folder: Path) -> Iterator[Served]:
             keys=KEYS,
             usages=FakeUsages(),
             volumes=volumes,
+            images=images,
             comparer=KeyHolder(),
             repositories=EmptyRepository(),
             lookups=served.lookups,
@@ -231,7 +237,7 @@ def serving(folder: Path) -> Iterator[Served]:
         )
         sockets = {
             "subscribe": SocketRoute(subscribing(feed)),
-            **stream_routes(Streams(ME, replica, engine, NoLink()), replica),
+            **stream_routes(streams, replica),
         }
         routes = make_routes(Api(context, sockets))
         stop = trio.Event()

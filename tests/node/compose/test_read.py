@@ -24,6 +24,7 @@ def outcome(text: str) -> str:
         lines.append(json.dumps(plain(each)))
         lines += [f"  {each.strategy}"] if each.strategy not in (UpgradeStrategy(1), UpgradeStrategy(2)) else []
         lines += ["  sets its scale"] if each.sets_scale else []
+    lines += [f"build {image} {each}" for image, each in project.builds.items()]
     lines += [f"placeholder {name}" for name in project.placeholders]
     lines += [f"secret {name} {value!r}" for name, value in project.secrets.items()]
     return "".join(f"{line}\n" for line in (*lines, *(f"warning {each}" for each in project.warnings)))

@@ -5,6 +5,7 @@ import pytest
 from node.engine.memory import MemoryEngine
 from node.ports import Engine, EngineError, ExecSpec, StreamingEngine
 from tests.node.engine.contract import EngineContract
+from tests.node.engine.images_contract import ImagesContract
 from tests.node.engine.streams_contract import StreamsContract, read_all
 
 
@@ -72,3 +73,9 @@ class TestMemoryStreams(StreamsContract):
         assert isinstance(engine, MemoryEngine)
         for kind, line in said:
             engine.say(external_id, line, kind=kind)
+
+
+class TestMemoryImages(ImagesContract):
+    @pytest.fixture
+    def engine(self) -> MemoryEngine:
+        return MemoryEngine(now_ms)

@@ -132,6 +132,19 @@ export interface Balance extends Resource {
   readonly moves: readonly unknown[];
 }
 
+export interface BuildImageInput extends Resource {
+  readonly args: Readonly<Record<string, string>>;
+  readonly dockerfile: string;
+  readonly extraHosts: readonly string[];
+  readonly labels: Readonly<Record<string, string>>;
+  readonly name: string;
+  readonly network: "default" | "host" | "none";
+  readonly noCache: boolean;
+  readonly pull: boolean;
+  readonly remote: string;
+  readonly target: string;
+}
+
 export interface CatalogSource extends Resource {
   readonly accountId: string | null;
   readonly branch: string | null;
@@ -820,6 +833,11 @@ export interface Image extends Resource {
   readonly uuid: string | null;
 }
 
+export interface ImageList extends Resource {
+  readonly architectures: Readonly<Record<string, string>>;
+  readonly images: readonly unknown[];
+}
+
 export interface InServiceUpgradeStrategy extends Resource {
   readonly abandonData: boolean | null;
   readonly batchSize: number | null;
@@ -1162,6 +1180,10 @@ export interface LoadBalancerServiceLink extends Resource {
   readonly ports: readonly string[] | null;
   readonly serviceId: string;
   readonly uuid: string;
+}
+
+export interface LoadImageInput extends Resource {
+  readonly name: string;
 }
 
 export interface LocalAuthConfig extends Resource {
@@ -1521,6 +1543,10 @@ export interface RegistryCredential extends Resource {
 
 export interface RejoinInput extends Resource {
   readonly joinInfo: string | null;
+}
+
+export interface RemoveImageInput extends Resource {
+  readonly image: string;
 }
 
 export interface RestartPolicy extends Resource {

@@ -1,0 +1,157 @@
+"""Actions for local images: an environment lists them; a host builds, loads and removes them.
+
+Restricted and readonly members can run no action of a host, and the audit log has each one.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from node.api.calls.call import Call, ReachesImages
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.streams import HOLDER, SocketAccess
+from node.api.http_server.errors import ApiError
+from node.auth.access import Caller
+from node.model import Environment, Host, State
+from node.model.local_images import MAX_NAME, BuildOptions, is_image_name
+from node.peers.stream_messages import AddImage, RemoveImage
+from node.plan.host.local_images import find_image_users
+from node.ports import EngineError
+from node.state.tables.members import roles_in
+from node.tasks.slices import in_slices
+
+IMAGE = "image"
+"""The claim of a ticket that gives access to the websocket for a build or a push."""
+MAX_USERS = 20
+_STATES = frozenset({"active", "inactive"})
+_NAME = define("string", "cR", max_length=MAX_NAME)
+
+
+class ImageList(msgspec.Struct, frozen=True):
+    """What hosts have answered."""
+
+    images: list[Values]
+    architectures: dict[str, str]
+    id: None = None
+
+
+def _input(name: str, fields: Mapping[str, Any]) -> Definition:
+    return Definition(id=name, plural=f"{name}s", fields=fields, acl={"admin": "c", "project": "c"})
+
+
+LOCAL_IMAGES = (
+    _input(
+        "buildImageInput",
+        {
+            "args": define("map[string]", "c", is_private=True),
+            "dockerfile": define("string", "c", description="its path in the context"),
+            "extraHosts": define("array[string]", "c"),
+            "labels": define("map[string]", "c"),
+            "name": _NAME,
+            "network": define("enum", "c", options=("default", "host", "none")),
+            "noCache": define("boolean", "c"),
+            "pull": define("boolean", "c"),
+            "remote": define("string", "c", is_private=True, description="the URL of the context, such as of git"),
+            "target": define("string", "c"),
+        },
+    ),
+    _input("loadImageInput", {"name": _NAME}),
+    _input("removeImageInput", {"image": define("string", "cR", max_length=255)}),
+    Definition(
+        id="imageList",
+        plural="imageLists",
+        fields={
+            "architectures": define("map[string]", description="by the id of each host that has answered"),
+            "images": define(
+                "array[json]",
+                description="`image`, `name`, `id`, `sizeBytes`, `builtTS`, `builtOn`, `hostIds`, `usedBy`",
+            ),
+        },
+        acl={"admin": "", "project": ""},
+        values=lambda call, row: {"images": row.images, "architectures": row.architectures, "state": None},
+        is_fleeting=True,
+    ),
+)
+
+
+def _reach(call: Call) -> ReachesImages:
+    if call.node.images is None or call.state.feature_level < 4:
+        raise ApiError("Conflict", "hosts of earlier releases have no local images: upgrade all hosts first")
+    return call.node.images
+
+
+async def _list(call: Call, environment_id: int, hosts: list[Host]) -> ImageList:
+    found = await _reach(call).ask(hosts)
+    users = await in_slices(find_image_users(call.state, environment_id))
+    rows: dict[str, Values] = {}
+    held = [(image, host_id) for host_id, each in found.items() for image in each.images]
+    for image, host_id in sorted(held, key=lambda pair: pair[0].origin, reverse=True):
+        if image.reference not in rows:
+            rows[image.reference] = {
+                "image": image.reference,
+                "name": image.name,
+                "id": image.id,
+                "sizeBytes": image.size_bytes,
+                "builtTS": image.origin.at,
+                "builtOn": format_id("host", image.origin.host_id),
+                "hostIds": [],
+                "usedBy": sorted(users.get(image.reference, ()))[:MAX_USERS],
+            }
+        rows[image.reference]["hostIds"].append(format_id("host", host_id))
+    architectures = {str(format_id("host", key)): each.architecture for key, each in found.items()}
+    return ImageList(list(rows.values()), architectures)
+
+
+async def _of_environment(call: Call, row: Environment, data: Input) -> ImageList:
+    hosts = [each for each in call.state.hosts.values() if each.environment_id == row.id and each.removed is None]
+    return await _list(call, row.id, hosts)
+
+
+async def _remove(call: Call, row: Host, data: Input) -> ImageList:
+    try:
+        await _reach(call).request(row, RemoveImage(data["image"]))
+    except EngineError as error:
+        raise ApiError("Conflict", f"{data['image']} stays on {row.name}: {error}") from None
+    return await _list(call, row.environment_id, [row])
+
+
+def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> SocketAccess:
+    _reach(call)
+    if not is_image_name(name):
+        raise ApiError("InvalidFormat", "a name has lower-case letters and digits, such as shop-web", field="name")
+    claim = {"hostId": row.id, "request": msgspec.to_builtins(AddImage(name, build))}
+    return SocketAccess("imagesocket/", {IMAGE: claim}, longest="args", environment_id=row.environment_id)
+
+
+def _build(call: Call, row: Host, data: Input) -> SocketAccess:
+    said = {key: value for key, value in data.items() if value and key != "name"}
+    try:
+        return _ticket(call, row, data["name"], msgspec.convert(said, BuildOptions))
+    except msgspec.ValidationError as error:
+        raise ApiError("InvalidFormat", str(error)) from None
+
+
+def why_no_build(state: State, claims: Mapping[str, Any]) -> str | None:
+    """Return why the holder of a ticket, with its present role, may no longer add images; else None."""
+    caller = msgspec.convert(claims[HOLDER]["caller"], Caller)
+    if caller.kind != "user" or caller.account_id is None:
+        return None
+    roles = roles_in(state, caller.account_id, claims[HOLDER]["environmentId"])
+    return None if {"owner", "member"}.intersection(roles) else "only owners and members build and push images"
+
+
+LIST_IMAGES = Action("images", _STATES, output="imageList", answer=_of_environment, status=200)
+IMAGE_ACTIONS = (
+    Action("buildimage", _STATES, input="buildImageInput", output="hostAccess", access=_build, status=200),
+    Action(
+        "loadimage",
+        _STATES,
+        input="loadImageInput",
+        output="hostAccess",
+        access=lambda call, row, data: _ticket(call, row, data["name"], None),
+        status=200,
+    ),
+    Action("removeimage", _STATES, input="removeImageInput", output="imageList", answer=_remove, status=200),
+)

@@ -1,0 +1,122 @@
+"""Builds the images of a project on a host, and puts their names into its services."""
+
+import re
+import shlex
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import IO, Literal
+
+import msgspec
+
+from node.cli.compose.deployment import Deployment, choose_services
+from node.cli.compose.stack import images_of
+from node.cli.errors import CliError
+from node.cli.local_images import ImageInventory, add_image
+from node.cli.output import clean
+from node.compose.plan import needed_by
+from node.compose.project import ComposeBuild, with_launches
+from node.model import LaunchConfig
+from node.model.local_images import PREFIX, local_reference
+from node.state.units import launches_of
+
+Building = Literal["nothing", "missing", "all"]
+_BUILDKIT = re.compile(
+    r"""^[ \t]*(?:(?:RUN|COPY|ADD)[ \t]+(?:--\S+[ \t]+)*?(?:--(?:mount|network|security|link|chmod|parents|exclude"""
+    r"""|checksum|keep-git-dir)\b|(?:.*[ \t])?<<-?["']?[A-Za-z_])|FROM[ \t]+--platform=\$\{?(?:BUILD|TARGET))""",
+    re.IGNORECASE | re.MULTILINE,
+)
+"""Instructions that the classic builder refuses or, worse, misreads."""
+
+
+def use_images(
+    work: Deployment, named: Sequence[str], building: Building, *, no_deps: bool = False, flags: Collection[str] = ()
+) -> dict[str, str]:
+    """Give the services the newest build of their images, and return the new builds by name.
+
+    `building` says what to build for the named services; `flags` are options to turn on for each build.
+    """
+    project, built = work.project, {}
+    if not project.builds:
+        return {}
+    names = set(choose_services(project, named))
+    names |= {other for name in names for other in (() if no_deps else needed_by(project, name))}
+    configs = (each.config for name, each in project.services.items() if name in names)
+    wanted = {launch.image for each in configs for launch in launches_of(each.launch, each.sidekicks)}
+    inventory, references = ImageInventory.ask(work.stack.session), {}
+    running = sorted(image for row in work.stack.services.values() for image in images_of(row))
+    for image, build in project.builds.items():
+        in_use = next((each for each in running if each.startswith(f"{PREFIX}{build.name}:")), None)
+        known = (inventory.newest(build.name) or {}).get("image")
+        if in_use and len(inventory.architectures) < len(inventory.hosts) and not _is_listed(inventory, in_use):
+            known = in_use  # Its hosts are away, and what the others have may be older.
+        if image in wanted and building != "nothing" and (building == "all" or build.is_always or not known):
+            options = msgspec.structs.replace(build.options, **dict.fromkeys(flags, True))
+            known = built[build.name] = _build(work, inventory, replace(build, options=options))
+        references[image] = known or local_reference(build.name)
+    work.project = with_launches(project, lambda config, launch: _with_image(launch, references))
+    return built
+
+
+def _is_listed(inventory: ImageInventory, reference: str) -> bool:
+    return any(each["image"] == reference for each in inventory.images)
+
+
+def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> str:
+    from node.engine.build_context import DOCKERFILE, pack_context
+
+    body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
+    folder, host_id = Path(build.folder), inventory.pick_host(build.name)
+    own_rules = folder / f"{build.options.dockerfile}.dockerignore"
+
+    def pack(out: IO[bytes]) -> None:
+        if build.folder:
+            pack_context(folder, dockerfile, own_rules if own_rules.is_file() else folder / ".dockerignore", out)
+
+    try:
+        if build.folder:
+            dockerfile, body["dockerfile"] = _read_dockerfile(build), DOCKERFILE
+            body["args"] = _platform_arguments(dockerfile, inventory.architectures[host_id]) | build.options.args
+        work.report.info(f"Building {build.name} on {inventory.host_name(host_id)}")
+        reference = add_image(work.stack.session, host_id, "buildimage", body, pack)
+    except OSError as error:
+        why = clean(f"{error.filename}: {error.strerror}")
+        try_ = "check `build` in the file; with `pull_policy: missing`, `image` comes from its registry instead"
+        raise CliError(f"cannot build {build.name}", why, try_) from None
+    except CliError as error:
+        if "buildkit" in (error.why or "").lower():
+            error.try_ = _by_hand(build, inventory.architectures[host_id])
+        raise
+    work.report.info(f"Built {reference}")
+    return reference
+
+
+def _read_dockerfile(build: ComposeBuild) -> bytes:
+    path = Path(build.folder, build.options.dockerfile)
+    content = path.read_bytes() if build.inline is None else build.inline.encode()
+    if found := _BUILDKIT.search(content.decode(errors="replace").replace("\\\n", " ")):
+        why = f"`{clean(' '.join(found[0].split())[:80])}` needs BuildKit, and hosts build without it"
+        raise CliError(f"cannot build {build.name}", why)
+    return content
+
+
+def _platform_arguments(dockerfile: bytes, architecture: str) -> dict[str, str]:
+    """Return those that BuildKit would set and the Dockerfile names."""
+    values = {"PLATFORM": f"linux/{architecture}", "OS": "linux", "ARCH": architecture}
+    named = {side + key: value for side in ("BUILD", "TARGET") for key, value in values.items()}
+    return {name: value for name, value in named.items() if name.encode() in dockerfile}
+
+
+def _by_hand(build: ComposeBuild, architecture: str) -> str:
+    options = build.options
+    words = ["docker", "build", "--platform", f"linux/{architecture}", "-t", build.name]
+    words += ["-f", str(Path(build.folder, options.dockerfile))] if options.dockerfile != "Dockerfile" else []
+    words += ["--target", options.target] if options.target else []
+    words += [word for name in options.args for word in ("--build-arg", f"{name}=…")]
+    line = clean(shlex.join([*words, build.folder or "URL"]))
+    return f"`{line} && node image push {build.name}`, then `up --upgrade` without --build"
+
+
+def _with_image(launch: LaunchConfig, references: Mapping[str, str]) -> LaunchConfig:
+    found = references.get(launch.image)
+    return launch if found is None else msgspec.structs.replace(launch, image_uuid=f"docker:{found}")

@@ -1,0 +1,123 @@
+"""Lists local images, and sends an archive to the host that builds or loads one."""
+
+import base64
+import codecs
+import io
+import select
+from collections.abc import Callable
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from typing import IO, Any
+
+import click
+
+from node.cli.errors import CliError, Interrupted
+from node.cli.output import clean, render_size
+from node.cli.session import ApiSession
+from node.cli.sockets import ClientSocket, SocketEnded, connect_with
+from node.cli.waiting import display_for
+
+Json = dict[str, Any]
+PIECE_BYTES = 96 * 1024
+SHOW_EVERY_BYTES = 8 * 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class ImageInventory:
+    """The local images of an environment, newest first, and its hosts by id."""
+
+    images: list[Json]
+    hosts: dict[str, Json]
+    architectures: dict[str, str]
+    """Of the hosts that have answered."""
+
+    @classmethod
+    def ask(cls, session: ApiSession) -> "ImageInventory":
+        found = session.client.post(f"{session.scope}/?action=images")
+        hosts = {row["id"]: row for row in session.list("host", removed_null="")}
+        return cls(found["images"], hosts, found["architectures"])
+
+    def host_name(self, host_id: str) -> str:
+        row = self.hosts.get(host_id, {})
+        return str(row.get("name") or row.get("hostname") or host_id)
+
+    def newest(self, name: str) -> Json | None:
+        return next((each for each in self.images if each["name"] == name), None)
+
+    def pick_host(self, name: str, architecture: str | None = None) -> str:
+        """Return the host that has built this name last, for its cache; else one of the most common architecture."""
+        kinds = list(self.architectures.values())
+        if architecture is not None and kinds and architecture not in kinds:
+            why = f"the image is for {clean(architecture)}, and the hosts are {', '.join(sorted(set(kinds)))}"
+            raise CliError("no host can run it", why, f"`docker build --platform linux/{kinds[0]}`")
+        able = [key for key, kind in self.architectures.items() if architecture in (None, kind)]
+        able = [key for key in able if self.hosts.get(key, {}).get("state") == "active"]
+        if not able:
+            raise CliError("no host can take the image", "none is active and answers", "see `node host ls`")
+        last = (self.newest(name) or {}).get("builtOn")
+        return max(able, key=lambda key: (key == last, kinds.count(self.architectures[key])))
+
+
+def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: Callable[[IO[bytes]], None]) -> str:
+    """Send what `pack` writes to a host, print the host's output, and return the reference of the new image."""
+    access = session.client.post(f"{session.path('host', host_id)}/?action={action}", body)
+    with closing(connect_with(session.target, access)) as far:
+        upload = _Upload(session, far)
+        try:
+            with io.BufferedWriter(upload, PIECE_BYTES) as out:
+                pack(out)
+            return upload.finish()
+        except SocketEnded as error:
+            raise CliError(
+                f"{body['name']} was not made", clean(" ".join((upload.error or str(error)).split()))
+            ) from None
+        except KeyboardInterrupt:
+            raise Interrupted(f"{body['name']} was not made") from None
+        finally:
+            upload.display.end()
+
+
+class _Upload(io.RawIOBase):
+    """A file that writes to the websocket, and meanwhile reads what the host says."""
+
+    def __init__(self, session: ApiSession, far: ClientSocket) -> None:
+        self.display, self.error = display_for(session), ""
+        self._far, self._sent, self._reference = far, 0, ""
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        self._is_quiet = session.settings.quiet
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        piece = data[:PIECE_BYTES]
+        while self._far.is_behind:
+            select.select([self._far], [self._far], [])
+            self._listen()
+        self._listen()
+        self._far.post(base64.b64encode(piece).decode())
+        before, self._sent = self._sent, self._sent + len(piece)
+        if before // SHOW_EVERY_BYTES != self._sent // SHOW_EVERY_BYTES:
+            self.display.show([f"sent {render_size(self._sent)}"])
+        return len(piece)
+
+    def finish(self) -> str:
+        self._far.post(":eof")
+        self.display.end()
+        while not self._reference:
+            select.select([self._far], [self._far] if self._far.is_behind else [], [])
+            self._listen()
+        return self._reference
+
+    def _listen(self) -> None:
+        with suppress(TimeoutError):
+            while not self._reference:
+                kind, _, text = str(self._far.receive(0)).partition(" ")
+                if kind == ":error":
+                    self.error = text
+                    raise SocketEnded(1011, text)
+                if kind == "00":
+                    self._reference = base64.b64decode(text).decode()
+                elif kind == "01" and not self._is_quiet:
+                    lines = click.unstyle(self._decoder.decode(base64.b64decode(text))).replace("\r", "").split("\n")
+                    click.echo("\n".join(clean(each.expandtabs()) for each in lines), err=True, nl=False)

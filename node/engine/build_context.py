@@ -1,0 +1,33 @@
+"""Packs the context of a build as `docker build` does, on the machine that has the folder."""
+
+import io
+import tarfile
+from pathlib import Path
+from typing import IO
+
+from docker.utils.build import exclude_paths
+
+DOCKERFILE = ".corral.Dockerfile"
+"""The name of the Dockerfile in the archive, wherever it is from."""
+_IGNORE = ".dockerignore"
+
+
+def pack_context(folder: Path, dockerfile: bytes, rules: Path, out: IO[bytes]) -> None:
+    """Write the files of a folder that the file `rules` does not exclude.  Raises OSError."""
+    lines = map(str.strip, rules.read_text("utf-8-sig", "replace").splitlines() if rules.is_file() else ())
+    patterns = [each for each in lines if each and not each.startswith("#")]
+    # Docker takes the Dockerfile and the rules out of the context if the rules name them.
+    added = {DOCKERFILE: dockerfile, _IGNORE: f"{DOCKERFILE}\n{_IGNORE}\n".encode()}
+    with tarfile.open(fileobj=out, mode="w|") as archive:
+        for path in sorted(exclude_paths(str(folder), patterns, DOCKERFILE) - added.keys()):
+            archive.add(folder / path, path, recursive=False, filter=_of_root)
+        for path, content in added.items():
+            member = tarfile.TarInfo(path)
+            member.size = len(content)
+            archive.addfile(member, io.BytesIO(content))
+
+
+def _of_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """The owner would count for the cache, and differs between those who build."""
+    member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+    return member

@@ -1,0 +1,149 @@
+"""The ImageStore port for Docker.  Archives pass through sockets of the event loop, and are never kept.
+
+A local image has two tags: its id, and its origin.  Builds use the classic builder: BuildKit pulls base images only
+with a gRPC session to its client.
+"""
+
+import base64
+import json
+import re
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing, suppress
+from typing import Any
+from urllib.parse import urlencode
+
+import docker.errors
+
+from node.engine.raw import ask_raw, post_raw
+from node.engine.streaming import ClientCall
+from node.model.images import DOCKER_HUB
+from node.model.local_images import PREFIX, BuildOptions, HostImages, LocalImage, Origin, local_reference
+from node.ports import EngineError, Login, ReadBytes, WriteBytes
+
+PIECE_BYTES = 192 * 1024
+_ORIGIN = re.compile(rf"{re.escape(PREFIX)}(.+):built-([0-9]{{1,15}})-on-([0-9]{{1,15}})")
+_LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
+
+
+class DockerImages:
+    """The local images of one Docker daemon."""
+
+    def __init__(self, url: str, call: ClientCall) -> None:
+        self._url = url
+        self._call = call
+
+    async def find(self) -> HostImages:
+        found: HostImages = await self._call(_list)
+        return found
+
+    async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+        query = {
+            "dockerfile": options.dockerfile,
+            "remote": options.remote,
+            "buildargs": json.dumps(options.args),
+            "labels": json.dumps(options.labels),
+            "target": options.target,
+            "networkmode": options.network,
+            "extrahosts": options.extra_hosts,
+            "nocache": int(options.no_cache),
+            "pull": int(options.pull),
+            "forcerm": 1,
+        }
+        image_id = ""
+        path = f"/build?{urlencode(query, doseq=True)}"
+        async with aclosing(self._post(path, read, {"X-Registry-Config": _registry_config(logins)})) as messages:
+            async for message in messages:
+                image_id = (message.get("aux") or {}).get("ID", image_id)
+                if "stream" in message:
+                    await say(message["stream"].encode(errors="replace"))
+                elif "status" in message and not message.get("progressDetail"):
+                    await say(f"{message.get('id', '')} {message['status']}\n".lstrip().encode(errors="replace"))
+        if not image_id:
+            raise EngineError("failed", "the build has ended without an image")
+        return image_id
+
+    async def save(self, image_id: str, write: WriteBytes) -> None:
+        # Docker answers when it has written the whole archive to its own disk.
+        async with ask_raw(self._url, f"{await self._version()}/images/{image_id}/get", {}, patient=True) as answer:
+            while data := await answer.receive(PIECE_BYTES):
+                await write(data)
+
+    async def load(self, read: ReadBytes) -> str:
+        async with aclosing(self._post("/images/load?quiet=1", read, {})) as messages:
+            found = [match[1] async for each in messages if (match := _LOADED.match(each.get("stream", "")))]
+        if not found:
+            raise EngineError("invalid", "the archive has no image")
+        return found[0]
+
+    async def keep(self, image: LocalImage) -> None:
+        await self._call(lambda client: _keep(client, image))
+
+    async def remove(self, image: LocalImage) -> None:
+        await self._call(lambda client: _remove(client, image))
+
+    async def _version(self) -> str:
+        return f"/v{await self._call(lambda client: client.api_version)}"
+
+    async def _post(self, path: str, read: ReadBytes, headers: Mapping[str, str]) -> AsyncGenerator[dict[str, Any]]:
+        async with aclosing(post_raw(self._url, await self._version() + path, headers, read)) as lines:
+            async for line in lines:
+                try:
+                    message = json.loads(line)
+                except ValueError:
+                    raise EngineError("failed", f"Docker's answer is no JSON: {line[:100]!r}") from None
+                if error := message.get("errorDetail", {}).get("message") or message.get("error"):
+                    raise EngineError("failed", str(error)[:2000])
+                yield message
+
+
+def _registry_config(logins: Mapping[str, Login]) -> str:
+    told = {
+        "https://index.docker.io/v1/" if address == DOCKER_HUB else address: {
+            "username": login.username,
+            "password": login.password,
+        }
+        for address, login in logins.items()
+    }
+    return base64.urlsafe_b64encode(json.dumps(told).encode()).decode()
+
+
+def _origins(tags: list[str], name: str) -> dict[str, Origin]:
+    matches = filter(None, map(_ORIGIN.fullmatch, tags))
+    return {each[0]: Origin(int(each[2]), int(each[3])) for each in matches if each[1] == name}
+
+
+def _list(client: Any) -> HostImages:
+    found = []
+    for row in client.images():
+        tags = row.get("RepoTags") or []
+        for tag in tags:
+            name = tag.removeprefix(PREFIX).rpartition(":")[0]
+            if tag == local_reference(name, row["Id"]):
+                origin = max(_origins(tags, name).values(), default=Origin())
+                found.append(LocalImage(name=name, id=row["Id"], size_bytes=row["Size"], origin=origin))
+    return HostImages(client.version()["Arch"], tuple(found))
+
+
+def _keep(client: Any, image: LocalImage) -> None:
+    found, own = client.inspect_image(image.id), client.version()["Arch"]
+    if found["Architecture"] != own:
+        if not found.get("RepoTags"):
+            with suppress(docker.errors.APIError):
+                client.remove_image(image.id)
+        advice = f"build it with `--platform linux/{own}`"
+        raise EngineError("other-platform", f"the image is for {found['Architecture']}, the host is {own}: {advice}")
+    origin = f"{PREFIX}{image.name}:built-{image.origin.at}-on-{image.origin.host_id}"
+    # The reference comes last: the agent takes it as the sign that the image has arrived.
+    for tag in (origin, image.reference):
+        client.tag(image.id, *tag.rsplit(":", 1))
+    for tag, earlier in _origins(found.get("RepoTags") or [], image.name).items():
+        if earlier < image.origin:
+            client.remove_image(tag)
+
+
+def _remove(client: Any, image: LocalImage) -> None:
+    """Docker removes the image with its last tag, so one that has a tag from someone else stays."""
+    if any(each["ImageID"] == image.id for each in client.containers(all=True)):
+        raise EngineError("failed", "a container has it")
+    for tag in (*_origins(client.inspect_image(image.id)["RepoTags"], image.name), image.reference):
+        client.remove_image(tag)

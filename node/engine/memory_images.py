@@ -1,0 +1,80 @@
+"""The ImageStore port in memory.  An image is a hash of what it was built from; `RUN false` fails a build."""
+
+import hashlib
+import io
+import json
+import tarfile
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+import trio
+
+from node.model.local_images import BuildOptions, HostImages, LocalImage
+from node.ports import EngineError, Login, ReadBytes, WriteBytes
+
+
+@dataclass(slots=True, eq=False)
+class MemoryImages:
+    """The local images of an engine in memory."""
+
+    is_used: Callable[[str], bool]
+    architecture: str = "amd64"
+    kept: dict[str, LocalImage] = field(default_factory=dict)
+    """By reference."""
+    _configs: dict[str, bytes] = field(default_factory=dict)
+
+    async def find(self) -> HostImages:
+        await trio.lowlevel.checkpoint()
+        return HostImages(self.architecture, tuple(self.kept.values()))
+
+    async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+        files = await _unpack(read)
+        if options.dockerfile not in files:
+            raise EngineError("failed", f"Cannot locate specified Dockerfile: {options.dockerfile}")
+        for line in files[options.dockerfile].splitlines():
+            await say(b"Step : %s\n" % line)
+            if line == b"RUN false":
+                raise EngineError("failed", "The command '/bin/sh -c false' returned a non-zero code: 1")
+        return self._add(hashlib.sha256(repr((files, options.args, options.target)).encode()).hexdigest().encode())
+
+    async def save(self, image_id: str, write: WriteBytes) -> None:
+        name, packed = f"{image_id.removeprefix('sha256:')}.json", io.BytesIO()
+        files = {name: self._configs[image_id], "manifest.json": json.dumps([{"Config": name, "Layers": []}]).encode()}
+        with tarfile.open(fileobj=packed, mode="w") as archive:
+            for path, content in files.items():
+                member = tarfile.TarInfo(path)
+                member.size = len(content)
+                archive.addfile(member, io.BytesIO(content))
+        await write(packed.getvalue())
+
+    async def load(self, read: ReadBytes) -> str:
+        files = await _unpack(read)
+        if "manifest.json" not in files:
+            raise EngineError("invalid", "the archive has no image")
+        return self._add(files[json.loads(files["manifest.json"])[0]["Config"]])
+
+    async def keep(self, image: LocalImage) -> None:
+        await trio.lowlevel.checkpoint()
+        self.kept[image.reference] = image
+
+    async def remove(self, image: LocalImage) -> None:
+        await trio.lowlevel.checkpoint()
+        if self.is_used(image.id):
+            raise EngineError("failed", "a container has it")
+        self.kept.pop(image.reference, None)
+
+    def _add(self, config: bytes) -> str:
+        image_id = f"sha256:{hashlib.sha256(config).hexdigest()}"
+        self._configs[image_id] = config
+        return image_id
+
+
+async def _unpack(read: ReadBytes) -> dict[str, bytes]:
+    packed = bytearray()
+    while data := await read():
+        packed += data
+    try:
+        with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+            return {each.name: file.read() for each in archive if each.isreg() and (file := archive.extractfile(each))}
+    except tarfile.TarError as error:
+        raise EngineError("invalid", f"this is no archive: {error}") from None

@@ -1,0 +1,278 @@
+"""Builds and receives local images, and copies them between the hosts of an environment.
+
+A host that lacks an image asks the others what they have, and loads it from one of them.  A host that has the only copy
+of an image that is needed, or new, has another host fetch it.  Nothing of this is in the Raft log.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from weakref import WeakValueDictionary
+
+import msgspec
+import trio
+
+from node.error_groups import first_error
+from node.host.agent import open_login
+from node.model import Host, host_of_node
+from node.model.local_images import HostImages, LocalImage, Origin, is_local
+from node.parts import Part
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.stream_ends import StreamClosed, StreamEnd
+from node.peers.stream_messages import (
+    AddImage,
+    Ended,
+    ExecOutput,
+    FetchImage,
+    ImageRequest,
+    Input,
+    InputEnd,
+    RemoveImage,
+    SendImage,
+    StreamRequest,
+)
+from node.peers.streams import StreamFailed
+from node.plan.host.image_archives import Untagger
+from node.plan.host.local_images import find_image_users, other_hosts, pick_sources, pick_spares
+from node.plan.host.logins import find_login
+from node.ports import BOTH, OUT, AsksPeers, EngineError, HasState, ImageStore, Login, ReadBytes
+from node.state.units import launches_of
+from node.tasks.slices import in_slices
+from node.tasks.wakeup import Wakeup
+from protocol.errors import DecodeError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+SPARES_EVERY = 60.0
+AFTER_FAILURE = 900.0
+"""Seconds until a second copy is tried again, unless there is a new image: each try may send all of it."""
+REPLY_TIMEOUT = 10.0
+SILENCE = 900.0
+"""Seconds without data after which a transfer is given up; Docker packs a large image for minutes."""
+MAX_IMAGES = 1000
+"""The newest so many of a host count."""
+MAX_AT_ONCE = 8
+"""Builds and pushes on one host."""
+MAX_OUTPUT_BYTES = 64 * 1024
+
+log = logging.getLogger("corral.images")
+
+
+@dataclass(slots=True, eq=False)
+class LocalImages:
+    """The local images of this host, and the way to those of others."""
+
+    me: NodeId
+    replica: HasState
+    store: ImageStore
+    link: AsksPeers
+    open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
+    now_ms: Callable[[], int]
+    seal_private: bytes = b""
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+    _has_new: bool = False
+    _has_failed: bool = False
+    _adding: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(MAX_AT_ONCE))
+    _fetching: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
+
+    @property
+    def part(self) -> Part:
+        return Part("local images", self.run, handlers={Kind.IMAGES: self.answer_list})
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """See to second copies, until cancelled."""
+        task_status.started()
+        while True:
+            await self._wakeup.wait(at_most=AFTER_FAILURE if self._has_failed else SPARES_EVERY)
+            services = self.replica.state.services.values()
+            images = (launch.image for each in services for launch in launches_of(each.launch, each.sidekicks))
+            if (self._has_new or any(map(is_local, images))) and not self.replica.state.cluster.is_paused:
+                self._has_new = self._has_failed = False
+                with suppress(EngineError):
+                    await self._copy_spares(self._host())
+
+    async def _copy_spares(self, host: Host) -> None:
+        if not (own := await self.store.find()).images:
+            return
+        state = self.replica.state
+        users = await in_slices(find_image_users(state, host.environment_id))
+        for image, other in pick_spares(state, own, await self.ask(other_hosts(state, host)), users):
+            try:
+                await self.request(other, FetchImage(image.reference))
+            except EngineError as error:
+                self._has_new = self._has_failed = True
+                log.warning("only this host has %s; %s cannot fetch it: %s", image.reference, other.name, error)
+
+    async def answer_list(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.IMAGES."""
+        if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
+            raise DecodeError("only hosts of the cluster may ask")
+        try:
+            found = await self.store.find()
+        except EngineError as error:
+            raise DecodeError(str(error)) from None
+        newest = sorted(found.images, key=lambda each: each.origin)[-MAX_IMAGES:]
+        return msgspec.msgpack.encode(HostImages(found.architecture, tuple(newest)))
+
+    async def ask(self, hosts: Collection[Host]) -> dict[int, HostImages]:
+        """Return the images of those of the hosts that answer, by the id of the host."""
+        found: dict[int, HostImages] = {}
+
+        async def ask_one(host: Host) -> None:
+            with suppress(EngineError, LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
+                if host.node == self.me:
+                    found[host.id] = await self.store.find()
+                else:
+                    reply = await self.link.request(host.node, Kind.IMAGES, b"", timeout=REPLY_TIMEOUT)
+                    found[host.id] = msgspec.msgpack.decode(reply, type=HostImages)
+
+        with trio.move_on_after(REPLY_TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for host in hosts:
+                    if host.up:
+                        nursery.start_soon(ask_one, host)
+        return dict(sorted(found.items()))
+
+    async def request(self, host: Host, request: FetchImage | RemoveImage) -> None:
+        """Have a host do something, and wait until it has.  Raises EngineError."""
+        await self._talk(host, request, _receive)
+
+    async def fetch(self, reference: str) -> None:
+        """Get an image from another host of the environment, unless it is here.  Raises EngineError."""
+        lock = self._fetching.setdefault(reference, trio.Lock())
+        async with lock:
+            host, own = self._host(), await self.store.find()
+            state, is_here = self.replica.state, any(each.reference == reference for each in own.images)
+            found = await self.ask(other_hosts(state, host))
+            problems = []
+            for source, image in pick_sources(state, host, own, found, reference):
+                try:
+                    if not is_here:
+                        await self._talk(source, SendImage(reference), partial(self._load_copy, image))
+                    await self.store.keep(image)
+                    return
+                except EngineError as error:
+                    problems.append(f"from {source.name}: {error}")
+        if problems:
+            raise EngineError("failed", f"{reference} cannot be copied {'; '.join(problems[:3])}")
+
+    async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:
+        if (loaded := await self.store.load(_untagged(partial(_receive, stream)))) != image.id:
+            why = "hosts must have the same kind of image store, see `docker info`"
+            raise EngineError("failed", f"it has arrived with the id {loaded[:19]}: {why}")
+
+    async def _talk(self, host: Host, request: ImageRequest, talk: Callable[[StreamEnd], Awaitable[object]]) -> None:
+        problem = None
+        try:
+            async with self.open_stream(host.id, request) as stream:
+                await talk(stream)
+        except* (EngineError, StreamFailed, StreamClosed) as errors:
+            problem = str(first_error(errors)) or "the host broke off"
+        if problem is not None:
+            raise EngineError("failed", problem)
+
+    async def serve(self, request: ImageRequest, stream: StreamEnd) -> Ended:
+        """Serve a stream.  Raises EngineError and StreamClosed."""
+        if isinstance(request, AddImage):
+            await self._add(request, stream)
+        elif isinstance(request, FetchImage):
+            await self.fetch(request.reference)
+        elif isinstance(request, SendImage):
+            image = await self._find(request.reference)
+            await self.store.save(image.id, lambda data: stream.send(Input(data)))
+        else:
+            await self._remove(await self._find(request.reference))
+        return Ended(0)
+
+    async def _find(self, reference: str) -> LocalImage:
+        for image in (await self.store.find()).images:
+            if image.reference == reference:
+                return image
+        raise EngineError("not-found", "the host does not have it")
+
+    async def _remove(self, image: LocalImage) -> None:
+        users = await in_slices(find_image_users(self.replica.state, self._host().environment_id))
+        if names := users.get(image.reference):
+            raise EngineError("failed", f"{min(names)} needs it")
+        await self.store.remove(image)
+
+    async def _add(self, request: AddImage, stream: StreamEnd) -> None:
+        """Build or load an image, and answer with its reference; stop when the client is gone."""
+        if not self._adding.available_tokens:
+            raise EngineError("unavailable", f"the host builds or loads {MAX_AT_ONCE} images already: try again later")
+        host, is_sent = self._host(), trio.Event()
+
+        async def read() -> bytes:
+            if not (data := await _receive(stream)):
+                is_sent.set()
+            return data
+
+        async def say(data: bytes) -> None:
+            await stream.send(ExecOutput(OUT, data[:MAX_OUTPUT_BYTES]))
+
+        async with self._adding, trio.open_nursery() as nursery:
+            nursery.start_soon(_raise_when_closed, stream, is_sent)
+            if request.build is None:
+                image_id = await self.store.load(_untagged(read))
+            else:
+                image_id = await self.store.build(request.build, self._logins(host), read, say)
+            nursery.cancel_scope.cancel()
+        await self.store.keep(
+            image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id))
+        )
+        self._has_new = True
+        self._wakeup.set()
+        await stream.send(ExecOutput(BOTH, image.reference.encode()))
+
+    def _logins(self, host: Host) -> Mapping[str, Login]:
+        """Return the environment's logins, by registry; a build without a login says itself what it cannot pull."""
+        state, found = self.replica.state, {}
+        for address in {row.address for row in state.registries.values() if row.environment_id == host.environment_id}:
+            sealed = find_login(state, host.environment_id, f"{address}/image", host)
+            with suppress(EngineError):
+                if sealed is not None and (login := open_login(sealed, self.seal_private)) is not None:
+                    found[address] = login
+        return found
+
+    def _host(self) -> Host:
+        if (host := host_of_node(self.replica.state, self.me)) is None:
+            raise EngineError("unavailable", "this host is no part of the cluster")
+        return host
+
+
+async def _receive(stream: StreamEnd) -> bytes:
+    """Return the next part of an archive, or b"" at its end."""
+    with trio.move_on_after(SILENCE):
+        match await stream.receive():
+            case Input(data=data) if data:
+                return data
+            case InputEnd() | Ended(error=""):
+                return b""
+            case Ended(error=error):
+                raise EngineError("failed", error)
+        raise StreamClosed
+    raise EngineError("failed", f"nothing has arrived for {SILENCE:g} s")
+
+
+async def _raise_when_closed(stream: StreamEnd, is_sent: trio.Event) -> None:
+    await is_sent.wait()
+    while await stream.receive() is not None:
+        pass
+    raise StreamClosed
+
+
+def _untagged(read: ReadBytes) -> ReadBytes:
+    untagger = Untagger()
+
+    async def read_untagged() -> bytes:
+        while data := await read():
+            try:
+                if passed := untagger.feed(data):
+                    return passed
+            except ValueError as error:
+                raise EngineError("invalid", str(error)) from None
+        return b""
+
+    return read_untagged

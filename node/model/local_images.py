@@ -1,0 +1,74 @@
+"""Local images: those that were built on a host or pushed to one, and that no registry has.
+
+Such an image is called `corral.internal/NAME:ID`, with the first digits of its id.  So its name says that it is never
+pulled, and a new build has a new name.  The state knows nothing else of it: each host says what its Docker has.
+"""
+
+import re
+
+import msgspec
+
+PREFIX = "corral.internal/"
+UNBUILT = "unbuilt"
+"""Stands for the id while there is none."""
+MAX_NAME = 200
+NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
+
+
+class BuildOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
+    """How to build an image."""
+
+    dockerfile: str = "Dockerfile"
+    remote: str = ""
+    """The URL of the context; without one the client sends it."""
+    args: dict[str, str] = {}
+    labels: dict[str, str] = {}
+    target: str = ""
+    network: str = ""
+    extra_hosts: tuple[str, ...] = ()
+    no_cache: bool = False
+    pull: bool = False
+
+
+class Origin(msgspec.Struct, frozen=True, order=True, array_like=True):
+    """When an image was last built or pushed, and on which host; copies have the same."""
+
+    at: int = 0
+    host_id: int = 0
+
+
+class LocalImage(msgspec.Struct, frozen=True, kw_only=True):
+    """A local image as one host has it."""
+
+    name: str
+    """Without prefix and id."""
+    id: str
+    size_bytes: int = 0
+    origin: Origin = Origin()
+
+    @property
+    def reference(self) -> str:
+        """What launch configs call it."""
+        return local_reference(self.name, self.id)
+
+
+class HostImages(msgspec.Struct, frozen=True):
+    """The local images of a host, which are all for its architecture."""
+
+    architecture: str
+    images: tuple[LocalImage, ...]
+
+
+def is_local(image: str) -> bool:
+    """Whether an image comes from hosts, and never from a registry."""
+    return image.lower().startswith(PREFIX)
+
+
+def is_image_name(name: str) -> bool:
+    """Whether a local image can have this name."""
+    return len(name) <= MAX_NAME and NAME.fullmatch(name) is not None
+
+
+def local_reference(name: str, image_id: str = UNBUILT) -> str:
+    """Return what launch configs call the image with this name and id."""
+    return f"{PREFIX}{name}:{image_id.removeprefix('sha256:')[:12]}"

@@ -1,0 +1,64 @@
+"""Who needs a local image, from which hosts to fetch it, and which host gets a second copy.  Pure."""
+
+from collections.abc import Collection, Iterator, Mapping
+
+from node.model import Container, Host, State
+from node.model.local_images import HostImages, LocalImage, is_local
+from node.plan.host.disk import image_uses
+from node.plan.leader.builder import Steps
+from node.ports import EngineError
+
+
+def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
+    """Return the names of the services and containers that need each local image, now or for a rollback."""
+    users: dict[str, set[str]] = {}
+    for row, launch, _ in image_uses(state, environment_id):
+        if is_local(launch.image):
+            user = state.services.get(row.service_id or 0, row) if isinstance(row, Container) else row
+            name = user.title if isinstance(user, Container) else f"{state.stacks[user.stack_id].name}/{user.name}"
+            users.setdefault(launch.image, set()).add(name)
+        yield
+    return users
+
+
+def other_hosts(state: State, host: Host) -> list[Host]:
+    """Return the hosts with which a host exchanges images."""
+    alike = (each for each in state.hosts.values() if each.environment_id == host.environment_id)
+    return [each for each in alike if each.removed is None and each.id != host.id]
+
+
+def pick_sources(
+    state: State, host: Host, own: HostImages, others: Mapping[int, HostImages], reference: str
+) -> list[tuple[Host, LocalImage]]:
+    """Return the hosts to try, in order; EngineError says what to do if the host lacks the image and cannot get it."""
+    held = [(key, image) for key, each in others.items() for image in each.images if image.reference == reference]
+    if any(each.reference == reference for each in own.images):
+        return [(state.hosts[key], image) for key, image in held]
+    if not held:
+        silent = ", ".join([each.name for each in other_hosts(state, host) if each.id not in others][:5])
+        back = f"bring back {silent}, or " if silent else ""
+        again = "make it again with `node compose up --build` or `node image push`"
+        raise EngineError("image-missing", f"no host of this environment that answers has {reference}: {back}{again}")
+    if (theirs := others[held[0][0]].architecture) != own.architecture:
+        advice = f"keep the service on hosts with {theirs} by a host label, or use a registry"
+        raise EngineError("failed", f"{reference} is for {theirs}, and {host.name} is {own.architecture}: {advice}")
+    first = host.id % len(held)  # Hosts that fetch at the same time begin with different sources.
+    return [(state.hosts[key], image) for key, image in held[first:] + held[:first]]
+
+
+def pick_spares(
+    state: State, own: HostImages, others: Mapping[int, HostImages], needed: Collection[str]
+) -> Iterator[tuple[LocalImage, Host]]:
+    """Yield the images that are needed or the newest of their name and have no copy, each with the host to get one."""
+    fitting = (state.hosts[key] for key, each in others.items() if each.architecture == own.architecture)
+    spare = next((each for each in fitting if each.state == "active" and not each.disk_is_full), None)
+    copies = {image.reference: image.origin for image in _oldest_first(others.values())}
+    newest = {image.name: image.reference for image in _oldest_first((own, *others.values()))}
+    for image in own.images:
+        is_copied = image.reference in copies and copies[image.reference] >= image.origin
+        if spare is not None and not is_copied and (image.reference in needed or newest[image.name] == image.reference):
+            yield image, spare
+
+
+def _oldest_first(hosts: Collection[HostImages]) -> list[LocalImage]:
+    return sorted((image for each in hosts for image in each.images), key=lambda image: image.origin)

@@ -1,0 +1,48 @@
+"""A project with a Dockerfile, on real hosts: build, run on two hosts, change, upgrade, roll back."""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from scripts.demolib.cluster import Cluster
+
+FILES = {
+    "compose.yaml": "services: {web: {build: {args: {WHO: you}}, init: true, deploy: {mode: global}}}",
+    "Dockerfile": "FROM busybox:latest\nARG WHO\nCOPY . /app\nRUN echo hello $WHO\nCMD sleep 9999\n",
+    ".dockerignore": "*\n!page\n",
+    "page": "first",
+}
+
+
+@pytest.fixture
+def site(cluster: Cluster, tmp_path: Path) -> Iterator[Path]:
+    for name, text in FILES.items():
+        (tmp_path / name).write_text(text)
+    yield tmp_path
+    cluster.node("h1", "stack", "rm", "site", "--yes")
+    cluster.node("h1", "image", "prune", "--yes", check=False)
+
+
+def test_built_image_runs_on_two_hosts_and_a_rollback_leads_to_the_old_one(cluster: Cluster, site: Path) -> None:
+    def compose(words: str) -> "subprocess.CompletedProcess[str]":
+        line = ["node", "compose", "-p", "site", "-f", str(site / "compose.yaml"), *words.split()]
+        return cluster.lab.exec("h2", line, timeout=300)
+
+    def pages() -> list[str]:
+        line = "docker exec $(docker ps -qf label=io.rancher.stack.name=site) sh -c 'cat /app/*'"
+        return [cluster.lab.exec(host, ["sh", "-c", line]).stdout for host in ("h1", "h2")]
+
+    assert "hello you" in compose("up -d").stderr
+    assert pages() == ["first"] * 2
+    assert "Upgrading" not in compose("up -d --build").stderr
+    (site / "page").write_text("second")
+    compose("up -d --build")
+    assert pages() == ["second"] * 2
+    listed = json.loads(cluster.node("h1", "image", "ls", "--json"))
+    assert [(row["hosts"], row["usedBy"]) for row in listed] == [(["h1", "h2"], ["site/web"])] * 2
+    assert "corral.internal" not in cluster.lab.exec("h3", ["docker", "images"]).stdout
+    compose("up -d --rollback")
+    assert pages() == ["first"] * 2

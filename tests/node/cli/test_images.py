@@ -1,0 +1,116 @@
+"""`node compose build`, `up --build` and `node image` by typing, against the real API and the engine in memory."""
+
+import io
+import json
+import os
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from node.compose.document import ComposeError
+from node.engine.build_context import DOCKERFILE, pack_context
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+from tests.node.compose.projects import read
+from tests.node.engine.images_contract import packed
+
+FILE = "services: {web: {build: ., image: shop}, worker: {image: shop}, db: {image: redis}}"
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    Path("compose.yaml").write_text(FILE)
+    Path("Dockerfile").write_text("FROM busybox\n")
+
+
+def images(served: Served) -> dict[str, str]:
+    return {each.name: each.launch.image for each in served.replica.state.services.values()}
+
+
+def test_up_builds_what_is_missing_and_only_that(typed: Typed, served: Served) -> None:
+    assert "Building" not in typed("compose", "up", "--plan").err + typed("compose", "up", "-d", "db").err
+    assert "Step : FROM busybox" in typed("compose", "up", "-d").err
+    (built,) = served.engine.local_images.kept
+    assert built.startswith("corral.internal/shop-web:")
+    assert images(served) == {"web": built, "worker": built, "db": "redis"}
+    assert "Building" not in typed("compose", "up", "-d").err
+
+
+def test_only_a_changed_build_is_upgraded_to_and_prune_keeps_the_way_back(typed: Typed, served: Served) -> None:
+    typed("compose", "up", "-d")
+    first = images(served)
+    assert "Upgrading" not in typed("compose", "up", "-d", "--build").err
+    Path("page").write_text("never run")
+    unused = typed("compose", "build", "--json").json["shop-web"]
+    assert unused in typed("compose", "diff").out
+    Path("page").write_text("new")
+    assert typed("compose", "up", "-d", "--build").code == 0
+    second = images(served)
+    assert typed("image", "prune", "--yes").code == 0
+    assert list(served.engine.local_images.kept) == [first["web"], second["web"]]
+    refused = typed("api", "POST", "hosts/1h1?action=removeimage", "-d", json.dumps({"image": first["web"]}))
+    assert "shop/web needs it" in refused.err + refused.out
+    typed("compose", "up", "-d", "--rollback")
+    assert images(served) == first
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "said"),
+    [
+        ("RUN false", "non-zero code: 1"),
+        ("RUN --mount=type=cache,target=/a make", "node image push shop-web"),
+        ("RUN cat <<EOF\nx\nEOF", "docker build --platform linux/amd64 -t shop-web"),
+    ],
+)
+def test_failed_build_says_why_and_creates_nothing(typed: Typed, served: Served, dockerfile: str, said: str) -> None:
+    Path("Dockerfile").write_text(f"FROM busybox\n{dockerfile}\n")
+    result = typed("compose", "up", "-d")
+    assert (result.code, images(served)) == (1, {})
+    assert said in result.err
+
+
+def test_image_with_a_pull_policy_is_not_built(typed: Typed, served: Served) -> None:
+    Path("compose.yaml").write_text("services: {web: {build: ., image: shop, pull_policy: missing}}")
+    typed("compose", "up", "-d")
+    assert images(served) == {"web": "shop"}
+
+
+def test_api_builds_nothing() -> None:
+    with pytest.raises(ComposeError, match="the API builds no images"):
+        read("services: {web: {build: .}}", read_file=None)
+    named = read("services: {web: {build: ., image: shop}}", read_file=None)
+    assert (named.builds, named.services["web"].config.launch.image) == ({}, "shop")
+    assert "build is ignored" in named.warnings[0]
+
+
+def test_later_file_adds_to_the_build_of_an_earlier_one(typed: Typed) -> None:
+    Path("compose.yaml").write_text("services: {web: {build: absent}}")
+    Path("compose.override.yaml").write_text("services: {web: {build: {target: dev}}}")
+    assert "absent/Dockerfile: No such file" in typed("compose", "build").err
+
+
+@pytest.mark.parametrize(("architecture", "said"), [("amd64", "corral.internal/team/web:"), ("arm64", "is for arm64")])
+def test_push_sends_what_docker_saves(
+    typed: Typed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, architecture: str, said: str
+) -> None:
+    config = f"{'a' * 64}.json"
+    manifest = f'[{{"Config": "{config}", "Layers": []}}]'.encode()
+    (tmp_path / "saved").write_bytes(packed({config: os.urandom(1_000_000), "manifest.json": manifest}))
+    script = f'#!/bin/sh\nif [ "$1" = save ]; then cat {tmp_path}/saved; else echo sha256:a {architecture}; fi\n'
+    (tmp_path / "docker").write_text(script)
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    result = typed("image", "push", "quay.io/team/web:1")
+    assert said in result.out + result.err
+
+
+def test_context_lacks_what_the_rules_exclude() -> None:
+    Path(".dockerignore").write_text("# secrets\n*.env\n!public.env\ncompose.yaml\n")
+    for name in ("a.env", "public.env"):
+        Path(name).touch()
+    pack_context(Path.cwd(), b"FROM x", Path(".dockerignore"), out := io.BytesIO())
+    with tarfile.open(fileobj=io.BytesIO(out.getvalue())) as archive:
+        assert set(archive.getnames()) == {"Dockerfile", "public.env", DOCKERFILE, ".dockerignore"}

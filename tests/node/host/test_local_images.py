@@ -1,0 +1,162 @@
+"""Local images between two hosts: a real link over loopback, and engines in memory."""
+
+import io
+import json
+import tarfile
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import trio
+import trio.testing
+from msgspec.structs import replace
+
+from node.engine.memory import MemoryEngine
+from node.host.agent import pull_image
+from node.host.local_images import MAX_AT_ONCE, LocalImages
+from node.model.local_images import BuildOptions, local_reference
+from node.peers.link import PeerCaller
+from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
+from node.peers.streams import StreamFailed
+from node.plan.host.agent_steps import Pull
+from node.plan.host.image_archives import MAX_LIST_BYTES, Untagger
+from node.ports import EngineError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+from tests.node.engine.images_contract import packed
+from tests.node.peers.test_streams import HERE, THERE, Both, rest_of, two_nodes
+
+CONFIG = f"{'a' * 64}.json"
+
+
+@dataclass
+class Hosts:
+    """`here` builds, and `there` lacks the image."""
+
+    both: Both
+    parts: dict[NodeId, LocalImages]
+
+    @property
+    def there(self) -> LocalImages:
+        return self.parts[self.both.runner.me]
+
+    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        return await self.parts[node].answer_list(PeerCaller(node, ""), payload)
+
+    async def build(self) -> str:
+        async with self.both.asker.streams.open(HERE, AddImage("web", BuildOptions())) as stream:
+            await stream.send(Input(packed({"Dockerfile": b"FROM x"})))
+            await stream.send(InputEnd())
+            *_, last, ended = await rest_of(stream)
+        assert isinstance(last, ExecOutput)
+        assert ended == Ended(0)
+        return last.data.decode()
+
+    def change_host(self, number: int, **fields: object) -> None:
+        state = self.both.replica.state
+        self.both.replica.state = replace(state, hosts={**state.hosts, number: replace(state.hosts[number], **fields)})
+
+
+@pytest.fixture
+async def hosts(tmp_path: Path) -> AsyncIterator[Hosts]:
+    async with two_nodes(tmp_path) as both:
+        made = Hosts(both, {})
+        for node in (both.asker, both.runner):
+            part = LocalImages(node.me, both.replica, node.engine.local_images, made, node.streams.open, lambda: 1)
+            made.parts[node.me], node.streams.serve_images = part, part.serve
+        yield made
+
+
+@pytest.mark.tier(2)
+async def test_host_fetches_what_it_lacks_instead_of_pulling_it(hosts: Hosts) -> None:
+    image, engine = await hosts.build(), hosts.both.runner.engine
+    assert not await engine.has_image(image)
+    await pull_image(engine, Pull(key="", why="", image=image), b"", hosts.there.fetch)
+    assert engine.local_images.kept == hosts.both.asker.engine.local_images.kept
+
+
+async def test_local_image_is_never_pulled() -> None:
+    engine = MemoryEngine(lambda: 1)
+    await pull_image(engine, Pull(key="", why="", image=local_reference("web")), b"")
+    assert not engine.builds
+
+
+@pytest.mark.tier(2)
+async def test_new_image_gets_a_second_copy(hosts: Hosts) -> None:
+    async with trio.open_nursery() as nursery:
+        await nursery.start(hosts.parts[hosts.both.asker.me].run)
+        image = await hosts.build()
+        with trio.fail_after(20):
+            while not await hosts.both.runner.engine.has_image(image):
+                await trio.sleep(0.01)
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.tier(2)
+async def test_message_names_the_host_that_is_away(hosts: Hosts) -> None:
+    image = await hosts.build()
+    hosts.change_host(HERE, up=False)
+    with pytest.raises(EngineError, match="bring back h1, or make it again with `node compose up --build`"):
+        await hosts.there.fetch(image)
+
+
+@pytest.mark.tier(2)
+async def test_image_stays_in_its_environment(hosts: Hosts) -> None:
+    image = await hosts.build()
+    hosts.change_host(THERE, environment_id=6)
+    with pytest.raises(EngineError, match="no host of this environment"):
+        await hosts.there.fetch(image)
+    with pytest.raises(StreamFailed, match="images stay in their environment"):
+        async with hosts.both.runner.streams.open(HERE, SendImage(image)):
+            pass
+
+
+@pytest.mark.tier(2)
+async def test_other_architecture_is_refused_by_name(hosts: Hosts) -> None:
+    hosts.both.runner.engine.local_images.architecture = "arm64"
+    with pytest.raises(EngineError, match="is for amd64, and h2 is arm64"):
+        await hosts.there.fetch(await hosts.build())
+
+
+@pytest.mark.tier(2)
+async def test_copy_with_another_id_gets_no_name(hosts: Hosts) -> None:
+    image, source = await hosts.build(), hosts.both.asker.engine.local_images
+    source._configs[source.kept[image].id] = b"forged"
+    with pytest.raises(EngineError, match="has arrived with the id"):
+        await hosts.there.fetch(image)
+    assert not hosts.both.runner.engine.local_images.kept
+
+
+@pytest.mark.tier(2)
+async def test_builds_of_a_host_are_limited(hosts: Hosts) -> None:
+    async with AsyncExitStack() as stack:
+        for _ in range(MAX_AT_ONCE + 1):
+            stream = await stack.enter_async_context(hosts.both.asker.streams.open(HERE, AddImage("web")))
+            await trio.testing.wait_all_tasks_blocked()
+        (ended,) = await rest_of(stream)
+    assert "try again later" in str(ended)
+
+
+@pytest.mark.parametrize("step", [1, 511, 100_000])
+def test_archive_loses_all_that_could_set_a_tag(step: int) -> None:
+    described = {"mediaType": "m", "digest": "d", "size": 1}
+    manifest = json.dumps([{"Config": CONFIG, "Layers": [], "RepoTags": ["nginx"], "repotags": ["nginx"]}]).encode()
+    index = json.dumps({"manifests": [{**described, "annotations": {"io.containerd.image.name": "nginx"}}]}).encode()
+    hidden = dict.fromkeys(("./manifest.json", "repositories", f"{'x' * 200}/../manifest.json"), manifest)
+    data, untagger = packed({CONFIG: b"c" * 700, "manifest.json": manifest, "index.json": index, **hidden}), Untagger()
+    passed = b"".join(untagger.feed(data[at : at + step]) for at in range(0, len(data), step))
+    with tarfile.open(fileobj=io.BytesIO(passed)) as archive:
+        assert [(each.name, each.size > 600) for each in archive] == [
+            (CONFIG, True),
+            ("manifest.json", False),
+            ("index.json", False),
+        ]
+    assert b"nginx" not in passed
+
+
+@pytest.mark.parametrize("manifest", [b"[]", b"[{}, {}]", b"\xff", b"[" * 9999, b" " * (MAX_LIST_BYTES + 1)], ids=len)
+def test_archive_of_anything_but_one_image_is_refused(manifest: bytes) -> None:
+    with pytest.raises(ValueError, match="in the archive"):
+        Untagger().feed(packed({"manifest.json": manifest}))
