@@ -52,7 +52,7 @@ async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[s
     files, expander = [], Expander(values)
     for file in sealed.files:
         content = _open(file, seal_private)
-        if values:
+        if values and file.mount.kind == "file":
             with _bounded():
                 content = expander.expand(content.decode(errors="surrogateescape")).encode(errors="surrogateescape")
         files.append((file.mount, content))

@@ -159,6 +159,8 @@ def _warnings(each: Mounted, stack: RemoteStack) -> Iterator[str]:
     if each.local.obstacle:
         in_place = "on a host, `up --here` mounts it in place"
         yield f"{each.shown} {each.local.obstacle}, so what is in it here does not travel: {bring}; {in_place}"
+    elif each.local.kind == "missing" and not each.said and (each.looks_like_file or not each.is_written):
+        yield f"{each.shown} is missing here, so it is an empty folder unless its host or another container fills it"
     elif has_content and not each.has_seed:
         yield f"{each.shown} stays what its host has, and what is in it here does not travel: {follow}"
     elif has_content and each.is_running and not stack.has_value(each.secret, each.value):

@@ -73,6 +73,7 @@ def hosts(served: Served) -> set[str]:
         ("./a:/etc/letsencrypt", {"a/.gitkeep": "#"}, "bind seed", "./a is data"),
         ("./a:/var/lib/postgresql/data", {}, "bind", "The data of"),
         ("./a:/var/lib/postgresql/data", {"a/b": LARGE}, "bind", "`node cp ./a/. CONTAINER:PATH`"),
+        ("./a:/etc/ssl/own:ro", {}, "bind", "./a is missing here"),
         ("./a:/app.db", {"a": "1"}, "bind seed", "./a is data"),
         ("./a:/state", {"a": "SQLite format 3"}, "bind seed", "./a is data"),
         ("./a:/state.json", {"a": ""}, "bind seed", "./a is data"),
@@ -119,6 +120,17 @@ def test_copy_is_stored_once_follows_its_file_and_goes_with_its_last_user(compos
     assert secrets(served) == [2], "a rollback needs it"
     lines(compose("up -d -c"))
     assert secrets(served) == []
+
+
+def test_copies_of_a_removed_stack_go_with_the_next_up_of_any(compose: Compose, served: Served, typed: Typed) -> None:
+    project("./a:/a")
+    put({"a": "1"})
+    lines(compose("up -d"))
+    lines(compose("-p other up -d"))
+    assert secrets(served) == [1, 1]
+    typed("stack", "rm", "shop", "--yes")
+    assert "Removed secret shop.copy.a" in compose("-p other up -d").err
+    assert secrets(served) == [1]
 
 
 def test_copy_that_has_grown_is_an_error_and_does_not_become_data(compose: Compose, served: Served) -> None:
