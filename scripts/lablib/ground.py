@@ -25,6 +25,7 @@ PROGRAMS: Mapping[str, str] = {
     "unshare": "util-linux",
     "setpriv": "util-linux",
     "setsid": "util-linux",
+    "script": "bsdutils",
     "ping": "iputils-ping",
     "pkill": "procps",
     "wireguard-go": "wireguard-go",

@@ -37,6 +37,8 @@ def test_bytes_pass_through_a_one_off_container_and_its_files_are_copied_after_i
 def test_one_off_containers_end_fail_and_are_removed(day: Day) -> None:
     assert sh(day, f"{RUN} --rm -e A=b busybox:latest sh -c 'echo $A'") == "b\n"
     assert sh(day, f"{RUN} --rm -t busybox:latest echo hi") == "hi\n"
+    typed = f"(sleep 3; echo 'echo $((6*7)); exit 5') | script -qec '{RUN} --rm -it busybox:latest sh' /dev/null"
+    assert "42" in sh(day, typed, 5)
     assert "cannot run" in sh(day, f"{RUN} busybox:latest no-such-program", 1)
     assert "cannot run" in sh(day, f"{RUN} {REGISTRY}/no/image", 1)
     assert "being removed" in sh(day, f"timeout --preserve-status -s INT 6 {RUN} --rm busybox:latest sleep 1d", 130)

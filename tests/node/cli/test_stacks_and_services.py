@@ -326,7 +326,7 @@ def test_verbs_of_docker_do_what_they_do_there(typed: Typed) -> None:
     assert typed("ps", "--format", "{{.name}}").out == "web_nginx_1\n"
     assert typed("inspect", "web_nginx_1").json["name"] == "web_nginx_1"
     assert typed("scale", "web/nginx=2").code == 0
-    refused = typed("run", "nginx")
+    refused = typed("create", "nginx")
     assert (refused.code, "container create NAME IMAGE" in refused.err) == (2, True)
     assert typed("ps", "--all", "-q").out == "1i1\n1i2\n"
     assert typed("--version").out == typed("-v").out == f"Corral {VERSION}\n"
