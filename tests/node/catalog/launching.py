@@ -20,10 +20,6 @@ def proposed_answers(version: Version, stack: str = "app") -> dict[str, str]:
     return defaults(questions) | generated_defaults(questions, stack, 1_800_000_000, Random(1))
 
 
-def _no_file(path: str) -> bytes:
-    raise FileNotFoundError(2, "No such file", path)
-
-
 def planned(version: Version, **changed: str) -> Project:
     """Return the stack `app`, after it has given a plan."""
     answers = proposed_answers(version) | changed
@@ -33,7 +29,6 @@ def planned(version: Version, **changed: str) -> Project:
         rancher_file=ComposeFile(RANCHER_FILE, version.files.rancher.encode()),
         name="app",
         variables=answers,
-        read_file=_no_file,
     )
     project = read_project(given)
     assert [each.note for each in plan_project(project, RunningStack({}), PlanOptions("up")) if each.note] == []
