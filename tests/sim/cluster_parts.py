@@ -25,6 +25,7 @@ from node.ports import (
     EngineError,
     EngineVersion,
     EngineVolume,
+    ImageStore,
     Login,
     NetworkSpec,
     PulledImage,
@@ -104,6 +105,10 @@ class SimEngine:
     on_stop: Callable[[EngineContainer], None]
     """Told of each container that a daemon has stopped or removed."""
     slowness: float = 0.05
+
+    @property
+    def local_images(self) -> ImageStore:
+        return self.memory.local_images
 
     async def version(self) -> EngineVersion:
         return await self.memory.version()
