@@ -28,6 +28,8 @@ MAX_TOML_BYTES = 256 << 10
 MAX_MOUNTS = 200
 
 _LOGO = re.compile(r"[^/]+\.(?:svg|png|jpe?g|webp|gif)", re.IGNORECASE)
+_DEEP_KEY = re.compile(r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}""")
+"""The memory that tomllib takes for a dotted key grows with the square of its parts."""
 _NETWORK = "dokploy-network"
 _DATABASE_PORTS = frozenset(map(str, (1433, 2379, 3306, 5432, 5984, 6379, 7687, 8123, 9042, 9200, 11211, 26257, 27017)))
 _JOB_NAME = re.compile(r"(?:^|[-_])(?:init|setup|bootstrap|seed|migrat[a-z]*|create[a-z]*|configurator)(?:$|[-_])")
@@ -117,6 +119,8 @@ def _read_toml(content: bytes) -> Json:
     if len(content) > MAX_TOML_BYTES:
         raise TemplateError(f"{TOML_FILE} has more than {MAX_TOML_BYTES >> 10} KiB")
     text = decode(content, TOML_FILE)
+    if _DEEP_KEY.search(text):
+        raise TemplateError(f"{TOML_FILE}: expected at most 32 words that are joined by dots")
     with suppress(tomllib.TOMLDecodeError):
         return tomllib.loads(text)
     try:

@@ -14,7 +14,7 @@ from node.catalog.template import TemplateError
 from node.compose.variables import VariableError, expand, parse_env_file
 
 MAX_CHARACTERS = 2 << 20
-"""Of all that is filled into the texts of one template."""
+"""Of all that is read of one template, each time that it is read, and of all that is filled into its texts."""
 MAX_DEPTH = 16
 
 _MARK = re.compile("\0(\\w+)\1")
@@ -73,7 +73,7 @@ class Variables:
 
     def read_file(self, marked: str) -> dict[str, str]:
         """Return the variables of an env file as values of a compose file."""
-        found = parse_env_file(marked, self.env, lambda _: None)
+        found = parse_env_file(self._spend(marked), self.env, lambda _: None)
         return {name: self.for_compose(value) for name, value in found.items()}
 
     def _unquoted(self, text: str) -> str:
@@ -97,7 +97,7 @@ class Variables:
                 return self._shared_domain
             return self._helper(match[1], owner if is_whole else f"{owner}_{match[1].partition(':')[0]}") or match[0]
 
-        return _REFERENCE.sub(replace, text)
+        return _REFERENCE.sub(replace, self._spend(text))
 
     def _variable(self, name: str) -> str:
         if name not in self._filled:

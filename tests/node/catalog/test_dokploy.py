@@ -241,6 +241,8 @@ def test_a_service_that_only_prepares_is_a_job() -> None:
         ("config = 1", "unexpected form"),
         ('variables.a = "\\u0000x\\u0001"', "control characters"),
         ("#" * 300_000, "more than 256 KiB"),
+        ("a . 'b'.\"c\"." * 11 + "a = 1", "joined by dots"),
+        (f'''config.env.A = "{"${jwt:s:p}" * 30}"\nvariables = {{s = "s", p = "{{{" " * 99_000}}}"}}''', "expand"),
         ("[[config.mounts]]\n" * 201, "at most 200 mounts"),
         ('config.env.A = "${v0}"\n' + "".join(f'variables.v{n} = "${{v{n + 1}}}"\n' for n in range(20)), "nested"),
         (
@@ -253,3 +255,9 @@ def test_a_service_that_only_prepares_is_a_job() -> None:
 def test_a_broken_or_hostile_template_is_refused(toml: str, message: str) -> None:
     with pytest.raises(TemplateError, match=message):
         convert(toml)
+
+
+def test_a_file_counts_each_time_that_it_is_read() -> None:
+    toml = f'[[config.mounts]]\nfilePath = "env"\ncontent = "{"#" * 99_000}"'
+    with pytest.raises(TemplateError, match="expand"):
+        convert(toml, env_file=["../files/env"] * 30)
