@@ -3,6 +3,7 @@
 from typing import Literal
 
 import pytest
+from msgspec.structs import replace
 
 from node.commands import CreatePullTask, GiveUpPull, MarkHostDown, RemoveHost, ReportPull, SetHostState, UpdateHost
 from node.model import DEFAULT_ENVIRONMENT_ID, State
@@ -34,6 +35,12 @@ def test_pull_concerns_hosts_on_which_a_container_with_its_labels_may_run() -> N
     assert statuses(done(state, ask(labels={HOST_LABEL: "disk=SSD"}))) == {"h1": "pulling"}
     assert statuses(done(state, ask(labels={f"{HOST_LABEL}_ne": "disk=ssd"}))) == {"h2": "pulling"}
     assert statuses(done(state, ask(labels={"tier": "front", "disk": "none"}))) == {"h1": "pulling", "h2": "pulling"}
+
+
+def test_name_of_a_host_is_a_label_only_when_all_replicas_take_it_for_one() -> None:
+    named = ask(labels={HOST_LABEL: "corral.host=h2"})
+    assert statuses(done(grown(2), named)) == {"h2": "pulling"}
+    assert statuses(done(replace(grown(2), feature_level=3), named)) == {}
 
 
 @pytest.mark.parametrize(
