@@ -51,6 +51,8 @@ def _values(call: Call, row: WebhookRow) -> Values:
 
 
 def _create(call: Call, data: Input) -> Creation:
+    if call.caller.container_id is not None:
+        raise ApiError("Forbidden", "the key of a container makes no webhooks, which would outlive it: ask a member")
     stack, key = call.state.stacks.get(data["environmentId"]), new_api_key(call.rng)
     if stack is None or not call.owns(stack.environment_id):
         raise ApiError("InvalidReference", "there is no such stack: see `node stack ls`", field="environmentId")

@@ -271,6 +271,8 @@ async def test_key_has_the_rights_of_a_member_and_makes_nothing_that_logs_in(
         ("POST", "/v1/projectmembers"): 405,
     }
     assert {each: (await call(host, *each, key_of(host), b'{"name":"x"}')).status for each in asked} == asked
+    hook = await call(host, "POST", "/v1/webhooks", key_of(host), b'{"environmentId":"1e1"}')
+    assert hook.status == 403
     assert host.replica.submitted[-1].who == f"container {KEYED}"  # type: ignore[union-attr]
 
 
