@@ -26,6 +26,8 @@ def unpack(source: IO[bytes], top: Path, *, needs_folder: bool = False) -> None:
                 _make_folder(path, member.mode)
             elif path == top and needs_folder:
                 raise CliError(f"there is no folder {top}", None, "create it, or leave the last / out")
+            elif path == top and member.issym():  # The next copy to this destination would follow it.
+                raise CliError(f"the source is a link to {clean(member.linkname)[:200]}", None, "copy what it leads to")
             elif member.isreg() or member.issym() or member.islnk():
                 _make_file(archive, member, path, top)
 

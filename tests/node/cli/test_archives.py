@@ -30,7 +30,7 @@ def archive_of(*entries: Entry) -> bytes:
     [
         [FOLDER, ("top/../outside", FILE, "evil")],
         [FOLDER, ("top/up", LINK, ".."), ("top/up/outside", FILE, "evil")],
-        [("top", LINK, "."), ("top/outside", FILE, "evil")],
+        [("top", LINK, "outside")],
         [FOLDER, ("top/up", LINK, ".."), ("top/up", tarfile.DIRTYPE, "")],
         [FOLDER, ("top/up", LINK, ".."), ("top/same", HARD, "top/up/outside")],
         [FOLDER, ("top/same", HARD, "top/../outside")],
