@@ -14,7 +14,7 @@ from node.model import Host, LaunchConfig, Service, State
 from node.plan.host.secret_files import HostSecrets, SealedFiles, SealedValue
 from node.ports import EngineError, SecretFiles
 from node.sealing import file_purpose, open_bytes, open_copy
-from node.state.rules.secret_references import Expander, map_launch, map_texts, reference_to, references_in
+from node.state.rules.secret_references import MAX_ADDED, Expander, map_launch, map_texts, reference_to, references_in
 from protocol.errors import AuthenticityError
 
 
@@ -70,8 +70,10 @@ def expand_metadata(service: Service, state: State, host: Host, seal_private: by
     """Return the metadata of a service with the values in it.  Raises EngineError."""
     names = set(references_in(service.metadata)).intersection(service.launch.secret_references)
     secrets = HostSecrets(state, host)
-    known = filter(secrets.has, names)  # The service may be from an earlier state.
-    values = {name: _open_text(secrets.value_of(name), seal_private) for name in known}
+    known = [secrets.value_of(name) for name in names if secrets.has(name)]  # The service may be from an earlier state.
+    if sum(len(each.row.secret.box) for each in known if each.row.secret) > MAX_ADDED:  # This is one step of the loop.
+        raise EngineError("failed", f"the metadata of {service.name} refers to over {MAX_ADDED >> 20} MiB of secrets")
+    values = {each.row.name: _open_text(each, seal_private) for each in known}
     with _bounded():
         return map_texts(service.metadata, Expander(values).expand)
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from node.engine.memory import MemoryEngine
 from node.host.agent import carry_out
+from node.host.secret_values import expand_metadata
 from node.model import EnvironmentKey, Secret, SecretMount, State
 from node.plan.host.agent_steps import Create
 from node.plan.host.secret_files import HostSecrets
@@ -90,3 +91,11 @@ async def test_metadata_has_the_value_only_for_containers_of_the_same_stack() ->
     async with serving(state) as host:
         assert await host.text(WEB, "/latest/self/service/metadata/a") == f"canary {OTHER}"
         assert await host.text(DB, "/latest/services/s1/metadata/a") == f"{DB_PASSWORD} {OTHER}"
+
+
+def test_metadata_that_refers_to_too_much_opens_nothing() -> None:
+    state = with_secrets(**{name: b"a" * (MAX_ADDED // 3 + 1) for name in "abc"})
+    metadata = {name: f"${{secret:{name}}}" for name in "abc"}
+    web = replace(state.services[1], metadata=metadata, launch=launch(secret_references=("a", "b", "c")))
+    with pytest.raises(EngineError, match="over 1 MiB"):
+        expand_metadata(web, state, state.hosts[1], seal_private=PRIVATE[::-1])
