@@ -16,13 +16,15 @@ from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import list_off_loop, off_loop
 from node.commands import AnyCommand, CreateStack, UpgradeStack
 from node.compose.project import described
-from node.model import Done, Refused, RefusedError, Service, State
+from node.model import Done, Refused, RefusedError, Service, Stack, State
 from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import NoPlace, Scheduler
 from node.state.apply import apply
+from node.state.protection import launches_in
 from node.state.rules.affinity import is_global
 from node.state.rules.privileges import host_privileges
 from node.state.service_kinds import runs_containers
+from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.domains import format_domain
 from node.state.units import launches_of
 
@@ -49,7 +51,7 @@ def _values(call: Call, row: StackPlan) -> Values:
 _SERVICES = (
     "each service of the stack with `name`, `scale` (null: one on each host, or none), `change` (add, upgrade, "
     "update, none, or unnamed if the files do not have it), `differences` (`field`, `old`, `new`), and as lists of "
-    "texts its `privileges` on hosts, its `domains`, and the `secrets` that it gets"
+    "texts its `privileges` (on hosts, and the volumes and secrets of others), its `domains`, and all its `secrets`"
 )
 STACK_PLAN = Definition(
     id="stackPlan",
@@ -107,12 +109,13 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
 def _fill(
     plan: StackPlan, before: State, after: State, rows: list[Service], command: CreateStack | UpgradeStack
 ) -> Iterator[None]:
+    foreign = _find_foreign(before, after.stacks[rows[0].stack_id]) if rows else set()
     for row in rows:
         is_named = isinstance(command, CreateStack) or row.name.lower() in map(str.lower, command.links)
         change, differences = _change(before, after, row) if is_named else ("unnamed", [])
         scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
         plan.services.append(
-            {"name": row.name, "scale": scale, "change": change, "differences": differences} | _asked(row)
+            {"name": row.name, "scale": scale, "change": change, "differences": differences} | _asked(row, foreign)
         )
         yield
     added = [row for row in rows if row.id not in before.services and row.scale]
@@ -124,10 +127,27 @@ def _fill(
             yield
 
 
-def _asked(row: Service) -> Values:
+def _find_foreign(state: State, stack: Stack) -> set[tuple[str, str]]:
+    """Return the volumes and secrets that exist and are not the stack's own, each after its field."""
+    own, others = set[str](), set[str]()
+    for row in state.services.values():
+        if row.environment_id == stack.environment_id and row.removed is None:
+            for launch in launches_in(row):
+                (own if row.stack_id == stack.id else others).update(launch.named_volumes)
+    for host in state.hosts.values():
+        if host.environment_id == stack.environment_id and host.removed is None:
+            others.update(name for name, _ in host.volumes if name not in own)
+    secrets = (name for name, row in secrets_by_name(state, stack.environment_id).items() if row.owner != stack.id)
+    return {*(("dataVolumes", name) for name in others), *(("secrets", name) for name in secrets)}
+
+
+def _asked(row: Service, foreign: set[tuple[str, str]]) -> Values:
     """Return what a person should see of a stranger's service before it runs, its sidekicks included."""
     launches = launches_of(row.launch, row.sidekicks)
-    privileges = (f"{field} {value[:200]}" for each in launches for field, value in host_privileges(each))
+    privileges = [f"{field} {value[:200]}" for each in launches for field, value in host_privileges(each)]
+    used = [("dataVolumes", name) for each in launches for name in each.named_volumes]
+    used += [("secrets", name) for each in launches for name in each.secret_names]
+    privileges += (f"{field} {name}, which is not this stack's" for field, name in used if (field, name) in foreign)
     return {
         "privileges": list(dict.fromkeys(privileges)),
         "domains": [format_domain(each) for each in row.domains],

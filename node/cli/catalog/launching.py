@@ -118,8 +118,6 @@ def _describe(launch: TemplateLaunch, plan: Json) -> Iterator[str]:
     yield from (f"warning: {each}" for each in plan["warnings"])
     yield from (f"warning: no host fits {each['name']} now: {each['why']}" for each in plan["unplaced"])
     for each in plan["services"]:
-        foreign = (name for name in each["secrets"] if not name.startswith(f"{launch.name}."))
-        yield from (f"secret: {each['name']} can read {name}" for name in foreign)
         yield from (f"privilege: {each['name']} has {text}" for text in each["privileges"])
 
 

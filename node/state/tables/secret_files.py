@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from node.commands import CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Container, Done, LaunchConfig, RefusedError, Secret, SecretMount, Service, Stack, State
 from node.state.handlers import handles
+from node.state.protection import launches_in
 from node.state.rules.engine import LAST_USER
 from node.state.rules.secret_references import check_references
 from node.state.secrets import MAX_SEALED_VALUE_BYTES, check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.txn import Txn
-from node.state.units import launches_of
 
 NAME_CHARS = "A-Za-z0-9_.-"
 MAX_NAME = 128
@@ -55,9 +55,7 @@ def launches_in_environment(
     services = tables.table(Service)
     for service in services.values():
         if service.environment_id == environment_id and service.removed is None:
-            upgrade = service.upgrade
-            for_rollback = () if upgrade is None else launches_of(upgrade.previous, upgrade.previous_sidekicks)
-            yield from ((service, each) for each in (*launches_of(service.launch, service.sidekicks), *for_rollback))
+            yield from ((service, each) for each in launches_in(service))
     # After a canceled upgrade, containers may have a launch config that their service has not.
     for row in tables.table(Container).values():
         is_wanted = row.desired != "removed" and row.removed is None

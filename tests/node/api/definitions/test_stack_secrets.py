@@ -9,6 +9,7 @@ from node.commands import CreateStack
 from node.model import LaunchConfig
 from node.plan.leader.quotas.growth import growths_of
 from node.sealing import file_purpose, open_bytes
+from node.state.tables.secret_files import secrets_by_name, uses_of
 from tests.fakes.sealed import PRIVATE, give_key
 from tests.node.api.client import Client
 from tests.node.api.definitions.test_secret_files import value
@@ -113,6 +114,21 @@ async def test_dry_run_stores_nothing_and_names_privileges_domains_and_secrets()
     assert (await wiki.launch(text, f"?ifPlan={plan['digest']}", PASSWORD="canary"))["type"] == "environment"
 
 
+async def test_plan_counts_the_volumes_and_secrets_of_others_as_privileges() -> None:
+    wiki = Wiki()
+    await wiki.client.make(STACKS, {"name": "bank", "dockerCompose": "db: {image: db, volumes: ['vault:/d']}"})
+    await wiki.client.make("/v1/projects/1a5/secrets", {"name": "wiki.key"} | value(b"x"))
+    text = "a: {image: a, volumes: ['vault:/a', 'own:/b'], command: [$PASSWORD, $MAIL]}"
+    answers = {"PASSWORD": "canary", "MAIL": "${secret:wiki.key}"}
+    shown = ["dataVolumes vault, which is not this stack's", "secrets wiki.key, which is not this stack's"]
+    assert (await wiki.launch(text, "?dryRun=true", **answers))["services"][0]["privileges"] == shown
+    await wiki.launch(text, **answers)
+    assert (await wiki.act("upgrade&dryRun=true"))["services"][0]["privileges"] == shown
+    await wiki.client.delete(wiki.url)
+    left = (await wiki.launch(text, "?dryRun=true", **answers))["services"][0]["privileges"]
+    assert "dataVolumes own, which is not this stack's" in left
+
+
 @pytest.mark.parametrize("answers", [{}, {"PASSWORD": FIRST}, {"PASSWORD": "canary"}, {"PASSWORD": ""}])
 async def test_upgrade_keeps_a_password_that_it_does_not_change(answers: dict[str, str]) -> None:
     wiki = Wiki()
@@ -134,6 +150,18 @@ async def test_changed_password_is_an_upgrade_after_which_one_stays(action: str,
     assert sorted(wiki.secrets().values()) == [password, f"port 80, password {reference}"]
     assert wiki.config() == f"port 80, password {reference}"
     assert wiki.service("db").metadata["own"] == [reference]
+
+
+async def test_secret_stays_while_a_superseded_upgrade_can_return_to_it() -> None:
+    wiki = Wiki()
+    await wiki.launch(PASSWORD="canary")
+    for password in ("second", "thirdone"):
+        await wiki.act("upgrade", PASSWORD=password)
+    state = msgspec.structs.replace(wiki.replica.state, containers={})
+    second = secrets_by_name(state, 5)["wiki.PASSWORD.2"]
+    assert {user.name for user, _ in uses_of(state, second)} == {"db", "web"}
+    await wiki.act("finishupgrade")
+    assert [name for name in wiki.secrets() if "PASSWORD" in name] == ["wiki.PASSWORD.3"]
 
 
 async def test_config_that_got_another_value_is_not_taken_for_that_of_the_files() -> None:
