@@ -199,7 +199,7 @@ def comparable(spec: Field, name: str, value: Any) -> Any:
         return None
     if name == "resourceId":
         return str(value)  # A reference to any type: its letters matter.
-    if name == "id" or spec.type.startswith("reference["):
+    if (name == "id" and spec.type != "string") or spec.type.startswith("reference["):
         text = str(value)
         is_name = not text[:1].isdigit() or "!" in text
         return parse_id(text) or (text if is_name else None)
