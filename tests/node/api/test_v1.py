@@ -175,7 +175,7 @@ async def test_scope_of_another_project_is_forbidden_and_a_malformed_one_invalid
 async def test_environment_key_only_reads_its_project() -> None:
     client = await with_key(FakeReplica())
     project = (await client.get("/v1/projects/1a5")).body
-    assert list(project["actions"]) == ["logs"]
+    assert list(project["actions"]) == ["images", "logs"]
     assert (await client.put(project["links"]["self"], {"name": "x"})).status == 405
     assert (await client.delete(project["links"]["self"])).status == 405
     assert (await client.post("/v1/projects", {"name": "x"})).status == 405

@@ -277,7 +277,7 @@ SAMPLES: dict[Any, Any] = {
 }
 """A value for each field of a launch config, by name or else by type."""
 DECIDED = {
-    *("dataVolumesFromLaunchConfigs", "networkLaunchConfig", "networkMode", "ports", "secrets"),
+    *("dataVolumesFromLaunchConfigs", "networkLaunchConfig", "networkMode", "ports", "secrets", "secretReferences"),
     *(
         "isBalancer",
         "registryCredentialId",

@@ -170,7 +170,8 @@ async def test_host_shows_what_is_known_and_is_deleted_only_when_inactive() -> N
     assert shown["info"]["osInfo"] == {"dockerVersion": "Docker version 28.0.1", "kernelVersion": "6.1.0"}
     assert shown["info"]["memoryInfo"] == {"memTotal": 4096}
     assert shown["physicalHostId"] == "1ph1"
-    assert sorted(shown["actions"]) == ["deactivate", "dockersocket", "evacuate", "planvolumemoves", "update"]
+    of_images = {"buildimage", "loadimage", "removeimage"}
+    assert set(shown["actions"]) == {"deactivate", "dockersocket", "evacuate", "planvolumemoves", "update", *of_images}
     refused = await client.delete(shown["links"]["self"])
     assert (refused.status, refused.body["code"]) == (405, "Method not allowed")
     assert (await client.post(shown["actions"]["deactivate"])).body["state"] == "inactive"
