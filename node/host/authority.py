@@ -99,7 +99,8 @@ class CaRotator:
             await renewal.renew()
         if rotation.phase == "issue" and not self.is_api_renewed():
             return False
-        if host.id in rotation.without or (rotation.phase not in ("asked", "done") and host.id not in rotation.ready):
+        is_due = rotation.phase not in ("asked", "done") and str(host.id) not in rotation.ready
+        if host.id in rotation.without or is_due:
             key = key_digest(renewal.certificate)
             await self.consensus.submit(ReportCaStep(node=host.node, step=rotation.step, key=key))
         return True

@@ -33,8 +33,8 @@ class CaRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """CAs that sign no more and are still trusted; several only if a key was lost during a rotation."""
     cross: bytes = b""
     """See NextCa; this one is for `Cluster.ca`."""
-    ready: dict[int, bytes] = {}
-    """The hosts that have done what the phase asks, each with the digest of its public key."""
+    ready: dict[str, bytes] = {}
+    """The ids of the hosts that have done what the phase asks, each with the digest of its public key."""
     host_keys: tuple[bytes, ...] = ()
     """In the phase `drop`, those digests of the phase `issue`: connections that were made with these keys stay open."""
     without: tuple[int, ...] = ()

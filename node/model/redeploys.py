@@ -43,5 +43,5 @@ class Redeploy(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields
     number: int
     began: int
     ended: int | None = None
-    steps: dict[int, RedeployStep] = {}
+    steps: dict[str, RedeployStep] = {}
     """By the id of the service; those that wait for a pull have none."""

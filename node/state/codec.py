@@ -15,7 +15,7 @@ from zlib import crc32
 
 import msgpack
 import msgspec
-from msgspec.structs import astuple, replace
+from msgspec.structs import astuple
 
 from node.config import FEATURE_LEVEL, VERSION
 from node.model import TABLES, Cluster, Done, Result, State
@@ -164,10 +164,7 @@ def state_digest(state: State) -> str:
     Rows are taken as tuples: whether a struct leaves out a default depends on which of two equal objects it holds.
     """
     head = {field.name: getattr(state, field.name) for field in FIELDS if field.name not in _ROW_TYPES}
-    cluster = state.cluster
-    if (rotation := cluster.ca_rotation) is not None:  # The encoder sorts only keys that are texts.
-        cluster = replace(cluster, ca_rotation=replace(rotation, ready=sorted(rotation.ready.items())))
-    head |= {"cluster": astuple(cluster), "recent": _outcomes(join_results(state.recent))}
+    head |= {"cluster": astuple(state.cluster), "recent": _outcomes(join_results(state.recent))}
     digest = hashlib.sha256(_canonical.encode(head))
     for table in TABLES:
         rows = getattr(state, table)

@@ -51,7 +51,7 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
         return outcome(left[0], "failed", f"not done after {LONGEST_MS // 60_000} minutes: it is {left[0].state}")
     name = f"redeploy {redeploy.number} of {stack.uuid}"
     pulls = {row.image: row for row in state.pull_tasks.values() if row.name == name}
-    for row in (row for row in left if row.id not in redeploy.steps and STAGES[row.state].runs):
+    for row in (row for row in left if str(row.id) not in redeploy.steps and STAGES[row.state].runs):
         for image in (each for each in _tags_of(row) if _needs_pull(pulls.get(each))):
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
             pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
@@ -65,7 +65,7 @@ def outcome(row: Service, status: RedeployStatus, message: str = "") -> Redeploy
 
 
 def _is_open(redeploy: Redeploy, row: Service) -> bool:
-    step = redeploy.steps.get(row.id)
+    step = redeploy.steps.get(str(row.id))
     return row.removed is None if step is None else step.status == "upgrading"
 
 
@@ -84,7 +84,7 @@ def _needs_pull(task: PullTask | None) -> bool:
 def _plan_service(
     row: Service, redeploy: Redeploy, left: Sequence[Service], pulls: dict[str, PullTask]
 ) -> RedeployMove | None:
-    if (step := redeploy.steps.get(row.id)) is not None:
+    if (step := redeploy.steps.get(str(row.id))) is not None:
         return _watch(row, step)
     if not STAGES[row.state].runs:
         return outcome(row, "stopped")

@@ -22,7 +22,7 @@ def waiting_for(rotation: CaRotation, hosts: Iterable[Host]) -> list[Host]:
     """Return the hosts that keep the phase from ending.  One that is down drops the old CA when it is back."""
     if rotation.phase in ("asked", "done"):
         return []
-    late = (host for host in hosts if host.id not in rotation.ready and host.id not in rotation.without)
+    late = (host for host in hosts if str(host.id) not in rotation.ready and host.id not in rotation.without)
     # A row without an address only stands for the data of a host that a recovery has given up.
     return [host for host in late if host.removed is None and (host.up or (host.address and rotation.phase != "drop"))]
 
@@ -54,7 +54,7 @@ def report_ca_step(txn: Txn, command: ReportCaStep) -> Done:
         raise RefusedError("Conflict", "the CA was never rotated")
     if len(command.key) > DIGEST_BYTES:
         raise RefusedError("MaxLengthExceeded", f"a digest has {DIGEST_BYTES} bytes", "key")
-    ready = {} if rotation.phase == "done" else {**rotation.ready, host.id: command.key}
+    ready = {} if rotation.phase == "done" else {**rotation.ready, str(host.id): command.key}
     return _put(txn, replace(rotation, ready=ready, without=tuple(id_ for id_ in rotation.without if id_ != host.id)))
 
 

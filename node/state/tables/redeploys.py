@@ -71,7 +71,8 @@ def advance_redeploy(txn: Txn, command: AdvanceRedeploy) -> Done:
     if redeploy is not None and redeploy.ended is None and command.number == redeploy.number:
         steps = redeploy.steps
         if command.step is not None:
-            steps = steps | {command.service_id: replace(command.step, message=command.step.message[:MAX_STEP_MESSAGE])}
+            step = replace(command.step, message=command.step.message[:MAX_STEP_MESSAGE])
+            steps = steps | {str(command.service_id): step}
         txn.put(replace(stack, redeploy=replace(redeploy, steps=steps, ended=txn.at if command.ends else None)))
     elif request is not None and command.number == next_number(stack):
         begun = Redeploy(number=command.number, began=txn.at, **asdict(request))

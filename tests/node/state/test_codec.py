@@ -10,7 +10,7 @@ from hypothesis import given, settings, strategies as st
 from msgspec import inspect
 
 from node.logs import describe_error
-from node.model import TABLES, CaRotation, Done, Result, Stack, State
+from node.model import TABLES, Done, Result, Stack, State
 from node.state import decode_state, encode_state, state_digest
 from node.state.codec import PER_PIECE
 from node.state.recent import join_results, split_results
@@ -122,18 +122,8 @@ def maps_in(kind: inspect.Type, seen: set[type]) -> Iterator[inspect.DictType]:
         yield from maps_in(part, seen)
 
 
-@pytest.mark.parametrize("table", TABLES)
+@pytest.mark.parametrize("table", [*TABLES, "cluster"])
 def test_maps_in_rows_have_texts_as_keys_since_digests_sort_them(table: str) -> None:
     rows = inspect.type_info(get_type_hints(State)[table])
-    assert isinstance(rows, inspect.DictType)
-    others = [found for found in maps_in(rows.value_type, set()) if not isinstance(found.key_type, inspect.StrType)]
-    assert not others
-
-
-def test_digest_covers_a_rotation_of_the_ca_in_any_order() -> None:
-    def digest(ready: dict[int, bytes]) -> str:
-        state, rotation = grown(2), CaRotation(step=1, phase="issue", since=0, ready=ready)
-        cluster = msgspec.structs.replace(state.cluster, ca_rotation=rotation)
-        return state_digest(msgspec.structs.replace(state, cluster=cluster))
-
-    assert digest({1: b"a", 2: b"b"}) == digest({2: b"b", 1: b"a"}) != digest({1: b"a"})
+    row = rows.value_type if isinstance(rows, inspect.DictType) else rows
+    assert not [found for found in maps_in(row, set()) if not isinstance(found.key_type, inspect.StrType)]
