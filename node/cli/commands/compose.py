@@ -38,6 +38,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 HINTS = {
     "exec": "exec -it STACK/SERVICE sh",
+    "cp": "cp STACK/SERVICE:PATH .",
+    "images": "image ls",
+    "port": "compose ps",
     "ls": "stack ls",
     "kill": "compose stop",
     "top": "stats STACK/SERVICE",

@@ -17,7 +17,7 @@ from node.compose.beside import SECRET_NAME, BesideError, Mounted, Surroundings,
 from node.compose.pinning import ON_LABEL, host_of, pinned, signs_of_one_machine
 from node.compose.project import Project
 from node.model import LaunchConfig, RefusedError, ServiceConfig
-from node.state.resources.volumes import is_folder, local_data
+from node.state.resources.volumes import is_folder, is_of_system, local_data
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
@@ -67,11 +67,7 @@ def localize(project: Project, stack: RemoteStack, report: Report, where: Where)
         raise CliError(clean(error.args[0]), try_=clean(error.args[1])) from None
     except RefusedError as error:
         raise CliError("the files beside the compose file cannot travel", clean(error.refused.message)) from None
-    homes = _homes(stack)
-    for each in found:
-        report.info(_describe(each, homes.get(each.path) or host))
-        for warning in _warnings(each, stack):
-            report.warn(warning)
+    _tell(found, stack, report, host)
     # A seed is used once, and a new value would restart containers for nothing.
     planted = {each.secret: None for each in found if each.has_seed and each.is_running}
     return replace(project, secrets={**project.secrets, **planted})
@@ -137,6 +133,22 @@ def _homes(stack: RemoteStack) -> Mapping[str, str]:
         for text in (text for launch in _launches([config]) for text in launch.data_volumes):
             found.setdefault(text.partition(":")[0], set()).update(hosts[config.name])
     return {path: ", ".join(sorted(names)) for path, names in found.items()}
+
+
+def _tell(found: Sequence[Mounted], stack: RemoteStack, report: Report, host: str) -> None:
+    """Say what becomes of each path, and warn of those that may surprise."""
+    homes, own, names = _homes(stack), _own_host(stack.session), [*_hosts(stack.session).values()]
+    host = names[0] if len(names) == 1 else host
+    for each in found:
+        home = homes.get(each.path) or host
+        # On this machine the containers have the project's folder itself: what changes here is their own work.
+        is_in_place = each.way == "data" and own and home == own
+        report.info(_describe(replace(each, way="in place") if is_in_place else each, home))
+        for warning in () if is_in_place else _warnings(each, stack):
+            report.warn(warning)
+        if each.way == "data" and each.is_written and not host and is_of_system(each.path):
+            why = f"{each.path} is among each host's own files, so containers may move and start without it"
+            report.warn(f"{why}: put the project below /srv or /home, or use `up --on HOST`")
 
 
 def _describe(each: Mounted, host: str) -> str:

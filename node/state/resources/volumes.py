@@ -157,11 +157,12 @@ def mounts_with_targets(mounts: Iterable[str]) -> Iterator[tuple[str, str, bool]
     """As `read_mounts`, with the path in the container in the middle."""
     for source, target, *options in (each.split(":") for each in mounts if ":" in each):
         name = _normal(source) if is_folder(source) else source
-        if not is_folder(name) or not _is_of_system(name):
+        if not is_folder(name) or not is_of_system(name):
             yield name, _normal(target), "ro" not in "".join(options).split(",")
 
 
-def _is_of_system(path: str) -> bool:
+def is_of_system(path: str) -> bool:
+    """Whether every host has a path for itself, so that it keeps no container there."""
     return path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket")) or f"{path}/".startswith(_IN_SYSTEM_TREES)
 
 

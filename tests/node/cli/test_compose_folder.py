@@ -147,7 +147,7 @@ def test_folder_of_the_host_stays_one_when_the_project_gets_files_there(
     compose: Compose, served: Served, mount: str
 ) -> None:
     project(mount)
-    lines(compose("up -d"))
+    lines(compose("up -d --on h2"))
     put({"a/b": "1"})
     assert "./a stays what its host has" in compose("up -d -u").err
     assert (shape(served), compose("diff").code) == ("bind", 0)
@@ -165,7 +165,7 @@ def test_data_that_a_removed_service_has_left_is_not_hidden_by_a_copy(compose: C
 def test_data_travels_once_and_becomes_a_copy_only_if_it_is_given_up(compose: Compose, served: Served) -> None:
     project("./a:/config")
     put({"a/b": "1"})
-    lines(compose("up -d"))
+    lines(compose("up -d --on h2"))
     put({"a/b": "2"})
     assert "./a has changed here" in compose("up -d -u").err
     assert secrets(served) == [1]
@@ -234,6 +234,24 @@ def test_paths_are_mounted_in_place_on_the_host_that_has_the_project(compose: Co
     put({"a": "1"})
     assert "./a is mounted in place" in compose("up -d --here").err
     assert (shape(served), hosts(served), compose("diff").code) == ("bind", {"h1"}, 0)
+
+
+def test_data_on_the_host_that_has_the_project_needs_no_bringing(compose: Compose) -> None:
+    placed = "deploy: {placement: {constraints: [node.hostname == h1]}}"
+    write(f"services: {{other: {{image: a}}, web: {{image: a, volumes: ['./a:/data'], {placed}}}}}")
+    put({"a/b": "1"})
+    lines(compose("up -d"))
+    for written in ("2", LARGE):
+        put({"a/b": written})
+        said = compose("up -d").err
+        assert "./a is mounted in place" in said
+        assert "node cp" not in said
+
+
+def test_data_in_a_folder_of_the_system_is_said_to_keep_nothing(compose: Compose) -> None:
+    project("./" + os.path.relpath("/run/media/disk/a") + ":/data")
+    assert "start without it" in compose("up --plan").err
+    assert "start without it" not in compose("up --plan --on h2").err
 
 
 def test_gpus_keep_a_service_on_hosts_that_report_them(compose: Compose, served: Served) -> None:
