@@ -104,6 +104,27 @@ def test_script_is_told_what_is_unclear_or_dangerous(node: Typed, repository: Gi
     says(ran, 3, "  PASSWORD=", "stack rm wordpress")
 
 
+def test_newcomer_is_told_why_there_is_nothing(node: Typed, tmp_path: Path) -> None:
+    says(node("catalog", "search", "nothing-of-the-kind"), 0, "node catalog add dokploy")
+    repository = GitRepository(tmp_path)
+    repository.commit({"README.md": b"no templates"})
+    with repository.daemon() as url:
+        added = node("catalog", "add", "bare", url)
+    says(node("catalog", "rm", "bare"), 0)
+    assert "templates/NAME or blueprints/NAME" in added.out
+
+
+def test_passwords_of_left_data_are_offered_as_options(node: Typed, repository: GitRepository) -> None:
+    compose = COMPOSE.format(8) + "    volumes: [kept:/data]\n"
+    repository.commit(template_version("diary", more=QUESTIONS, compose=compose))
+    says(node("catalog", "refresh"), 0)
+    words = ("catalog", "install", "diary", "--set", "TITLE=Mine", "--steady", "0")
+    says(node(*words), 0)
+    says(node("stack", "rm", "diary", "--yes"), 0)
+    says(node(*words), 1, "--set 'PASSWORD=${secret:diary.PASSWORD.1}'", "node volume rm")
+    says(node(*words, "--set", "PASSWORD=${secret:diary.PASSWORD.1}", "--yes"), 0)
+
+
 def test_person_is_asked_again_after_a_bad_answer(
     cluster: LightCluster, node: Typed, repository: GitRepository
 ) -> None:

@@ -1,6 +1,8 @@
 """Makes or upgrades a stack from a version of a template: the plan, the question, the change, the wait, the result."""
 
 import json
+import re
+import shlex
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -45,6 +47,9 @@ class TemplateLaunch:
             failure.why = failure.why and clean(failure.why)  # It may quote the template.
             if failure.code == "MissingRequired" and "other members" in (failure.why or ""):
                 failure.try_ = f"check them with `node stack inspect {self.name}`, then add --trust-stack-variables"
+            if failure.code == "Conflict" and (answers := re.findall(r"\w+=\$\{secret:[^}]+\}", failure.why or "")):
+                options = shlex.join(word for each in answers for word in ("--set", each))
+                failure.try_ = f"add {options} to keep the data, or --name; `node volume rm` deletes it"
             raise
 
     @property

@@ -93,7 +93,8 @@ def add(session: ApiSession, /, name: str, git_url: str | None, password_stdin: 
     session.note(f"fetching {clean(name)}")
     sent = {field: value for field, value in {"name": name, "url": url, **body}.items() if value}
     row = session.client.post(SOURCES, sent, timeout=FETCH_TIMEOUT)
-    session.printer.one(row, f"added {name} with {count(row['templateCount'], 'template')}: see `node catalog ls`")
+    hint = "see `node catalog ls`" if row["templateCount"] else "it needs templates/NAME or blueprints/NAME at its top"
+    session.printer.one(row, f"added {name} with {count(row['templateCount'], 'template')}: {hint}")
 
 
 @command.command("rm", examples=("node catalog rm dokploy", "node catalog rm ours theirs --yes"))
@@ -134,9 +135,15 @@ def _list(session: ApiSession, **filters: str | None) -> None:
         Column("TEMPLATE", lambda row: row["path"]),
         Column("VERSION", lambda row: row["defaultVersion"]),
         Column("CATEGORY", lambda row: row["category"], is_wide=True),
-        Column("DESCRIPTION", lambda row: row["description"] if session.settings.wide else row["description"][:70]),
+        Column("DESCRIPTION", lambda row: row["description"] if session.settings.wide else _short(row["description"])),
     ]
     session.printer.rows(columns, found["data"])
+    if not found["data"]:
+        session.note("no template fits; `node catalog add dokploy` or `node catalog add rancher` brings more")
+
+
+def _short(text: str) -> str:
+    return text if len(text) <= 70 else f"{text[:69]}…"
 
 
 def _narrowing(func: F) -> F:

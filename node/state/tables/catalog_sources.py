@@ -33,7 +33,7 @@ def check_new_name(name: str, taken: list[str]) -> None:
     if not SOURCE_NAME.fullmatch(name):
         raise RefusedError("InvalidFormat", "a source's name has up to 63 letters, digits, `.`, `_` and `-`", "name")
     if name.lower() in (BUILTIN, *map(str.lower, taken)):
-        raise RefusedError("NotUnique", f"there is a source {name} already: choose another name", "name")
+        raise RefusedError("NotUnique", f"there is a source {name} already", "name")
     if len(taken) >= MAX_SOURCES:
         raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MAX_SOURCES} sources: remove one first")
 
