@@ -50,7 +50,8 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
     if now - redeploy.began > LONGEST_MS:
         return outcome(left[0], "failed", f"not done after {LONGEST_MS // 60_000} minutes: it is {left[0].state}")
     name = f"redeploy {redeploy.number} of {stack.uuid}"
-    pulls = {row.image: row for row in state.pull_tasks.values() if row.name == name}
+    own = (row for row in state.pull_tasks.values() if row.environment_id == stack.environment_id)
+    pulls = {row.image: row for row in own if row.name == name and row.created >= redeploy.began}  # Anyone names tasks.
     for row in (row for row in left if str(row.id) not in redeploy.steps and STAGES[row.state].runs):
         for image in (each for each in _tags_of(row) if _needs_pull(pulls.get(each))):
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"

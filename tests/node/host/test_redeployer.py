@@ -122,6 +122,22 @@ async def test_each_push_upgrades_only_its_service_and_a_broken_one_returns_to_t
         assert shop.running("db") == database
 
 
+@pytest.mark.parametrize("is_near", [False, True])
+async def test_pull_that_only_has_the_name_of_a_redeploy_chooses_no_build(
+    autojump_clock: MockClock, is_near: bool
+) -> None:
+    async with opened() as shop:
+        stack, shop.tags["app"] = shop.replica.state.stacks[1], 7
+        place = stack.environment_id if is_near else shop.replica.apply(c.CreateEnvironment(uuid="o", name="o")).id
+        shop.replica.apply(
+            c.CreatePullTask(uuid="p", environment_id=place, image="app", name=f"redeploy 1 of {stack.uuid}")
+        )
+        await trio.sleep(2)
+        shop.tags["app"] = 2
+        assert (await shop.call()).status == 200
+        assert shop.runs("app", 2)
+
+
 async def test_new_build_is_found_although_no_host_has_the_tag(autojump_clock: MockClock) -> None:
     async with opened() as shop:
         shop.tags["app"], shop.has_tags = 2, False
