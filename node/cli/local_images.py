@@ -68,9 +68,9 @@ def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: 
                 pack(out)
             return upload.finish()
         except SocketEnded as error:
-            raise CliError(
-                f"{body['name']} was not made", clean(" ".join((upload.error or str(error)).split()))
-            ) from None
+            why = clean(" ".join((upload.error or str(error)).split()))
+            again = None if upload.error else "run this again: if that host is down, another host takes over"
+            raise CliError(f"{body['name']} was not made", why, again) from None
         except KeyboardInterrupt:
             raise Interrupted(f"{body['name']} was not made") from None
         finally:

@@ -66,6 +66,7 @@ from node.ports import LogLine
 INPUT_BYTES = 32 * 1024
 COLUMNS, ROWS = 80, 24
 """The size of a terminal if the client does not set one."""
+_BROKE_OFF = Ended(error="the connection to its host broke off")
 GATHER = 1.0
 LOOK_AGAIN = 2.0
 """How often to look for new containers and hosts of a service or an environment."""
@@ -211,7 +212,7 @@ class _Serving:
 
         async def talk(socket: Socket, stream: StreamEnd) -> Ended | None:
             ended = await _both_ways(socket, stream, has_control=True)
-            if ended is not None and ended.error:
+            if ended is not None and ended.error and ended is not _BROKE_OFF:
                 await socket.send_text(f":error {ended.error}")
             return ended
 
@@ -346,7 +347,7 @@ async def _send_log(socket: Socket, stream: StreamEnd) -> Ended:
                 for rest in joiner.end():
                     await socket.send_text(_text_of(rest))
                 return message
-    return Ended(error="the container's host broke off")
+    return _BROKE_OFF
 
 
 def _text_of(line: LogLine) -> str:
@@ -363,7 +364,7 @@ async def _send_output(socket: Socket, stream: StreamEnd, *, has_control: bool) 
                 if has_control and code is not None:
                     await socket.send_text(f":exit {code}")
                 return message
-    return Ended(error="the container's host broke off")
+    return _BROKE_OFF
 
 
 async def _pass_input(socket: Socket, stream: StreamEnd, scope: trio.CancelScope) -> None:

@@ -63,7 +63,7 @@ def command(session: ApiSession, source: str, destination: str) -> None:
         with clean_ending():
             (_download if giver else _upload)(session, found, source, destination)
     except (SocketEnded, tarfile.TarError) as error:
-        raise CliError(f"cannot copy {source} to {destination}", clean(str(error)), "check both paths") from None
+        raise CliError(f"cannot copy {source} to {destination}", clean(str(error))) from None
     except KeyboardInterrupt:
         raise Interrupted("the copy is not complete") from None
 

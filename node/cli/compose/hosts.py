@@ -110,8 +110,9 @@ def _check_data_stays(project: Project, stack: RemoteStack) -> None:
         data += [f"VOLUME {path}" for path in row.get("anonymousVolumes") or ()]
         if data and (others := _hosts_of(stack).get(config.name, set()) - {host}):
             way = f"`up -d -u -c --anywhere`, `node volume move VOLUME {host}`, and then this again"
-            if any(map(is_folder, data)):
-                way = f"`stop`, copy the data to {host}, `rm`, `node volume rm {min(others)}:PATH`, and this again"
+            if folder := next(filter(is_folder, data), ""):
+                forget = f"`node volume rm {min(others)}:{folder}`"
+                way = f"`node compose stop`, copy the data to {host}, `node compose rm`, {forget}, and this again"
             why = f"it has {', '.join(data[:5])} on {', '.join(sorted(others))}"
             raise CliError(f"service {config.name} cannot go to host {host} without its data", clean(why), way)
 

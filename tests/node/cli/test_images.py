@@ -4,10 +4,15 @@ import io
 import json
 import os
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from node.cli.errors import CliError
+from node.cli.local_images import add_image
+from node.cli.session import ApiSession
+from node.cli.settings import Settings
 from node.compose.document import ComposeError
 from node.engine.build_context import DOCKERFILE, pack_context
 from tests.node.cli.conftest import Typed
@@ -70,6 +75,12 @@ def test_failed_build_says_why_and_creates_nothing(typed: Typed, served: Served,
     result = typed("compose", "up", "-d")
     assert (result.code, images(served)) == (1, {})
     assert said in result.err
+
+
+def test_build_on_a_host_that_is_lost_says_to_try_again(served: Served) -> None:
+    with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session, pytest.raises(CliError) as raised:
+        add_image(session, "1h2", "buildimage", {"name": "shop-web"}, lambda out: None)
+    assert "another host takes over" in str(raised.value.try_)
 
 
 def test_image_with_a_pull_policy_is_not_built(typed: Typed, served: Served) -> None:
