@@ -22,15 +22,24 @@ async def request_parts(
     """Give each part and its offset to `write`; raises the errors of the link.  The caller checks the digest."""
     for offset in range(0, size, PART_BYTES):
         asked = encode_index(Index(offset)) + name.encode()
-        await write(offset, await link.request(node, kind, asked, timeout=PART_TIMEOUT))
+        await write(offset, part := await link.request(node, kind, asked, timeout=PART_TIMEOUT))
+        if not part:
+            return
 
 
-async def answer_part(payload: bytes, path_of: Callable[[str], Path], offload: Offload) -> bytes:
-    """Return the part that a host asks for; `path_of` raises RefusedError for a name that it does not serve."""
+async def answer_part(
+    payload: bytes, path_of: Callable[[str], Path], offload: Offload, *, may_lack: bool = False
+) -> bytes:
+    """Return the part that a host asks for; `path_of` raises RefusedError for a name that it does not serve.
+
+    With `may_lack`, hosts ask around for a file: a missing one has no bytes, since a refusal is a warning in the log.
+    """
     offset = min(decode_index(payload[:8]), _MAX_OFFSET)
     try:
         part: bytes = await offload(_read, path_of(payload[8:].decode("latin-1")), offset)
-    except (OSError, RefusedError):
+    except (OSError, RefusedError) as error:
+        if may_lack and isinstance(error, FileNotFoundError):
+            return b""
         raise DecodeError("this host does not have that file") from None
     return part
 

@@ -86,7 +86,7 @@ class ArchiveStore:
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.CATALOG_PART."""
-        return await answer_part(payload, self._path, self.offload)
+        return await answer_part(payload, self._path, self.offload, may_lack=True)
 
     def tidy(self, sources: Mapping[str, CatalogSource]) -> None:
         """Delete what no source needs; it blocks."""

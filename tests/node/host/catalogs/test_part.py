@@ -91,6 +91,20 @@ async def test_copy_comes_from_any_host_that_has_it_and_outlives_a_restart(tmp_p
         await first.open("other")
 
 
+async def test_host_that_lacks_a_copy_refuses_nothing_and_is_asked_once(tmp_path: Path, url: str) -> None:
+    answers = []
+
+    class Overheard(CatalogHosts):
+        async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+            answer = await super().request(node, kind, payload, timeout=timeout)
+            answers.append((node, bool(answer)))
+            return answer
+
+    first, second, third = await Overheard(tmp_path).add(url)
+    assert await names(second) == ["blog"]
+    assert answers == [(third.me, False), *[(first.me, True)] * 3]
+
+
 async def test_last_copy_serves_until_a_lost_one_is_fetched_again(
     tmp_path: Path, repository: GitRepository, url: str
 ) -> None:
