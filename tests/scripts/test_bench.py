@@ -151,6 +151,12 @@ def test_footprint_takes_the_costliest_of_each_whatever_its_host(monkeypatch: py
         assert not script.judge(costs | {("h3", key): script.Cost(*cost)}).holds
 
 
+def test_catalog_takes_the_medians_of_ratios_and_delays(monkeypatch: pytest.MonkeyPatch) -> None:
+    rates = [{"services": 100.0, "list": rate, "search": 99.0} for rate in (10.0, 200.0, 900.0)]
+    delays = [{"service": delay, "search": 51.0} for delay in (-1.0, 50.0, 900.0)]
+    assert [each.holds for each in load("catalog", monkeypatch).judge(rates, delays)] == [True, False, True, False]
+
+
 def test_join_takes_the_slowest(monkeypatch: pytest.MonkeyPatch) -> None:
     judge = load("join", monkeypatch).judge
     assert str(judge([([0.5, 4.0], 9.0), ([0.7], 29.0)])) == (
