@@ -51,6 +51,11 @@ _SERVICE = _ROW | _fields(
     "[]launchConfig secondaryLaunchConfigs",
     "serviceUpgrade upgrade",
 )
+_TEMPLATE = _RESOURCE | _fields(
+    "string catalogId category defaultVersion description isSystem license maintainer minimumRancherVersion",
+    "string name path templateBase",
+    "map[string]any files upgradeVersionLinks versionLinks",
+)
 
 STRUCTS = {
     "resource": _RESOURCE,
@@ -147,6 +152,8 @@ STRUCTS = {
         "map[string]any driverOpts",
     ),
     "setting": _RESOURCE | _fields("string activeValue name source value", "bool inDb"),
+    "template": _TEMPLATE,
+    "templateVersion": _TEMPLATE | _fields("string projectURL version", "[]any questions"),
 }
 
 
