@@ -93,12 +93,19 @@ def _add(found: Inventory, row: object, host: Host) -> None:
         case Service():
             found.services += _parts_of(row)
             found.of_stack[row.stack_id] += _parts_of(row)
-        case Container() if row.host_id is not None:
+        case Container() if _is_member(row, found.state):
             found.containers.append(row)
             found.of_service[row.service_id, row.sidekick].append(row)
             if row.host_id == host.id and row.address is not None and not row.launch.is_balancer:
                 # An upgrade may leave two with one address.
                 found.askers[row.address] = max(row, found.askers.get(row.address, row), key=_liveliness)
+
+
+def _is_member(row: Container, state: State) -> bool:
+    """Tell whether a container is placed, and not one that an upgrade or a rollback has stopped and replaced."""
+    service = state.services.get(row.service_id or 0)
+    is_of_another_version = service is not None and row.version_stamp != service.version_stamp
+    return row.host_id is not None and (any(_liveliness(row)) or not is_of_another_version)
 
 
 def _liveliness(row: Container) -> tuple[bool, bool]:
@@ -153,11 +160,11 @@ class MetadataTree:
         }
 
     def show(self, row: Host | Stack | Service | Container) -> object:
-        """Return all that the tree has of a row."""
+        """Return all of a row that the tree depends on."""
         if isinstance(row, Service):
-            return [self.service(part) for part in _parts_of(row)]
+            return [self.service(part) for part in _parts_of(row)], row.version_stamp
         if isinstance(row, Container):
-            return None if row.host_id is None else (self.container(row), _liveliness(row))
+            return (self.container(row), _liveliness(row)) if _is_member(row, self.inventory.state) else None
         return self.host(row) if isinstance(row, Host) else self.stack(row)
 
     def container(self, row: Container) -> Fields:

@@ -17,6 +17,7 @@ from node.commands import CreateEnvironment, CreateStack, UpdateService, UpdateS
 from node.host import metadata
 from node.host.metadata import MAX_WAITING
 from node.model import ContainerStatus, ServiceLink, Sidekick, State
+from node.plan.host.metadata import has_news
 from node.plan.host.spec import render_spec
 from node.ports import ContainerSpec
 from node.state.jobs import START_ONCE
@@ -82,6 +83,32 @@ async def host() -> AsyncIterator[MetadataHost]:
 )
 async def test_path_leads_to_its_text(autojump_clock: MockClock, host: MetadataHost, path: str, text: str) -> None:
     assert await host.text(WEB, path) == text
+
+
+@pytest.mark.parametrize(
+    ("stamp", "desired", "status", "is_member"),
+    [
+        (7, "stopped", "exited", False),
+        (7, "stopped", "running", True),
+        (7, "running", "exited", True),
+        (0, "stopped", "exited", True),
+    ],
+)
+async def test_container_that_only_waits_for_a_rollback_is_no_member(
+    autojump_clock: MockClock, stamp: int, desired: Any, status: Any, is_member: bool
+) -> None:
+    before = shop()
+    other = replace(before.containers[5], desired=desired, seen=ContainerStatus(status=status, starts=1))
+    before = replace(before, containers={**before.containers, 5: other})
+    after = replace(before, services={**before.services, 1: replace(before.services[1], version_stamp=stamp)})
+    async with serving(after) as host:
+        for path in ("/latest/self/service/containers", "/latest/containers"):
+            assert (other.name in await host.text(WEB, path)) is is_member
+    if not is_member:
+        news = has_news(before, after, other.environment_id)
+        next(news)
+        with pytest.raises(StopIteration, match="True"):
+            next(news)
 
 
 @pytest.mark.parametrize(
