@@ -1,4 +1,4 @@
-"""Step 19 of the walk-through: two of the three voters are lost for good, and the third goes on."""
+"""Step 21 of the walk-through: two of the three voters are lost for good, and the third goes on."""
 
 from scripts.demolib.acts import NGINX_1, NGINX_2, place_of
 from scripts.demolib.cluster import CLUSTER, Cluster

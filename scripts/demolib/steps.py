@@ -1,6 +1,6 @@
 """The list of steps of the walk-through, and which of them need lab hosts."""
 
-from scripts.demolib import acts, composing, drill, faults, people, site, upgrades
+from scripts.demolib import acts, applications, composing, drill, faults, people, site, upgrades
 from scripts.demolib.stage import Act, Step
 
 
@@ -163,10 +163,27 @@ STEPS = (
             _kernel("an upgrade under load loses no request", site.upgrade_under_load),
         ),
     ),
+    Step(
+        19,
+        "The catalog",
+        (
+            Act("the built-in library can be searched, and a launch shows its plan", applications.search),
+            _kernel("a template from git runs: a balancer, and members that find each other", applications.launch),
+            _kernel("a new version is offered, upgraded to, and rolled back", applications.upgrade),
+        ),
+    ),
+    Step(
+        20,
+        "A project's folder",
+        (
+            _kernel("a Dockerfile, a config file and a database become a site", applications.bring_up),
+            _kernel("a changed file reaches every host", applications.change_the_config),
+        ),
+    ),
 )
 
 DRILL = Step(
-    19,
+    21,
     "Two of three voters are lost for good",
     (
         _kernel("the host that is left says what to do", drill.lose_the_majority),
