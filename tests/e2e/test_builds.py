@@ -26,6 +26,7 @@ def site(cluster: Cluster, tmp_path: Path) -> Iterator[Path]:
     cluster.node("h1", "image", "prune", "--yes", check=False)
 
 
+@pytest.mark.tier(4)
 def test_built_image_runs_on_two_hosts_and_a_rollback_leads_to_the_old_one(cluster: Cluster, site: Path) -> None:
     def compose(words: str) -> "subprocess.CompletedProcess[str]":
         line = ["node", "compose", "-p", "site", "-f", str(site / "compose.yaml"), *words.split()]

@@ -38,6 +38,7 @@ def folder(cluster: Cluster) -> Iterator[Cluster]:
         cluster.lab.exec(host, ["rm", "-r", "/run/folder"])
 
 
+@pytest.mark.tier(4)
 def test_copies_follow_their_files_and_data_is_filled_once(folder: Cluster) -> None:
     run(folder, "node compose up -d --on h1; node compose diff")
     assert "Read-only file system" in run(folder, "node compose logs 2>&1")

@@ -45,6 +45,7 @@ def answers(cluster: Cluster) -> Iterator[dict[str, str]]:
     )
 
 
+@pytest.mark.tier(4)
 def test_site_and_stores_become_healthy_and_answer(cluster: Cluster, answers: dict[str, str]) -> None:
     def inside(name: str, line: str) -> str:
         return cluster.inside(cluster.host_of(cluster.find(name)), name, "sh", "-c", line).stdout

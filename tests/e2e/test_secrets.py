@@ -112,6 +112,7 @@ configs:
 """
 
 
+@pytest.mark.tier(4)
 def test_container_gets_a_password_among_the_answers_in_its_variables_and_its_config(day: Day) -> None:
     cluster, questions = day.cluster, ".catalog: {questions: [{variable: PASSWORD, type: password}]}"
     body = {"name": "asked", "dockerCompose": TEMPLATE, "rancherCompose": questions, "startOnCreate": True}

@@ -20,6 +20,7 @@ def sh(day: Day, script: str, code: int = 0) -> str:
     return ran.stdout
 
 
+@pytest.mark.tier(4)
 def test_bytes_pass_through_a_one_off_container_and_its_files_are_copied_after_its_end(day: Day) -> None:
     try:
         sh(
