@@ -1040,7 +1040,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "placement ignores labels of hosts",
         "node.plan.leader.placement.rules",
-        "return HostLabels(texts, are_wanted)",
+        "return (HostName if all(each.startswith(ON_HOST) for each in texts) else HostLabels)(texts, are_wanted)",
         "return None",
         STATE,
     ),
