@@ -377,7 +377,8 @@ WriteBytes = Callable[[bytes], Awaitable[None]]
 class ImageStore(Protocol):
     """The local images of an engine: see node.model.local_images.  Each call may raise EngineError."""
 
-    async def find(self) -> HostImages: ...
+    async def find(self, name: str = "") -> HostImages:
+        """List them; with a tag or an id, only the image that has it, if that came from no registry."""
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Build from a tar archive, with logins by registry; return the id of the image, which has no name yet."""

@@ -113,7 +113,9 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
         **_ignored("tags", "the image is named after its stack and service"),
         **_ignored("platforms", "the image is for the host that builds it"),
         **_ignored("shm_size ulimits isolation provenance sbom", "the defaults of the host's Docker apply"),
-        **_refused("secrets ssh additional_contexts entitlements privileged", f"it needs BuildKit: {_BY_HAND}"),
+        **_refused(
+            "secrets ssh additional_contexts entitlements privileged", f"hosts do not build with it: {_BY_HAND}"
+        ),
     },
     "service.extends": _honoured("service file"),
     "service.env_file": _honoured("path required format"),

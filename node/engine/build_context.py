@@ -16,15 +16,16 @@ def pack_context(folder: Path, dockerfile: bytes, rules: Path, out: IO[bytes]) -
     """Write the files of a folder that the file `rules` does not exclude.  Raises OSError."""
     lines = map(str.strip, rules.read_text("utf-8-sig", "replace").splitlines() if rules.is_file() else ())
     patterns = [each for each in lines if each and not each.startswith("#")]
-    # Docker takes the Dockerfile and the rules out of the context if the rules name them.
+    # The classic builder takes the Dockerfile and the rules out of the context if the rules name them.
     added = {DOCKERFILE: dockerfile, _IGNORE: f"{DOCKERFILE}\n{_IGNORE}\n".encode()}
     with tarfile.open(fileobj=out, mode="w|") as archive:
-        for path in sorted(exclude_paths(str(folder), patterns, DOCKERFILE) - added.keys()):
-            archive.add(folder / path, path, recursive=False, filter=_of_root)
+        # These come first: BuildKit does not recognise an archive that begins with an extended header.
         for path, content in added.items():
             member = tarfile.TarInfo(path)
             member.size = len(content)
             archive.addfile(member, io.BytesIO(content))
+        for path in sorted(exclude_paths(str(folder), patterns, DOCKERFILE) - added.keys()):
+            archive.add(folder / path, path, recursive=False, filter=_of_root)
 
 
 def _of_root(member: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -1,7 +1,6 @@
 """The ImageStore port for Docker.  Archives pass through sockets of the event loop, and are never kept.
 
-A local image has two tags: its id, and its origin.  Builds use the classic builder: BuildKit pulls base images only
-with a gRPC session to its client.
+A local image has two tags: its id, and its origin.  Builds use the classic builder only where BuildKit cannot be used.
 """
 
 import base64
@@ -14,10 +13,20 @@ from urllib.parse import urlencode
 
 import docker.errors
 
+from node.engine.images import find_build
 from node.engine.raw import ask_raw, post_raw
 from node.engine.streaming import ClientCall
 from node.model.images import DOCKER_HUB
-from node.model.local_images import PREFIX, BuildOptions, HostImages, LocalImage, Origin, local_reference
+from node.model.local_images import (
+    COPY,
+    NO_BUILDKIT,
+    PREFIX,
+    BuildOptions,
+    HostImages,
+    LocalImage,
+    Origin,
+    local_reference,
+)
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
 
 PIECE_BYTES = 192 * 1024
@@ -32,11 +41,23 @@ class DockerImages:
         self._url = url
         self._call = call
 
-    async def find(self) -> HostImages:
-        found: HostImages = await self._call(_list)
+    async def find(self, name: str = "") -> HostImages:
+        found: HostImages = await self._call(lambda client: _look_up(client, name) if name else _list(client))
         return found
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+        from node.engine import buildkit
+
+        if (words := buildkit.build_arguments(options)) is not None and await buildkit.has_buildkit(self._url):
+            auths = {key: {"auth": _basic(**each)} for key, each in _registry_config(logins).items()}
+            return await buildkit.run_build(self._url, words, auths, read, say)
+        if options.needs_buildkit:
+            raise EngineError("failed", NO_BUILDKIT)
+        return await self._build_classic(options, logins, read, say)
+
+    async def _build_classic(
+        self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes
+    ) -> str:
         query = {
             "dockerfile": options.dockerfile,
             "remote": options.remote,
@@ -51,7 +72,8 @@ class DockerImages:
         }
         image_id = ""
         path = f"/build?{urlencode(query, doseq=True)}"
-        async with aclosing(self._post(path, read, {"X-Registry-Config": _registry_config(logins)})) as messages:
+        config = base64.urlsafe_b64encode(json.dumps(_registry_config(logins)).encode()).decode()
+        async with aclosing(self._post(path, read, {"X-Registry-Config": config})) as messages:
             async for message in messages:
                 image_id = (message.get("aux") or {}).get("ID", image_id)
                 if "stream" in message:
@@ -96,15 +118,18 @@ class DockerImages:
                 yield message
 
 
-def _registry_config(logins: Mapping[str, Login]) -> str:
-    told = {
+def _registry_config(logins: Mapping[str, Login]) -> dict[str, dict[str, str]]:
+    return {
         "https://index.docker.io/v1/" if address == DOCKER_HUB else address: {
             "username": login.username,
             "password": login.password,
         }
         for address, login in logins.items()
     }
-    return base64.urlsafe_b64encode(json.dumps(told).encode()).decode()
+
+
+def _basic(username: str, password: str) -> str:
+    return base64.b64encode(f"{username}:{password}".encode()).decode()
 
 
 def _origins(tags: list[str], name: str) -> dict[str, Origin]:
@@ -122,6 +147,13 @@ def _list(client: Any) -> HostImages:
                 origin = max(_origins(tags, name).values(), default=Origin())
                 found.append(LocalImage(name=name, id=row["Id"], size_bytes=row["Size"], origin=origin))
     return HostImages(client.version()["Arch"], tuple(found))
+
+
+def _look_up(client: Any, name: str) -> HostImages:
+    build = find_build(client, name, None)
+    # With containerd's store every image has its id as a digest.
+    found = (LocalImage(name=COPY, id=build.id),) if build and build.digest in ("", build.id) else ()
+    return HostImages(client.version()["Arch"], found)
 
 
 def _keep(client: Any, image: LocalImage) -> None:

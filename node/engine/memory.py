@@ -132,6 +132,8 @@ class MemoryEngine:
             return ImageBuild(id=found.id) if (found := self.local_images.kept.get(image)) else None
         if image in self.builds:
             return self.builds[image]
+        if image_id := self.local_images.id_of(image):
+            return ImageBuild(id=image_id)
         if self.images is None:
             return build_with(image.partition("@")[2] or first_digest(image))
         return ImageBuild(id=build_with(first_digest(image)).id) if image in self.images else None

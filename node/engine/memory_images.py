@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.model.local_images import BuildOptions, HostImages, LocalImage
+from node.model.local_images import COPY, NO_BUILDKIT, BuildOptions, HostImages, LocalImage
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
 
 
@@ -21,14 +21,25 @@ class MemoryImages:
     architecture: str = "amd64"
     kept: dict[str, LocalImage] = field(default_factory=dict)
     """By reference."""
+    tags: dict[str, str] = field(default_factory=dict)
+    """The ids of images that someone has named with the engine itself."""
     _configs: dict[str, bytes] = field(default_factory=dict)
 
-    async def find(self) -> HostImages:
+    async def find(self, name: str = "") -> HostImages:
         await trio.lowlevel.checkpoint()
+        if name:
+            found = self.id_of(name)
+            return HostImages(self.architecture, (LocalImage(name=COPY, id=found),) if found else ())
         return HostImages(self.architecture, tuple(self.kept.values()))
+
+    def id_of(self, name: str) -> str | None:
+        """Return the id of the image with this tag or id."""
+        return name if name in self._configs else self.tags.get(name)
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         files = await _unpack(read)
+        if options.needs_buildkit:
+            raise EngineError("failed", NO_BUILDKIT)
         if options.dockerfile not in files:
             raise EngineError("failed", f"Cannot locate specified Dockerfile: {options.dockerfile}")
         for line in files[options.dockerfile].splitlines():

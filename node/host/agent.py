@@ -6,7 +6,7 @@ different containers run in parallel; node.plan.host.agent decides which and in 
 
 import dataclasses
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -18,10 +18,11 @@ from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.host.balancers.part import Balancers
-from node.host.builds import name_of, resolve
+from node.host.builds import Fetch, copy_build, name_of, resolve
 from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.logs import describe_error
 from node.model import Host, ImageBuild, RefusedError, State, host_of_node
+from node.model.builds import UNRESOLVED
 from node.model.local_images import is_local
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
@@ -78,9 +79,6 @@ STEPS_AT_ONCE = 6
 REMOVE_TIMEOUT = 5.0
 REMOVE_ROUNDS = 3
 LAST_STEPS_TIMEOUT = 60.0
-
-Fetch = Callable[[str], Awaitable[None]]
-"""Gets a local image from another host."""
 
 log = logging.getLogger("corral.agent")
 
@@ -405,9 +403,9 @@ async def _take_step(
         case Pull():
             return await pull_image(engine, action, seal_private, fetch)
         case Resolve():
-            return await _resolve(engine, action, seal_private)
+            return await _resolve(engine, action, seal_private, fetch)
         case Create():
-            await _create(engine, action)
+            await _create(engine, action, fetch)
         case Start(external_id=external_id) | Restart(external_id=external_id):
             await engine.start(external_id)
         case Stop(external_id=external_id, timeout=timeout):
@@ -417,32 +415,43 @@ async def _take_step(
     return None
 
 
-async def _resolve(engine: Engine, action: Resolve, seal_private: bytes) -> ImageBuild:
+async def _resolve(engine: Engine, action: Resolve, seal_private: bytes, fetch: Fetch | None) -> ImageBuild:
     login = None
     with suppress(EngineError):  # A pull says what is wrong with the login, if one is needed.
         login = None if action.login is None else open_login(action.login, seal_private)
-    return await resolve(engine, action, login)
+    return await resolve(engine, action, login, fetch)
 
 
-async def _create(engine: Engine, action: Create) -> None:
+async def _create(engine: Engine, action: Create, fetch: Fetch | None) -> None:
     spec = action.spec
     if action.build is not None:
-        spec = replace(spec, image=await name_of(engine, spec.launch.image, action.build))
+        spec = replace(spec, image=await name_of(engine, spec.launch.image, action.build, fetch))
     made = await engine.create(spec)
     if action.starts:
         await _start_new(engine, made)
 
 
 async def pull_image(engine: Engine, action: Pull, seal_private: bytes, fetch: Fetch | None = None) -> str | None:
+    """Get an image from other hosts or its registry; return a warning, if there is one.  Raises EngineError."""
+    if is_local(action.image):
+        if fetch is not None:
+            await fetch(action.image)
+        return None
+    try:
+        return None if await copy_build(action.build, fetch) else await _pull(engine, action, seal_private)
+    except EngineError:
+        is_open = action.build == UNRESOLVED and not await engine.has_image(action.image)
+        if is_open and fetch is not None and await fetch(action.image):
+            return None
+        raise
+
+
+async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
     """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too.
 
     Return a warning in the second case.  Raises EngineError.
     """
     image, login = action.image, action.login
-    if is_local(image):
-        if fetch is not None:
-            await fetch(image)
-        return None
     try:
         await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
     except EngineError as error:

@@ -16,8 +16,9 @@ import trio
 
 from node.error_groups import first_error
 from node.host.agent import open_login
-from node.model import Host, host_of_node
-from node.model.local_images import HostImages, LocalImage, Origin, is_local
+from node.model import Host, ImageBuild, host_of_node
+from node.model.images import find_fault
+from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.peers.stream_ends import StreamClosed, StreamEnd
@@ -106,26 +107,29 @@ class LocalImages:
                 log.warning("only this host has %s; %s cannot fetch it: %s", image.reference, other.name, error)
 
     async def answer_list(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.IMAGES."""
-        if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
+        """Handler of Kind.IMAGES; the payload is the name for `ImageStore.find`."""
+        if caller.node is None or (asker := host_of_node(self.replica.state, caller.node)) is None:
             raise DecodeError("only hosts of the cluster may ask")
         try:
-            found = await self.store.find()
+            name = payload.decode(errors="replace")
+            if name and (find_fault(name) or asker.environment_id != self._host().environment_id):
+                raise DecodeError("only hosts of the environment may ask, and only for an image")
+            found = await self.store.find(name)
         except EngineError as error:
             raise DecodeError(str(error)) from None
         newest = sorted(found.images, key=lambda each: each.origin)[-MAX_IMAGES:]
         return msgspec.msgpack.encode(HostImages(found.architecture, tuple(newest)))
 
-    async def ask(self, hosts: Collection[Host]) -> dict[int, HostImages]:
+    async def ask(self, hosts: Collection[Host], name: str = "") -> dict[int, HostImages]:
         """Return the images of those of the hosts that answer, by the id of the host."""
         found: dict[int, HostImages] = {}
 
         async def ask_one(host: Host) -> None:
             with suppress(EngineError, LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
                 if host.node == self.me:
-                    found[host.id] = await self.store.find()
+                    found[host.id] = await self.store.find(name)
                 else:
-                    reply = await self.link.request(host.node, Kind.IMAGES, b"", timeout=REPLY_TIMEOUT)
+                    reply = await self.link.request(host.node, Kind.IMAGES, name.encode(), timeout=REPLY_TIMEOUT)
                     found[host.id] = msgspec.msgpack.decode(reply, type=HostImages)
 
         with trio.move_on_after(REPLY_TIMEOUT):
@@ -139,8 +143,10 @@ class LocalImages:
         """Have a host do something, and wait until it has.  Raises EngineError."""
         await self._talk(host, request, _receive)
 
-    async def fetch(self, reference: str) -> None:
-        """Get an image from another host of the environment, unless it is here.  Raises EngineError."""
+    async def fetch(self, reference: str) -> str | None:
+        """As `node.host.builds.Fetch`."""
+        if not is_local(reference):
+            return await self._copy(reference)
         lock = self._fetching.setdefault(reference, trio.Lock())
         async with lock:
             host, own = self._host(), await self.store.find()
@@ -152,11 +158,32 @@ class LocalImages:
                     if not is_here:
                         await self._talk(source, SendImage(reference), partial(self._load_copy, image))
                     await self.store.keep(image)
-                    return
+                    return image.id
                 except EngineError as error:
                     problems.append(f"from {source.name}: {error}")
         if problems:
             raise EngineError("failed", f"{reference} cannot be copied {'; '.join(problems[:3])}")
+        return None
+
+    async def _copy(self, name: str) -> str | None:
+        async with self._fetching.setdefault(name, trio.Lock()):
+            state, host, problem = self.replica.state, self._host(), None
+            for key, found in (await self.ask(other_hosts(state, host), name)).items():
+                for image in found.images[:1]:
+                    if (own := await self.store.find(image.id)).images:
+                        return image.id
+                    if own.architecture != found.architecture:
+                        continue
+                    try:
+                        await self._talk(state.hosts[key], SendImage(image.id), partial(self._load_copy, image))
+                        await self.store.keep(LocalImage(name=COPY, id=image.id, origin=Origin(self.now_ms(), key)))
+                    except EngineError as error:
+                        problem = f"{name} cannot be copied from {state.hosts[key].name}: {error}"
+                    else:
+                        return image.id
+        if problem is not None:
+            raise EngineError("failed", problem)
+        return None
 
     async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:
         if (loaded := await self.store.load(_untagged(partial(_receive, stream)))) != image.id:
@@ -180,8 +207,9 @@ class LocalImages:
         elif isinstance(request, FetchImage):
             await self.fetch(request.reference)
         elif isinstance(request, SendImage):
-            image = await self._find(request.reference)
-            await self.store.save(image.id, lambda data: stream.send(Input(data)))
+            name = request.reference
+            image_id = name if ImageBuild(id=name).is_valid else (await self._find(name)).id
+            await self.store.save(image_id, lambda data: stream.send(Input(data)))
         else:
             await self._remove(await self._find(request.reference))
         return Ended(0)

@@ -11,6 +11,10 @@ import msgspec
 PREFIX = "corral.internal/"
 UNBUILT = "unbuilt"
 """Stands for the id while there is none."""
+COPY = "copies/by-id"
+"""The name for copies of images that someone has built or loaded with a host's own Docker.  A copy does not get the
+tag of its original: it would still have it when the original has been built again."""
+NO_BUILDKIT = "the Dockerfile needs BuildKit, for which the host needs the program `docker` with its plugin buildx"
 MAX_NAME = 200
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
 
@@ -28,6 +32,8 @@ class BuildOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     extra_hosts: tuple[str, ...] = ()
     no_cache: bool = False
     pull: bool = False
+    needs_buildkit: bool = False
+    """Whether to fail rather than use the classic builder."""
 
 
 class Origin(msgspec.Struct, frozen=True, order=True, array_like=True):

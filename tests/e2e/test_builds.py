@@ -47,3 +47,18 @@ def test_built_image_runs_on_two_hosts_and_a_rollback_leads_to_the_old_one(clust
     assert "corral.internal" not in cluster.lab.exec("h3", ["docker", "images"]).stdout
     compose("up -d --rollback")
     assert pages() == ["first"] * 2
+
+
+@pytest.mark.tier(4)
+def test_image_built_with_docker_on_one_host_runs_on_the_other(cluster: Cluster, site: Path) -> None:
+    (site / "compose.yaml").write_text("services: {web: {image: myapp, init: true}}")
+    compose = ["compose", "-p", "site", "-f", str(site / "compose.yaml"), "up", "-d", "--on", "h2"]
+    for text, words in (("first", compose), ("second", ["service", "upgrade", "site/web", "myapp"])):
+        (site / "page").write_text(text)
+        cluster.lab.exec("h1", ["docker", "build", "-t", "myapp", str(site)])
+        cluster.node("h1", *words)
+        line = "docker exec $(docker ps -qf label=io.rancher.stack.name=site) cat /app/page"
+        assert cluster.lab.exec("h2", ["sh", "-c", line]).stdout == text
+    listed = json.loads(cluster.node("h1", "image", "ls", "--json"))
+    assert [(row["hosts"], row["usedBy"]) for row in listed] == [(["h2"], ["site/web"])] * 2
+    cluster.lab.exec("h1", ["docker", "rmi", "myapp"])

@@ -1,17 +1,23 @@
 """Logs, commands and stats on a real Docker daemon, that of a lab host."""
 
+import io
 import os
 import threading
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 
 import pytest
 import trio
 
+from node.engine.build_context import DOCKERFILE, pack_context
+from node.engine.buildkit import has_buildkit
 from node.engine.dockerd import CALLS_AT_ONCE, DockerEngine
-from node.ports import ERR, OUT, ExecSpec, StreamingEngine
+from node.model.local_images import BuildOptions
+from node.ports import ERR, OUT, EngineError, ExecSpec, StreamingEngine
 from scripts.lablib import Lab
-from tests.live.engine_lab import client_of, one_host
-from tests.node.engine.images_contract import ImagesContract
+from scripts.lablib.procs import command_line
+from tests.live.engine_lab import HOST, client_of, one_host
+from tests.node.engine.images_contract import ImagesContract, Written, build, reader
 from tests.node.engine.streams_contract import PATIENCE, StreamsContract, read_log
 
 LISTENS = "while read -r kind line; do if [ $kind = 2 ]; then echo $line >&2; else echo $line; fi; done <>/said"
@@ -101,5 +107,48 @@ class TestDockerStreams(StreamsContract):
         assert ERR not in {line.kind for line in found}
 
 
-class TestDockerImages(ImagesContract):
-    pass
+class TestClassicBuilder(ImagesContract):
+    @pytest.fixture(autouse=True)
+    def _no_program(self, lab: Lab, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
+        with monkeypatch.context() as changed:
+            changed.setenv("PATH", str(tmp_path))
+            yield
+
+    async def test_dockerfile_that_needs_buildkit_is_refused(self, engine: StreamingEngine) -> None:
+        with pytest.raises(EngineError, match="needs BuildKit"):
+            await engine.local_images.build(BuildOptions(needs_buildkit=True), {}, reader(b""), Written().write)
+
+
+class TestBuildKit(ImagesContract):
+    @pytest.fixture(autouse=True)
+    def _program(self, lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+        url = f"unix://{lab.docker_socket(HOST)}"
+        if not trio.run(has_buildkit, url):
+            monkeypatch.setenv("PATH", f"/usr/bin:{os.environ['PATH']}")  # The one that came with the lab's engine.
+        if not trio.run(has_buildkit, url):
+            pytest.skip("`docker` lacks the plugin buildx")
+
+    async def test_mounts_and_modes_work_and_the_same_files_give_the_same_id(
+        self, engine: StreamingEngine, tmp_path: Path
+    ) -> None:
+        steps = b"FROM busybox\nARG A\nCOPY --chmod=741 . /app/\nRUN --mount=type=cache,target=/c ls -l /app$A\n"
+        options, said, ids = BuildOptions(dockerfile=DOCKERFILE, args={"A": "/page"}), Written(), []
+        for text in ("one", "one", "two"):
+            (tmp_path / "page").write_text(text)
+            pack_context(tmp_path, steps, tmp_path / "none", out := io.BytesIO())
+            ids.append(await engine.local_images.build(options, {}, reader(out.getvalue()), said.write))
+        assert "-rwxr----x" in said.decode()
+        assert ids[0] == ids[1] != ids[2]
+
+    async def test_build_ends_when_it_is_cancelled(self, engine: StreamingEngine) -> None:
+        def is_running() -> bool:
+            return any(command_line(int(pid)) == ["sleep", "98765"] for pid in os.listdir("/proc") if pid.isdigit())
+
+        with trio.fail_after(PATIENCE * 3):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(build, engine.local_images, "RUN sleep 98765")
+                while not is_running():
+                    await trio.sleep(0.1)
+                nursery.cancel_scope.cancel()
+            while is_running():
+                await trio.sleep(0.1)

@@ -16,6 +16,7 @@ OWN_FILES = {
     "rsync.py": 1,
     "secret_folder.py": 3,
     "build_context.py": 2,
+    "buildkit.py": 1,
     "memory_images.py": 2,
 }
 """How often modules of the engine read files that no container can write."""

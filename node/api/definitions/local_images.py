@@ -50,6 +50,7 @@ LOCAL_IMAGES = (
             "extraHosts": define("array[string]", "c"),
             "labels": define("map[string]", "c"),
             "name": _NAME,
+            "needsBuildkit": define("boolean", "c", description="fail rather than use the classic builder"),
             "network": define("enum", "c", options=("default", "host", "none")),
             "noCache": define("boolean", "c"),
             "pull": define("boolean", "c"),

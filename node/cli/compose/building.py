@@ -76,6 +76,7 @@ def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> 
     try:
         if build.folder:
             dockerfile, body["dockerfile"] = _read_dockerfile(build), DOCKERFILE
+            body["needsBuildkit"] = bool(_BUILDKIT.search(dockerfile.decode(errors="replace").replace("\\\n", " ")))
             body["args"] = _platform_arguments(dockerfile, inventory.architectures[host_id]) | build.options.args
         work.report.info(f"Building {build.name} on {inventory.host_name(host_id)}")
         reference = add_image(work.stack.session, host_id, "buildimage", body, pack)
@@ -84,8 +85,10 @@ def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> 
         try_ = "check `build` in the file; with `pull_policy: missing`, `image` comes from its registry instead"
         raise CliError(f"cannot build {build.name}", why, try_) from None
     except CliError as error:
-        if "buildkit" in (error.why or "").lower():
+        if "BuildKit" in (error.why or ""):
             error.try_ = _by_hand(build, inventory.architectures[host_id])
+        elif body.get("needsBuildkit") and "parse error" in (error.why or ""):
+            error.try_ = "if the host's Docker is older than 23, begin the file with `# syntax=docker/dockerfile:1`"
         raise
     work.report.info(f"Built {reference}")
     return reference
@@ -93,11 +96,7 @@ def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> 
 
 def _read_dockerfile(build: ComposeBuild) -> bytes:
     path = Path(build.folder, build.options.dockerfile)
-    content = path.read_bytes() if build.inline is None else build.inline.encode()
-    if found := _BUILDKIT.search(content.decode(errors="replace").replace("\\\n", " ")):
-        why = f"`{clean(' '.join(found[0].split())[:80])}` needs BuildKit, and hosts build without it"
-        raise CliError(f"cannot build {build.name}", why)
-    return content
+    return path.read_bytes() if build.inline is None else build.inline.encode()
 
 
 def _platform_arguments(dockerfile: bytes, architecture: str) -> dict[str, str]:

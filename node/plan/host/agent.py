@@ -467,7 +467,7 @@ def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> An
     if _needs_pull(row, attempt):
         is_missing = attempt.missing_image is not None
         why = f"needs {image}, which is not here" if is_missing else "asks for a pull each time"
-        return Pull(key=row.uuid, image=image, platform=row.launch.platform, why=f"{row.title} {why}")
+        return Pull(key=row.uuid, image=image, platform=row.launch.platform, build=row.build, why=f"{row.title} {why}")
     if row.build == UNRESOLVED:
         step = Resolve(
             key=row.uuid,

@@ -35,6 +35,8 @@ class Pull(AgentStep):
     image: str
     platform: str | None = None
     login: SealedLogin | None = None
+    build: ImageBuild | None = None
+    """That of the container's version; without a digest, other hosts may have it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 
 from node.model import Container, Host, State
-from node.model.local_images import HostImages, LocalImage, is_local
+from node.model.local_images import COPY, HostImages, LocalImage, is_local, local_reference
 from node.plan.host.disk import image_uses
 from node.plan.leader.builder import Steps
 from node.ports import EngineError
@@ -12,11 +12,12 @@ from node.ports import EngineError
 def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
     """Return the names of the services and containers that need each local image, now or for a rollback."""
     users: dict[str, set[str]] = {}
-    for row, launch, _ in image_uses(state, environment_id):
-        if is_local(launch.image):
+    for row, launch, build in image_uses(state, environment_id):
+        copy = local_reference(COPY, build.id) if build and build.id and not build.digest else None
+        if reference := launch.image if is_local(launch.image) else copy:
             user = state.services.get(row.service_id or 0, row) if isinstance(row, Container) else row
             name = user.title if isinstance(user, Container) else f"{state.stacks[user.stack_id].name}/{user.name}"
-            users.setdefault(launch.image, set()).add(name)
+            users.setdefault(reference, set()).add(name)
         yield
     return users
 
@@ -54,7 +55,7 @@ def pick_spares(
     spare = next((each for each in fitting if each.state == "active" and not each.disk_is_full), None)
     copies = {image.reference: image.origin for image in _oldest_first(others.values())}
     newest = {image.name: image.reference for image in _oldest_first((own, *others.values()))}
-    for image in own.images:
+    for image in (each for each in own.images if each.name != COPY):
         is_copied = image.reference in copies and copies[image.reference] >= image.origin
         if spare is not None and not is_copied and (image.reference in needed or newest[image.name] == image.reference):
             yield image, spare

@@ -49,7 +49,7 @@ class ImagesContract:
     async def test_built_image_is_kept_saved_removed_and_loaded_with_its_id(self, engine: StreamingEngine) -> None:
         store, said, archive, step = engine.local_images, Written(), Written(), f"ENV A={uuid4()}"
         image = LocalImage(name="team/web", id=await build(store, step, said), origin=Origin(5, 1))
-        assert step in said.decode()
+        assert "busybox" in said.decode()
         assert await build(store, step) == image.id
         await store.keep(image)
         await store.keep(image := replace(image, origin=Origin(6, 2)))
@@ -64,7 +64,7 @@ class ImagesContract:
         await store.remove(image)
 
     async def test_failed_build_says_why(self, engine: StreamingEngine) -> None:
-        with pytest.raises(EngineError, match="non-zero code: 1"):
+        with pytest.raises(EngineError, match="code: 1"):
             await build(engine.local_images, "RUN false")
 
     async def test_archive_without_an_image_is_refused(self, engine: StreamingEngine) -> None:

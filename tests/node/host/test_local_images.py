@@ -14,18 +14,21 @@ import trio.testing
 from msgspec.structs import replace
 
 from node.engine.memory import MemoryEngine
-from node.host.agent import pull_image
+from node.host.agent import carry_out, pull_image
+from node.host.builds import name_of
 from node.host.local_images import MAX_AT_ONCE, LocalImages
-from node.model.local_images import BuildOptions, local_reference
+from node.model.builds import UNRESOLVED, ImageBuild
+from node.model.local_images import COPY, BuildOptions, local_reference
 from node.peers.link import PeerCaller
 from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
 from node.peers.streams import StreamFailed
-from node.plan.host.agent_steps import Pull
+from node.plan.host.agent_steps import Pull, Resolve
 from node.plan.host.image_archives import MAX_LIST_BYTES, Untagger
 from node.ports import EngineError
+from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
-from tests.node.engine.images_contract import packed
+from tests.node.engine.images_contract import build, packed
 from tests.node.peers.test_streams import HERE, THERE, Both, rest_of, two_nodes
 
 CONFIG = f"{'a' * 64}.json"
@@ -43,7 +46,7 @@ class Hosts:
         return self.parts[self.both.runner.me]
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-        return await self.parts[node].answer_list(PeerCaller(node, ""), payload)
+        return await self.parts[node].answer_list(PeerCaller(self.both.runner.me, ""), payload)
 
     async def build(self) -> str:
         async with self.both.asker.streams.open(HERE, AddImage("web", BuildOptions())) as stream:
@@ -53,6 +56,12 @@ class Hosts:
         assert isinstance(last, ExecOutput)
         assert ended == Ended(0)
         return last.data.decode()
+
+    async def build_by_hand(self, step: str = "") -> ImageBuild:
+        """As `docker build -t myapp`; no registry has that."""
+        store, self.both.runner.engine.images = self.both.asker.engine.local_images, set()
+        store.tags["myapp"] = await build(store, step)
+        return ImageBuild(id=store.tags["myapp"])
 
     def change_host(self, number: int, **fields: object) -> None:
         state = self.both.replica.state
@@ -127,6 +136,42 @@ async def test_copy_with_another_id_gets_no_name(hosts: Hosts) -> None:
     with pytest.raises(EngineError, match="has arrived with the id"):
         await hosts.there.fetch(image)
     assert not hosts.both.runner.engine.local_images.kept
+
+
+@pytest.mark.tier(2)
+async def test_tag_that_no_registry_has_stands_for_what_another_host_has_now(hosts: Hosts) -> None:
+    engine, fetch = hosts.both.runner.engine, hosts.there.fetch
+    for step in ("first", "second"):
+        made = await hosts.build_by_hand(step)
+        with pytest.raises(EngineError, match="no such image"):
+            await carry_out(engine, Resolve(key="", why="", image="myapp"), b"", fetch)
+        await carry_out(engine, Pull(key="", why="", image="myapp", build=UNRESOLVED), b"", fetch)
+        assert await carry_out(engine, Resolve(key="", why="", image="myapp", asks=False), b"", fetch) == made
+        assert await name_of(engine, "myapp", made) == made.id
+        assert await engine.has_image(local_reference(COPY, made.id))
+
+
+@pytest.mark.tier(2)
+async def test_build_without_a_digest_is_copied_by_id_whatever_the_tag_stands_for(hosts: Hosts) -> None:
+    engine, first, second = hosts.both.runner.engine, await hosts.build_by_hand("1"), await hosts.build_by_hand("2")
+    engine.pullable = {"myapp"}
+    await pull_image(engine, Pull(key="", why="", image="myapp", build=first), b"", hosts.there.fetch)
+    assert (await engine.has_image(first.id), await engine.has_image("myapp")) == (True, False)
+    await engine.pull("myapp")
+    assert await name_of(engine, "myapp", second, hosts.there.fetch) == second.id
+    assert await engine.has_image(second.id)
+
+
+@pytest.mark.tier(2)
+async def test_other_environment_does_not_learn_what_a_tag_stands_for(hosts: Hosts) -> None:
+    made = await hosts.build_by_hand()
+    hosts.change_host(THERE, environment_id=6)
+    for wanted in (UNRESOLVED, made):
+        step = Pull(key="", why="", image="myapp", build=wanted)
+        with pytest.raises(EngineError, match="manifest for myapp not found"):
+            await pull_image(hosts.both.runner.engine, step, b"", hosts.there.fetch)
+    with pytest.raises(DecodeError, match="only hosts of the environment"):
+        await hosts.request(hosts.both.asker.me, Kind.IMAGES, b"myapp", timeout=1)
 
 
 @pytest.mark.tier(2)

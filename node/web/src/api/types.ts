@@ -138,6 +138,7 @@ export interface BuildImageInput extends Resource {
   readonly extraHosts: readonly string[];
   readonly labels: Readonly<Record<string, string>>;
   readonly name: string;
+  readonly needsBuildkit: boolean;
   readonly network: "default" | "host" | "none";
   readonly noCache: boolean;
   readonly pull: boolean;

@@ -1,0 +1,125 @@
+"""Builds with BuildKit, by running the host's `docker` program: BuildKit needs a gRPC session with its client.
+
+The program runs as root.  So it gets an empty folder and an environment of its own, and each text of the user only as
+the value of an option that names no file of the host.
+"""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import trio
+
+from node.error_groups import first_error
+from node.model.local_images import BuildOptions
+from node.ports import EngineError, ReadBytes, WriteBytes
+
+PROBE_TIMEOUT = 30.0
+KEPT_BYTES = 16 * 1024
+"""Of the end of the output, for the reason of a failure."""
+_INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
+_IN_CONTEXT = re.compile(r"(?!.*\.\.)[\w.][\w./@+ -]*")
+_URL = re.compile(r"https?://\w\S*")
+
+
+def build_arguments(options: BuildOptions) -> list[str] | None:
+    """Return the words after `docker build`; None if the program might take one for a path of the host."""
+    if not _IN_CONTEXT.fullmatch(options.dockerfile) or (options.remote and not _URL.fullmatch(options.remote)):
+        return None
+    values = [("file", options.dockerfile), ("target", options.target), ("network", options.network)]
+    values += [("build-arg", f"{name}={value}") for name, value in options.args.items()]
+    values += [("label", f"{name}={value}") for name, value in options.labels.items()]
+    values += [("add-host", each) for each in options.extra_hosts]
+    values += [("no-cache", "true" if options.no_cache else ""), ("pull", "true" if options.pull else "")]
+    words = [f"--{name}={value}" for name, value in values if value]
+    return ["--progress=plain", "--iidfile=id", *words, options.remote or "-"]
+
+
+async def has_buildkit(url: str) -> bool:
+    """Whether the program can use BuildKit: from Docker 23 on only with the plugin buildx."""
+    # A snap sees neither our folder nor our logins.
+    if (shutil.which("docker") or "/snap/").startswith("/snap/"):
+        return False
+    with trio.move_on_after(PROBE_TIMEOUT), suppress(OSError):
+        async with _docker_build(url, ["--help"], {}) as (process, _):
+            return b"--progress" in await _relay(process, None) and process.returncode == 0
+    return False
+
+
+async def run_build(url: str, words: list[str], auths: Mapping[str, object], read: ReadBytes, say: WriteBytes) -> str:
+    """Build, and return the id of the image.  Raises EngineError, and what `read` and `say` raise."""
+    try:
+        async with _docker_build(url, words, auths) as (process, folder):
+            try:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_feed, process, read)
+                    output = await _relay(process, say)
+                    nursery.cancel_scope.cancel()
+            except ExceptionGroup as errors:
+                raise first_error(errors) from None
+            if process.returncode != 0:
+                raise EngineError("failed", _reason(output) or f"`docker build` has ended with {process.returncode}")
+            return (folder / "id").read_text().strip()
+    except (OSError, ValueError) as error:
+        raise EngineError("failed", f"`docker build` cannot be run: {error}") from None
+
+
+@asynccontextmanager
+async def _docker_build(
+    url: str, words: list[str], auths: Mapping[str, object]
+) -> AsyncIterator[tuple[trio.Process, Path]]:
+    """Run the program until the block ends; the logins reach no disk."""
+    config = {"auths": auths, "cliPluginsExtraDirs": [os.path.expanduser("~/.docker/cli-plugins")]}
+    with TemporaryDirectory(prefix="corral-build-", ignore_cleanup_errors=True) as folder:
+        variables = {name: value for name, value in os.environ.items() if name.upper() in _INHERITED}
+        variables |= {"HOME": folder, "DOCKER_CONFIG": folder, "DOCKER_HOST": url, "DOCKER_BUILDKIT": "1"}
+        # An attestation has the time of the build, so each build would have a new id.
+        variables |= {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", "BUILDX_GIT_INFO": "0", "DOCKER_CLI_HINTS": "false"}
+        with os.fdopen(os.memfd_create("docker.config"), "w") as file:
+            print(json.dumps(config), file=file, flush=True)
+            Path(folder, "config.json").symlink_to(f"/proc/self/fd/{file.fileno()}")
+            process = await trio.lowlevel.open_process(
+                ["docker", "build", *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                cwd=folder, env=variables, pass_fds=(file.fileno(),), start_new_session=True,
+            )  # fmt: skip
+        try:
+            yield process, Path(folder)
+        finally:
+            with trio.CancelScope(shield=True):
+                if process.returncode is None:
+                    os.killpg(process.pid, signal.SIGKILL)  # With the plugin.  Docker ends a build without a client.
+                for stream in filter(None, (process.stdin, process.stdout)):
+                    await stream.aclose()
+                await process.wait()
+
+
+async def _feed(process: trio.Process, read: ReadBytes) -> None:
+    assert process.stdin is not None
+    while data := await read():
+        with suppress(trio.BrokenResourceError):  # It has failed, and its output says why.
+            await process.stdin.send_all(data)
+    await process.stdin.aclose()
+
+
+async def _relay(process: trio.Process, say: WriteBytes | None) -> bytes:
+    """Pass the output on until the process has ended, and return the end of it."""
+    assert process.stdout is not None
+    kept = b""
+    while data := await process.stdout.receive_some(KEPT_BYTES):
+        kept = (kept + data)[-KEPT_BYTES:]
+        if say is not None:
+            await say(bytes(data))
+    await process.wait()
+    return kept
+
+
+def _reason(output: bytes) -> str:
+    lines = output.decode(errors="replace").strip().splitlines() or [""]
+    return next((each for each in reversed(lines) if each.startswith("ERROR: ")), lines[-1]).removeprefix("ERROR: ")
