@@ -28,7 +28,7 @@ from node.state.tables.members import find_account
 
 Headers = tuple[tuple[str, str], ...]
 
-_SCOPE = "Path=/v1; HttpOnly"
+_PATHS = ("/v1-catalog", "/v1")
 """Browsers send cookies to all ports of a host, and so to containers there: at least not with each of their pages."""
 
 
@@ -55,6 +55,12 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
     }
 
 
+def _session_cookies(token: str, seconds: int, urls: Urls) -> Headers:
+    """Return a cookie for each path: to a browser, `/v1-catalog` is not below `/v1`."""
+    scopes = (f"Path={path}; HttpOnly; Max-Age={seconds}" for path in _PATHS)
+    return tuple(cookie_header(SESSION_COOKIE, token, scope, urls) for scope in scopes)
+
+
 def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
     """Return the header that sets the device cookie after a login."""
     if not is_browser(request):
@@ -70,8 +76,8 @@ async def _log_in(request: Request, urls: Urls, state: State, access: Access) ->
     headers = _device_cookie(request, urls, login)
     if not wants_cookie:
         return 201, _values(state, urls, login.account, login.token), headers
-    cookie = cookie_header(SESSION_COOKIE, login.token, f"{_SCOPE}; Max-Age={SESSION_MS // 1000}", urls)
-    return 201, _values(state, urls, login.account), (*headers, cookie)
+    cookies = _session_cookies(login.token, SESSION_MS // 1000, urls)
+    return 201, _values(state, urls, login.account), (*headers, *cookies)
 
 
 def _is_set(data: Mapping[str, Any], name: str) -> bool:
@@ -84,7 +90,7 @@ def _is_set(data: Mapping[str, Any], name: str) -> bool:
 async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Headers:
     """End the session; in any case have the browser forget it, since scripts cannot delete the cookie."""
     has_cookie, session = session_cookie(audited.request) is not None, audited.caller.session
-    headers = (cookie_header(SESSION_COOKIE, "", f"{_SCOPE}; Max-Age=0", urls),) if has_cookie else ()
+    headers = _session_cookies("", 0, urls) if has_cookie else ()
     end = access.log_out_everywhere if _is_set(dict(audited.params), "all") else access.log_out
     if session is None:
         raise ApiError("Unauthorized", "log out with the session's own token", headers=headers)

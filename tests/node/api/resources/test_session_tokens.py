@@ -25,14 +25,18 @@ class Page:
         self.cookies: dict[str, str] = {}
         self.set: dict[str, str] = {}
         """The last `Set-Cookie` of each name, whole."""
+        self.last: list[str] = []
+        """All of the last answer."""
 
     async def ask(self, method: str, path: str, body: Any = None, **more: str) -> Answer:
         headers = {**QUIET, **self.headers(), **{name.replace("_", "-"): value for name, value in more.items()}}
         data = b"" if body is None else msgspec.json.encode(body)
         response = await self.client.raw(method, path, data, {name: value for name, value in headers.items() if value})
+        self.last = []
         for value in (value for name, value in response.headers if name == "Set-Cookie"):
             name, _, rest = value.partition("=")
             self.set[name] = value
+            self.last.append(value)
             self.cookies[name] = rest.partition(";")[0]
             if "Max-Age=0" in value:
                 del self.cookies[name]
@@ -127,6 +131,7 @@ async def test_logging_out_ends_the_session_and_clears_the_cookie_even_if_it_was
         if status == 401:
             replica.now += SESSION_MS
         assert (await page.ask("DELETE", "/v1/token")).status == status
+        assert "token=; Path=/v1-catalog; HttpOnly; Max-Age=0; SameSite=Lax" in page.last
         assert "token" not in page.cookies
         assert page.set["token"] == "token=; Path=/v1; HttpOnly; Max-Age=0; SameSite=Lax"
         assert (await Client(replica, token=stolen).get("/v1/projects")).status == 401
