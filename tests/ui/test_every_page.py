@@ -115,7 +115,8 @@ def path_of(route: str, node: LightNode) -> str:
         route += f"?instanceId={first('containers')}"
     lists = {"stackId": "environments", "serviceId": "services", "hostId": "hosts", "containerId": "containers"}
     lists["balancerId"] = "loadbalancerservices"
-    return re.sub(r":(\w+)", lambda found: first(lists[found[1]]) if found[1] in lists else "1a5", route)
+    fixed = {"templateId": "builtin:wordpress"}
+    return re.sub(r":(\w+)", lambda at: first(lists[at[1]]) if at[1] in lists else fixed.get(at[1], "1a5"), route)
 
 
 @pytest.mark.parametrize("route", ROUTES)

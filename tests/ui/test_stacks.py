@@ -152,3 +152,22 @@ def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("checkbox")).to_have_count(1)
     expect(page.get_by_role("link", name="two")).to_be_visible()
+
+
+def test_webhook_is_shown_once_and_works_until_it_is_revoked(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    stack = node.ask("POST", "/v1/projects/1a5/environments", {"name": "shop"}).body["id"]
+    wait_state(node, f"environments/{stack}", "active")
+    page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}?tab=webhooks"))
+    page.get_by_role("button", name="Add webhook").click()
+    page.get_by_role("dialog").get_by_label("Name").fill("ci")
+    page.get_by_role("button", name="Create").click()
+    path = "/v1-webhooks" + page.locator(".copyable pre").inner_text().partition("/v1-webhooks")[2]
+    assert node.ask("POST", path).status == 202
+    page.reload()
+    page.get_by_role("button", name="More: ci").click()
+    assert path not in page.content()
+    page.get_by_role("menuitem", name="Revoke").click()
+    page.get_by_role("dialog").get_by_role("button", name="Revoke").click()
+    expect(page.get_by_text("No webhooks yet")).to_be_visible()
+    assert node.ask("POST", path).status == 404

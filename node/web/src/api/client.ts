@@ -89,6 +89,7 @@ export async function download(path: string, body: unknown): Promise<void> {
 }
 
 export const get = async <T>(path: string): Promise<T> => (await request<T>("GET", path)).body;
+export const getText = async (path: string): Promise<string> => (await accepted("GET", path, undefined)).text();
 export const post = async <T>(path: string, body: unknown = {}): Promise<T> =>
   (await request<T>("POST", path, body)).body;
 export const put = async <T>(path: string, body: unknown): Promise<T> => (await request<T>("PUT", path, body)).body;

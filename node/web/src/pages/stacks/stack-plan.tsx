@@ -1,4 +1,5 @@
 /** What compose files would do to a stack.  The cluster works it out, and then makes exactly these changes or none. */
+import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError, post } from "../../api/client.ts";
 import { planText } from "../../api/differences.ts";
@@ -11,6 +12,9 @@ import { count, speak } from "../../words/index.ts";
 const words = speak(
   {
     plan: "Plan",
+    privileges: "Privileges on your hosts",
+    privilegesWhy: "With these, a container can reach beyond itself, and may take over its host.",
+    secret: (name: string) => `It can read the secret ${name}.`,
     waits: "Reading the files…",
     add: "new",
     upgrade: "new containers",
@@ -23,6 +27,9 @@ const words = speak(
   },
   {
     plan: "计划",
+    privileges: "主机上的特权",
+    privilegesWhy: "有了这些特权，容器可以访问自身之外的资源，甚至可能控制所在的主机。",
+    secret: (name: string) => `它可以读取密文 ${name}。`,
     waits: "正在读取文件…",
     add: "新增",
     upgrade: "更换容器",
@@ -39,6 +46,8 @@ interface PlannedService {
   readonly name: string;
   readonly scale: number | null;
   readonly change: "add" | "upgrade" | "update" | "none" | "unnamed";
+  readonly privileges: readonly string[];
+  readonly secrets: readonly string[];
   readonly differences: readonly { readonly field: string; readonly old: unknown; readonly new: unknown }[];
 }
 
@@ -111,27 +120,67 @@ export function useSending(body: object, act: () => Promise<void>): ReturnType<t
   return [isAsked, sent.current ? error : null, send, forget];
 }
 
-/** `said`: an error that the form shows already. */
-export function Plan({ planned, said }: { planned: Planned; said: Error | null }) {
+/** Return what the services of the files may do on hosts, each as `SERVICE: WHAT`. */
+export const privilegesOf = (plan: StackPlan | null): readonly string[] =>
+  ((plan?.services ?? []) as readonly PlannedService[])
+    .filter((each) => each.change !== "unnamed")
+    .flatMap((each) => each.privileges.map((text) => `${each.name}: ${text}`));
+
+function Privileges({ texts, children }: { texts: readonly string[]; children: ComponentChildren }) {
+  if (texts.length === 0) return null;
+  return (
+    <section class="problem plan-privileges" aria-label={words.privileges}>
+      <h3>{words.privileges}</h3>
+      <p>{words.privilegesWhy}</p>
+      <ul class="mono">
+        {texts.map((text) => (
+          <li key={text}>{text}</li>
+        ))}
+      </ul>
+      {children}
+    </section>
+  );
+}
+
+interface PlanProps {
+  readonly planned: Planned;
+  /** An error that the form shows already. */
+  readonly said: Error | null;
+  /** Below the privileges: the input that grants them. */
+  readonly grant?: ComponentChildren;
+  /** Besides those of the plan. */
+  readonly warnings?: readonly string[];
+  /** The secrets that begin with it are the stack's own passwords, and are not listed. */
+  readonly stackName?: string;
+}
+
+export function Plan({ planned, said, grant, warnings = [], stackName }: PlanProps) {
   const { plan, error, why } = planned;
   if (!plan) return error && error.message !== said?.message ? <p class="plan bad">{error.message}</p> : null;
   const services = plan.services as readonly PlannedService[];
   const unplaced = plan.unplaced as readonly { readonly name: string; readonly why: string }[];
+  const ignored = [...new Set([...warnings, ...plan.warnings])];
   const rest = (change: "none" | "unnamed") => {
     const names = services.filter((each) => each.change === change).map((each) => each.name);
     return names.length > 0 && <p class="soft">{words[change](names.join(", "))}</p>;
   };
   return (
     <section class="plan stack" aria-label={words.plan} aria-busy={why !== null}>
+      <Privileges texts={privilegesOf(plan)}>{grant}</Privileges>
       {services.map((each) => (
-        <Service key={each.name} service={each} why={unplaced.find((one) => one.name === each.name)?.why} />
+        <Service
+          key={each.name}
+          stackName={stackName}
+          service={each}
+          why={unplaced.find((one) => one.name === each.name)?.why}
+        />
       ))}
       {rest("none")}
       {rest("unnamed")}
-      {plan.warnings.length > 0 && (
+      {ignored.length > 0 && (
         <details>
-          <summary>{words.warnings(plan.warnings.length)}</summary>
-          {plan.warnings.map((text) => (
+          <summary>{words.warnings(ignored.length)}</summary>
+          {ignored.map((text) => (
             <p key={text} class="soft">
               {text}
             </p>
@@ -142,7 +191,13 @@ export function Plan({ planned, said }: { planned: Planned; said: Error | null }
   );
 }
 
-function Service({ service, why }: { service: PlannedService; why: string | undefined }) {
+interface ServiceProps {
+  readonly service: PlannedService;
+  readonly why: string | undefined;
+  readonly stackName: string | undefined;
+}
+
+function Service({ service, why, stackName }: ServiceProps) {
   const { name, scale, change, differences } = service;
   if (change === "none" || change === "unnamed") return null;
   const found = differences.map((each) => ({
@@ -169,6 +224,11 @@ function Service({ service, why }: { service: PlannedService; why: string | unde
       ) : (
         <DiffTable found={found} />
       )}
+      {service.secrets
+        .filter((each) => !each.startsWith(`${stackName}.`))
+        .map((each) => (
+          <p key={each}>{words.secret(each)}</p>
+        ))}
       {why && <p class="bad">{words.unplaced(why)}</p>}
     </div>
   );

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { endpointUrls, isBuiltIn, keptOf, sourceOf } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
-import { inEnvironment, mayCreate, mayUse, store } from "../../context.ts";
+import { inEnvironment, mayCreate, mayUse, schemas, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
 import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
 import { ServiceGraph } from "../../parts/graph.tsx";
@@ -20,12 +20,14 @@ import { useTitle } from "../../parts/title.ts";
 import { go, type PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { NewPasswords, StackOrigin } from "../catalog/origin.tsx";
 import { EditNames } from "../services/service-dialogs.tsx";
 import { FirstDomain } from "../services/service-domains.tsx";
 import { otherKinds, ServiceMenu, servicePath } from "../services/service-menu.tsx";
 import { Ways } from "../services/service-upgrade.tsx";
 import { Compose } from "./stack-compose.tsx";
 import { DeleteStack, StopStack } from "./stack-dialogs.tsx";
+import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 
 const words = speak(
   {
@@ -77,6 +79,8 @@ export default function StackPage({ params }: PageProps) {
   return (
     <>
       <Head stack={stack} services={services} />
+      <StackOrigin stack={stack} />
+      <NewPasswords stack={stack} />
       <Upgrades stack={stack} services={services} />
       <Warnings texts={stack.warnings ?? []} />
       <Tabs
@@ -91,6 +95,12 @@ export default function StackPage({ params }: PageProps) {
             label: common.logs,
             show: () => <Logs list="environments" id={stack.id} />,
           },
+          !services.some(isBuiltIn) &&
+            !!schemas.value?.has("webhook") && {
+              id: "webhooks",
+              label: webhookWords.title,
+              show: () => <Webhooks key={stack.id} stack={stack} />,
+            },
           {
             id: "timeline",
             label: timelineTitle(),

@@ -1,6 +1,7 @@
 /** All stacks of the environment with their services: what runs, and what does not. */
 
 import { useState } from "preact/hooks";
+import type { Origin } from "../../api/catalog.ts";
 import { post } from "../../api/client.ts";
 import { endpointUrl, isBuiltIn, runsContainers, sourceOf } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
@@ -14,6 +15,7 @@ import { State } from "../../parts/state.tsx";
 import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { localTimes, speak } from "../../words/index.ts";
+import { catalogWords, UpgradeAvailable, useOrigins } from "../catalog/origin.tsx";
 import { FirstDomain } from "../services/service-domains.tsx";
 import { otherKinds, ServiceMenu, servicePath, serviceWords } from "../services/service-menu.tsx";
 import { DeleteStack, StopStack, stackWords } from "./stack-dialogs.tsx";
@@ -27,7 +29,8 @@ const words = speak(
     addOther: "Add another kind of service",
     addStack: "Add stack",
     none: "No stacks yet",
-    noneWhy: "A stack is a group of services that belong together. Begin with a service: its stack is made with it.",
+    noneWhy:
+      "A stack is a group of services that belong together. Launch one from the catalog, or begin with a service: its stack is made with it.",
     noServices: "no services yet",
     noMatch: (text: string) => `No stack and no service is called “${text}”.`,
     show: (name: string) => `Services of ${name}`,
@@ -44,7 +47,7 @@ const words = speak(
     addOther: "添加其他类型的服务",
     addStack: "添加应用栈",
     none: "还没有应用栈",
-    noneWhy: "应用栈是一组相关的服务。从添加服务开始：应用栈会一并创建。",
+    noneWhy: "应用栈是一组相关的服务。可以从应用商店启动，或从添加服务开始：应用栈会一并创建。",
     noServices: "还没有服务",
     noMatch: (text: string) => `没有名为“${text}”的应用栈或服务。`,
     show: (name: string) => `${name} 的服务`,
@@ -64,6 +67,7 @@ export default function Stacks() {
   const known = store.value;
   const [window, setWindow] = useState<Window>(null);
   const [chosen, setChosen] = useState<ReadonlySet<string>>(new Set());
+  const origins = useOrigins(known?.rows("environments") ?? []);
   if (!known) return null;
   const filter = queryOf("filter").toLowerCase();
   const all = known.rows("environments");
@@ -78,6 +82,9 @@ export default function Stacks() {
         <div class="empty">
           <h2>{words.none}</h2>
           <p>{words.noneWhy}</p>
+          <p>
+            <FromCatalog />
+          </p>
           <NoHosts />
         </div>
       )}
@@ -86,6 +93,7 @@ export default function Stacks() {
         <StackCard
           key={stack.id}
           stack={stack}
+          origin={origins.get(stack.id)}
           isFolded={stacks.length > FEW}
           isChosen={chosen.has(stack.id)}
           onChoose={() => toggle(stack.id)}
@@ -118,6 +126,15 @@ function NoHosts() {
   );
 }
 
+function FromCatalog() {
+  if (!mayCreate("environment")) return null;
+  return (
+    <a class="button" href={inEnvironment("catalog")}>
+      {catalogWords.from}
+    </a>
+  );
+}
+
 function Head() {
   return (
     <div class="page-head">
@@ -132,6 +149,7 @@ function Head() {
         onInput={(event) => setQuery("filter", event.currentTarget.value)}
       />
       <div class="push">
+        <FromCatalog />
         {mayCreate("environment") && (
           <a class="button" href={inEnvironment("apps/stacks/add")}>
             {words.addStack}
@@ -200,13 +218,14 @@ function Chosen({ stacks, onAsk, onAll, onNone }: ChosenProps) {
 
 interface CardProps {
   readonly stack: Environment;
+  readonly origin: Origin | undefined;
   readonly isFolded: boolean;
   readonly isChosen: boolean;
   readonly onChoose: () => void;
   readonly onAsk: OnAsk;
 }
 
-function StackCard({ stack, isFolded, isChosen, onChoose, onAsk }: CardProps) {
+function StackCard({ stack, origin, isFolded, isChosen, onChoose, onAsk }: CardProps) {
   const [isOpen, setOpen] = useState<boolean | null>(null);
   const services = store.value?.where("services", "environmentId", stack.id) ?? [];
   const isShown = isOpen ?? !isFolded;
@@ -232,6 +251,7 @@ function StackCard({ stack, isFolded, isChosen, onChoose, onAsk }: CardProps) {
           <a href={inEnvironment(`apps/stacks/${stack.id}`)}>{name}</a>
         </h2>
         <State row={stack} says />
+        <UpgradeAvailable stack={stack} origin={origin} />
         {!isShown && (
           <span>
             <Fence rows={store.value?.where("containers", "environmentId", stack.id) ?? []} />

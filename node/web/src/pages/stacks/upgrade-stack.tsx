@@ -71,7 +71,7 @@ function Form({ stack }: { stack: Environment }) {
       aside={
         <>
           {!planned.plan && <p>{words.says}</p>}
-          <Plan planned={planned} said={action[1]} />
+          <Plan planned={planned} said={action[1]} stackName={stack.name ?? ""} />
           <AbandonData error={planned.error} value={abandonData} onChange={setAbandonData} />
           <p class="soft">{words.kept}</p>
         </>
