@@ -4,6 +4,7 @@ import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from itertools import takewhile
 from pathlib import Path
 from typing import IO, Literal
 
@@ -21,12 +22,9 @@ from node.model.local_images import PREFIX, local_reference
 from node.state.units import launches_of
 
 Building = Literal["nothing", "missing", "all"]
-_BUILDKIT = re.compile(
-    r"""^[ \t]*(?:(?:RUN|COPY|ADD)[ \t]+(?:--\S+[ \t]+)*?(?:--(?:mount|network|security|link|chmod|parents|exclude"""
-    r"""|checksum|keep-git-dir)\b|(?:.*[ \t])?<<-?["']?[A-Za-z_])|FROM[ \t]+--platform=\$\{?(?:BUILD|TARGET))""",
-    re.IGNORECASE | re.MULTILINE,
-)
-"""Instructions that the classic builder refuses or, worse, misreads."""
+_BUILDKIT_FLAGS = {"mount", "network", "security", "link", "chmod", "parents", "exclude", "checksum", "keep-git-dir"}
+_OWN_PLATFORMS = ("$BUILD", "${BUILD", "$TARGET", "${TARGET")
+_HEREDOC = re.compile(r"""<<-?["']?[A-Za-z_]""")
 
 
 def use_images(
@@ -76,7 +74,7 @@ def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> 
     try:
         if build.folder:
             dockerfile, body["dockerfile"] = _read_dockerfile(build), DOCKERFILE
-            body["needsBuildkit"] = bool(_BUILDKIT.search(dockerfile.decode(errors="replace").replace("\\\n", " ")))
+            body["needsBuildkit"] = _needs_buildkit(dockerfile)
             body["args"] = _platform_arguments(dockerfile, inventory.architectures[host_id]) | build.options.args
         work.report.info(f"Building {build.name} on {inventory.host_name(host_id)}")
         reference = add_image(work.stack.session, host_id, "buildimage", body, pack)
@@ -97,6 +95,19 @@ def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> 
 def _read_dockerfile(build: ComposeBuild) -> bytes:
     path = Path(build.folder, build.options.dockerfile)
     return path.read_bytes() if build.inline is None else build.inline.encode()
+
+
+def _needs_buildkit(dockerfile: bytes) -> bool:
+    """Whether it has instructions that the classic builder refuses or, worse, misreads."""
+    lines = dockerfile.decode(errors="replace").replace("\\\n", " ").splitlines()
+    for instruction, *words in filter(None, map(str.split, lines)):
+        flags = dict(word[2:].partition("=")[::2] for word in takewhile(lambda word: word.startswith("--"), words))
+        if instruction.upper() == "FROM" and flags.get("platform", "").startswith(_OWN_PLATFORMS):
+            return True
+        is_step = instruction.upper() in ("RUN", "COPY", "ADD")
+        if is_step and (_BUILDKIT_FLAGS & flags.keys() or any(map(_HEREDOC.match, words))):
+            return True
+    return False
 
 
 def _platform_arguments(dockerfile: bytes, architecture: str) -> dict[str, str]:
