@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import urllib3  # noqa: F401  Its import binds a socket, which no test of this tier may do.
 
 from scripts.benchlib.traffic import Traffic
 from scripts.benchlib.writers import Write, acknowledged, first_after, slowest_extra
