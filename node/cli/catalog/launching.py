@@ -20,6 +20,8 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE
 
 Json = dict[str, Any]
 
+_KEPT_ANSWER = re.compile(r"\b\w++=\$\{secret:[\w.-]{1,128}\}")
+
 
 @dataclass(frozen=True, slots=True)
 class TemplateLaunch:
@@ -47,7 +49,7 @@ class TemplateLaunch:
             failure.why = failure.why and clean(failure.why)  # It may quote the template.
             if failure.code == "MissingRequired" and "other members" in (failure.why or ""):
                 failure.try_ = f"check them with `node stack inspect {self.name}`, then add --trust-stack-variables"
-            if failure.code == "Conflict" and (answers := re.findall(r"\w+=\$\{secret:[^}]+\}", failure.why or "")):
+            if failure.code == "Conflict" and (answers := _KEPT_ANSWER.findall(failure.why or "")):
                 options = shlex.join(word for each in answers for word in ("--set", each))
                 failure.try_ = f"add {options} to keep the data, or --name; `node volume rm` deletes it"
             raise
