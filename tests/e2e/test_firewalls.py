@@ -84,9 +84,11 @@ def check_stable_address(day: Day) -> None:
     vip = cluster.node("h1", *update, "--vip", "--format", "{{.vip}}").strip()
     try:
         eventually(lambda: fetches(cluster, SPARE, VISITOR, vip), "the stable address is forwarded")
+        curl = f"curl -sS --max-time 10 --noproxy '*' http://{vip}/"
+        eventually(lambda: "Welcome" in sh(cluster, curl), "the host itself reaches it")
         day.lab.pause(SPARE)
         assert fetches(cluster, SPARE, VISITOR, vip)
-        assert "Welcome" in sh(cluster, f"curl -sS --max-time 10 --noproxy '*' http://{vip}/")
+        assert "Welcome" in sh(cluster, curl)
     finally:
         day.lab.resume(SPARE)
         cluster.node("h1", *update, "--no-vip")
