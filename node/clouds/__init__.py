@@ -1,0 +1,1 @@
+"""Machines at cloud providers: one driver for each (docs/clouds.md)."""
