@@ -1,0 +1,155 @@
+"""Logins through an OAuth app at GitHub or GitHub Enterprise Server; organisations and teams are groups.
+
+All are known by their numbers, since names can be given up and taken by others.  Written from GitHub's documentation
+("Authorizing OAuth apps", the REST API).
+"""
+
+from collections.abc import Sequence
+from typing import Literal, TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from node.auth.providers.oauth import JsonAnswer, JsonClient, Tokens, authorization_url, code_grant, is_on_loopback
+from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
+
+USER, ORGANISATION, TEAM = "github_user", "github_org", "github_team"
+PUBLIC = "github.com"
+MAX_PAGES = 10
+"""Of 100 organisations or teams each; further ones give no rights."""
+MAX_FOUND = 50
+
+T = TypeVar("T")
+
+
+class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The secret is `clientSecret`."""
+
+    client_id: str
+    hostname: str = ""
+    """Of GitHub Enterprise Server, with the port if need be; empty for github.com."""
+    scheme: Literal["https://", "http://"] = "https://"
+    authority: str = ""
+    """In PEM; empty for those that the host trusts."""
+    site_url: str = ""
+    """The address of Corral at which logins end; empty for the one at which they begin."""
+
+    @property
+    def web_url(self) -> str:
+        return f"{self.scheme}{self.hostname or PUBLIC}"
+
+    @property
+    def api_url(self) -> str:
+        return f"https://api.{PUBLIC}" if self.hostname in ("", PUBLIC) else f"{self.web_url}/api/v3"
+
+    @property
+    def authorize_url(self) -> str:
+        return f"{self.web_url}/login/oauth/authorize"
+
+
+class _Owner(msgspec.Struct, frozen=True):
+    """A user or an organisation."""
+
+    id: int
+    login: str
+    name: str | None = None
+    type: str = "Organization"
+    """Lists of organisations leave it out."""
+
+    @property
+    def identity(self) -> Identity:
+        kind = ORGANISATION if self.type == "Organization" else USER
+        return Identity(kind, str(self.id), self.login, self.name or self.login)
+
+
+class _Team(msgspec.Struct, frozen=True):
+    id: int
+    slug: str
+    name: str
+    organization: _Owner
+
+    @property
+    def identity(self) -> Identity:
+        return Identity(TEAM, str(self.id), f"{self.organization.login}/{self.slug}", self.name)
+
+
+class GitHub:
+    """A RedirectProvider.  A person's token is their access token, which lasts until they revoke it."""
+
+    def __init__(self, settings: GitHubSettings, secret: str) -> None:
+        self._settings, self._secret = settings, secret
+        self._client = JsonClient(settings.authority, is_local=is_on_loopback(settings.web_url))
+
+    def check(self) -> None:
+        """GitHub looks at the app's credentials before the code."""
+        self._trade({"code": "check"})
+
+    def login_url(self, redirect: Redirect) -> str:
+        endpoint = self._client.checked(self._settings.authorize_url)
+        return authorization_url(endpoint, redirect, client_id=self._settings.client_id, scope="read:org")
+
+    def finish(self, redirect: Redirect, code: str) -> Person:
+        tokens = self._trade(code_grant(redirect, code))
+        if not tokens.access_token:
+            raise LoginRefused(f"GitHub refuses the code: {tokens.problem}")
+        return self._person(tokens.access_token)
+
+    def confirm(self, person: Person) -> Person:
+        now = self._person(person.token)
+        if now.identity.id != person.identity.id:
+            raise LoginRefused("the token is another user's")
+        return now
+
+    def search(self, text: str, token: str) -> Sequence[Identity]:
+        """Finds a user or an organisation by the whole login, and the groups of who asks by the beginning."""
+        wanted = text.lower()
+        named = self._owner(f"/users/{quote(text, safe='')}", token) if text.strip(".") else None
+        own = self._groups(token) if token else ()
+        found = [each for each in own if each.login.lower().startswith(wanted) or each.name.lower().startswith(wanted)]
+        return list({(each.type, each.id): each for each in (named, *found) if each}.values())[:MAX_FOUND]
+
+    def find(self, type: str, id: str, token: str) -> Identity | None:
+        """Finds only the teams of who asks."""
+        if not (id.isascii() and id.isdecimal()):
+            return None
+        found = self._groups(token) if type == TEAM and token else (self._owner(f"/user/{id}", token),)
+        return next((each for each in found if each and (each.type, each.id) == (type, id)), None)
+
+    def _trade(self, form: dict[str, str]) -> Tokens:
+        app = {"client_id": self._settings.client_id, "client_secret": self._secret}
+        answer = self._client.ask(f"{self._settings.web_url}/login/oauth/access_token", form=form | app)
+        tokens = Tokens(error="no such app") if answer.status == 404 else answer.read(Tokens, "token", (200, 400))
+        if tokens.error in ("no such app", "incorrect_client_credentials", "redirect_uri_mismatch"):
+            raise ProviderError("token", f"{tokens.problem}: check the app's client id, secret and callback URL")
+        return tokens
+
+    def _person(self, token: str) -> Person:
+        user = self._get("/user", token).read(_Owner, "search")
+        return Person(Identity(USER, str(user.id), user.login, user.name or user.login), self._groups(token), token)
+
+    def _groups(self, token: str) -> tuple[Identity, ...]:
+        organisations = self._list("/user/orgs", list[_Owner], token)
+        teams = self._list("/user/teams", list[_Team], token)
+        return (*(each.identity for each in organisations), *(each.identity for each in teams))
+
+    def _owner(self, path: str, token: str) -> Identity | None:
+        answer = self._get(path, token)
+        return None if answer.status == 404 else answer.read(_Owner, "search").identity
+
+    def _list(self, path: str, shape: type[list[T]], token: str) -> list[T]:
+        rows: list[T] = []
+        # Pages are counted here: the token must not follow a link.
+        for page in range(1, MAX_PAGES + 1):
+            answer = self._get(f"{path}?per_page=100&page={page}", token)
+            rows += answer.read(shape, "search")
+            if 'rel="next"' not in answer.headers.get("Link", ""):
+                break
+        return rows
+
+    def _get(self, path: str, token: str) -> JsonAnswer:
+        answer = self._client.ask(self._settings.api_url + path, f"Bearer {token}" if token else "")
+        if answer.status == 429 or (answer.status == 403 and b"rate limit" in answer.body.lower()):
+            raise ProviderError("search", "GitHub's rate limit is reached: try again later")
+        if answer.status == 401 or (answer.status == 403 and b"suspended" in answer.body):
+            raise LoginRefused("GitHub refuses the token: it is revoked, or the user is suspended")
+        return answer

@@ -1,0 +1,143 @@
+"""What GitHub and OpenID Connect share: requests with bounded answers, and the code flow with PKCE (RFC 6749, 7636).
+
+Credentials travel only over HTTPS, or to this host itself.  Redirects are never followed.
+"""
+
+import base64
+import hashlib
+import ssl
+import time
+import urllib.request
+from collections.abc import Mapping
+from dataclasses import dataclass
+from email.message import Message
+from functools import cached_property
+from http.client import HTTPException, HTTPResponse
+from ipaddress import ip_address
+from typing import TypeVar
+from urllib.parse import urlencode, urlsplit
+
+import msgspec
+
+from node.auth.providers.provider import ProviderError, Redirect, Step
+
+TIMEOUT = 10.0
+MAX_ANSWER_BYTES = 2 * 1024 * 1024
+MAX_NAME = 255
+
+T = TypeVar("T")
+
+
+class Tokens(msgspec.Struct, frozen=True):
+    """The answer of a token endpoint."""
+
+    access_token: str = ""
+    refresh_token: str | None = None
+    id_token: str | None = None
+    error: str = ""
+    error_description: str | None = None
+
+    @property
+    def problem(self) -> str:
+        """The server's own words."""
+        return repr(f"{self.error or 'no token'}: {self.error_description or ''}".removesuffix(": ")[:200])
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class JsonAnswer:
+    """An answer of any status."""
+
+    url: str
+    status: int
+    headers: Message
+    body: bytes
+
+    def read(self, shape: type[T], step: Step, statuses: tuple[int, ...] = (200,)) -> T:
+        """Return the body, or raise ProviderError."""
+        if self.status not in statuses:
+            raise ProviderError(step, f"{self.url} answers with status {self.status}: check the address, or try later")
+        try:
+            return msgspec.json.decode(self.body, type=shape)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            raise ProviderError(step, f"{self.url} gives an unexpected answer ({error}): check the address") from None
+
+
+class JsonClient:
+    """Trusts the given authority, or else those of the host."""
+
+    def __init__(self, authority: str, *, is_local: bool) -> None:
+        """Only a server on this host may name addresses without TLS."""
+        self._authority, self._is_local = authority, is_local
+
+    @cached_property
+    def _opener(self) -> urllib.request.OpenerDirector:
+        try:
+            context = ssl.create_default_context(cadata=self._authority or None)
+        except (ssl.SSLError, ValueError, TypeError):
+            raise ProviderError("certificate", "the authority is not a certificate in PEM format") from None
+        # Without the usual handlers, which follow redirects and open files.
+        opener = urllib.request.OpenerDirector()
+        proxies = {scheme: url for scheme, url in urllib.request.getproxies().items() if scheme == "https"}
+        opener.add_handler(urllib.request.ProxyHandler({} if self._is_local else proxies))
+        opener.add_handler(urllib.request.HTTPHandler())
+        opener.add_handler(urllib.request.HTTPSHandler(context=context))
+        return opener
+
+    def checked(self, url: str) -> str:
+        """Return the URL if secrets may go there."""
+        if not (url.startswith("https://") or (self._is_local and url.startswith("http://") and is_on_loopback(url))):
+            raise ProviderError("connection", f"{url[:200]!r} would get secrets without encryption: use https://")
+        return url
+
+    def ask(self, url: str, authorization: str = "", form: Mapping[str, str] | None = None) -> JsonAnswer:
+        """GET, or POST a form without its empty fields."""
+        headers = {"Accept": "application/json", "User-Agent": "Corral"}
+        headers |= {"Authorization": authorization} if authorization else {}
+        body, shown = None if form is None else _encode(form).encode(), url.partition("?")[0][:200]
+        try:
+            with self._opener.open(urllib.request.Request(self.checked(url), body, headers), timeout=TIMEOUT) as answer:
+                return JsonAnswer(shown, answer.status, answer.headers, _read_body(answer))
+        except OSError as error:
+            reason = getattr(error, "reason", error)
+            if isinstance(reason, ssl.SSLCertVerificationError):
+                advice = "check the name, or give the authority that signed it"
+                raise ProviderError("certificate", f"{shown}: {reason.verify_message}: {advice}") from None
+            raise ProviderError("connection", f"{shown}: {reason}: check the address and the firewall") from None
+        except (HTTPException, ValueError):  # Their texts may quote a token.
+            raise ProviderError("connection", f"no valid HTTP exchange with {shown}: check the address") from None
+
+
+def _read_body(answer: HTTPResponse) -> bytes:
+    body, deadline = bytearray(), time.monotonic() + TIMEOUT
+    while part := answer.read1(64 * 1024):
+        body += part
+        if len(body) > MAX_ANSWER_BYTES or time.monotonic() > deadline:
+            raise OSError("the answer is too long")
+    return bytes(body)
+
+
+def _encode(fields: Mapping[str, str]) -> str:
+    return urlencode({name: value for name, value in fields.items() if value})
+
+
+def is_on_loopback(url: str) -> bool:
+    """Whether a URL leads to this host itself."""
+    try:
+        host = urlsplit(url).hostname or ""
+        return host == "localhost" or ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
+def authorization_url(endpoint: str, redirect: Redirect, **more: str) -> str:
+    """Return the URL that asks for a code."""
+    challenge = base64.urlsafe_b64encode(hashlib.sha256(redirect.verifier.encode()).digest()).rstrip(b"=").decode()
+    fields = {"response_type": "code", "redirect_uri": redirect.back_url, "state": redirect.state, **more}
+    query = _encode({**fields, "code_challenge": challenge, "code_challenge_method": "S256"})
+    return f"{endpoint}{'&' if '?' in endpoint else '?'}{query}"
+
+
+def code_grant(redirect: Redirect, code: str) -> dict[str, str]:
+    """Return the form that trades a code for tokens."""
+    proof = {"redirect_uri": redirect.back_url, "code_verifier": redirect.verifier}
+    return {"grant_type": "authorization_code", "code": code, **proof}

@@ -1,0 +1,195 @@
+"""Logins through OpenID Connect (Core 1.0, 3.1 and 12; Discovery 1.0).  A person is known by `sub`.
+
+The provider's keys are fetched for each ID token, so new ones count at once, and withdrawn ones no longer.
+"""
+
+import base64
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+from urllib.parse import quote_plus
+
+import msgspec
+
+from node.auth.providers.oauth import MAX_NAME, JsonClient, Tokens, authorization_url, code_grant, is_on_loopback
+from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
+
+USER, GROUP = "oidc_user", "oidc_group"
+ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
+"""Only asymmetric ones: with others, whoever can verify a token can also make one."""
+SCOPES = ("profile", "email", "groups", "offline_access")
+"""Asked for by default, as far as the provider has them."""
+LEEWAY = 120
+"""Seconds by which clocks may differ."""
+DISCOVERY_LASTS = 300.0
+
+Claims = Mapping[str, Any]
+
+
+class OidcSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The secret is `clientSecret`."""
+
+    issuer: str
+    client_id: str
+    scopes: str = ""
+    """Besides `openid`, separated by spaces; empty for SCOPES."""
+    groups_claim: str = "groups"
+    prompt: str = "consent"
+    """Without `consent`, some providers give no refresh token."""
+    authority: str = ""
+    """In PEM; empty for those that the host trusts."""
+    site_url: str = ""
+    """The address of Corral at which logins end; empty for the one at which they begin."""
+
+
+class _Discovery(msgspec.Struct, frozen=True):
+    issuer: str
+    authorization_endpoint: str
+    token_endpoint: str
+    jwks_uri: str
+    userinfo_endpoint: str | None = None
+    scopes_supported: tuple[str, ...] = ("profile", "email")
+    token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
+
+
+class _KeySet(msgspec.Struct, frozen=True):
+    keys: list[dict[str, Any]]
+
+
+def verify_id_token(token: str, keys: Sequence[dict[str, Any]], settings: OidcSettings, nonce: str | None) -> Claims:
+    """Return the claims, or raise ProviderError.  Tokens from a refresh need no nonce."""
+    import jwt
+
+    try:
+        header = jwt.get_unverified_header(token)
+        if (algorithm := header.get("alg")) not in ALGORITHMS:
+            raise jwt.InvalidAlgorithmError("have the provider sign with RS256, or another asymmetric algorithm")
+        for key in keys:
+            if key.get("use", "sig") != "sig" or header.get("kid") not in (None, key.get("kid")):
+                continue
+            with suppress(jwt.InvalidSignatureError, jwt.InvalidKeyError, jwt.PyJWKError):
+                claims = jwt.decode(
+                    token,
+                    jwt.PyJWK(key, key.get("alg", algorithm)),
+                    algorithms=ALGORITHMS,
+                    audience=settings.client_id,
+                    issuer=settings.issuer,
+                    leeway=LEEWAY,
+                    options={"require": ["exp", "iat", "sub"], "enforce_minimum_key_length": True},
+                )
+                return _meant_for(claims, settings.client_id, nonce)
+        raise jwt.InvalidSignatureError("none of the provider's keys has signed it")
+    except (jwt.PyJWTError, ValueError, TypeError, LookupError, RecursionError) as error:
+        raise ProviderError("token", f"the ID token is not valid: {str(error)[:200]}") from None
+
+
+def _meant_for(claims: Claims, client_id: str, nonce: str | None) -> Claims:
+    is_only_ours = claims["aud"] in (client_id, [client_id])
+    if claims.get("azp", client_id if is_only_ours else None) != client_id:
+        raise ValueError("it was issued to another client")
+    if nonce is not None and claims.get("nonce") != nonce:
+        raise ValueError("it belongs to another login")
+    if not 0 < len(claims["sub"]) <= MAX_NAME:
+        raise ValueError(f"its `sub` must have 1 to {MAX_NAME} characters")
+    return claims
+
+
+class Oidc:
+    """A RedirectProvider.  A person's token is their refresh token, if the provider gives one."""
+
+    def __init__(self, settings: OidcSettings, secret: str) -> None:
+        self._settings, self._secret = settings, secret
+        self._client = JsonClient(settings.authority, is_local=is_on_loopback(settings.issuer))
+        self._discovered: tuple[_Discovery, float] | None = None
+
+    def check(self) -> None:
+        """Providers look at the client's credentials before the code."""
+        self._keys()
+        self._trade(code_grant(Redirect("https://corral.invalid/", "", "", "check" * 9), "check"))
+
+    def login_url(self, redirect: Redirect) -> str:
+        found, settings = self._discover(), self._settings
+        scopes = settings.scopes.split() or [each for each in SCOPES if each in found.scopes_supported]
+        return authorization_url(
+            self._client.checked(found.authorization_endpoint),
+            redirect,
+            client_id=settings.client_id,
+            scope=" ".join(dict.fromkeys(("openid", *scopes))),
+            nonce=redirect.nonce,
+            prompt=settings.prompt,
+            access_type="offline",  # Google's word for `offline_access`.
+        )
+
+    def finish(self, redirect: Redirect, code: str) -> Person:
+        tokens = self._granted(code_grant(redirect, code))
+        claims = verify_id_token(tokens.id_token or "", self._keys(), self._settings, redirect.nonce)
+        return self._person(claims["sub"], claims, tokens, "")
+
+    def confirm(self, person: Person) -> Person:
+        """The result may have a new token, and then the old one is spent."""
+        if not person.token:
+            raise ProviderError("token", "the provider gave no refresh token: allow the scope offline_access there")
+        keys = self._keys()  # First, since a failure after the refresh loses the new token.
+        tokens = self._granted({"grant_type": "refresh_token", "refresh_token": person.token})
+        claims = verify_id_token(tokens.id_token, keys, self._settings, None) if tokens.id_token else {}
+        return self._person(person.identity.id, claims, tokens, person.token)
+
+    def search(self, text: str, token: str) -> Sequence[Identity]:
+        """The protocol has no search: any text may be a group."""
+        return [group] if (group := self.find(GROUP, text, token)) else []
+
+    def find(self, type: str, id: str, token: str) -> Identity | None:
+        return Identity(GROUP, id, id, id) if type == GROUP and 0 < len(id) <= MAX_NAME else None
+
+    def _discover(self) -> _Discovery:
+        if self._discovered is None or self._discovered[1] < time.monotonic():
+            issuer = self._settings.issuer
+            answer = self._client.ask(f"{issuer.removesuffix('/')}/.well-known/openid-configuration")
+            found = answer.read(_Discovery, "discovery")
+            if found.issuer != issuer:
+                raise ProviderError("discovery", f"the provider calls itself {found.issuer[:200]!r}: use that issuer")
+            self._discovered = found, time.monotonic() + DISCOVERY_LASTS
+        return self._discovered[0]
+
+    def _keys(self) -> list[dict[str, Any]]:
+        return self._client.ask(self._discover().jwks_uri).read(_KeySet, "discovery").keys
+
+    def _trade(self, form: dict[str, str]) -> Tokens:
+        found, client_id = self._discover(), self._settings.client_id
+        if self._secret and "client_secret_basic" in found.token_endpoint_auth_methods_supported:
+            pair = base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(self._secret)}".encode()).decode()
+            answer = self._client.ask(found.token_endpoint, f"Basic {pair}", form)
+        else:
+            form = form | {"client_id": client_id, "client_secret": self._secret}
+            answer = self._client.ask(found.token_endpoint, form=form)
+        tokens = answer.read(Tokens, "token", (200, 400, 401, 403))
+        if tokens.error in ("invalid_client", "unauthorized_client"):
+            raise ProviderError("token", f"{tokens.problem}: check the client's id and secret")
+        return tokens
+
+    def _granted(self, form: dict[str, str]) -> Tokens:
+        tokens = self._trade(form)
+        if tokens.error == "invalid_grant":
+            raise LoginRefused(f"the provider says {tokens.problem}")
+        if not tokens.access_token:
+            raise ProviderError("token", f"{tokens.problem}: check the client's settings at the provider")
+        return tokens
+
+    def _person(self, subject: str, claims: Claims, tokens: Tokens, earlier: str) -> Person:
+        """What the ID token lacks comes from the userinfo endpoint."""
+        name, endpoint, sources = self._settings.groups_claim, self._discover().userinfo_endpoint, [claims]
+        if endpoint and not (name in claims and "preferred_username" in claims):
+            sources.append(self._client.ask(endpoint, f"Bearer {tokens.access_token}").read(dict[str, Any], "search"))
+        if {each.get("sub") == subject for each in sources if each} != {True}:
+            raise ProviderError("token", "the provider answers about another person, or about none")
+        claims = {**sources[-1], **claims}
+        listed = claims[name] if isinstance(claims.get(name), list) else [claims.get(name)]
+        groups = (self.find(GROUP, each, "") for each in listed if isinstance(each, str))
+        login = _first_text(claims, "preferred_username", "email") or subject
+        identity = Identity(USER, subject, login, _first_text(claims, "name") or login)
+        return Person(identity, tuple(dict.fromkeys(filter(None, groups))), tokens.refresh_token or earlier)
+
+
+def _first_text(claims: Claims, *names: str) -> str:
+    return next((value[:MAX_NAME] for name in names if isinstance(value := claims.get(name), str) and value), "")
