@@ -11,6 +11,7 @@ IMPURE = {"trio", "socket", "ssl", "threading", "subprocess", "time", "logging",
 OUTSIDE = {
     "acme",
     "josepy",
+    "ldap3",
     "docker",
     "pyroute2",
     "h11",
@@ -94,6 +95,7 @@ HOMES = {
     "cryptography": ("protocol/pki.py", "protocol/seal.py", "node/certificates.py", "node/acme/keys.py"),
     "acme": ("node/acme/client.py",),
     "josepy": ("node/acme/client.py",),
+    "ldap3": ("node/auth/providers/ldap_connection.py",),
 }
 
 

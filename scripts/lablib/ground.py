@@ -44,6 +44,8 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "openssl": "openssl",
     "rsync": "rsync",
     "git": "git",
+    "slapd": "slapd",
+    "ldapmodify": "ldap-utils",
 }
 """What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}

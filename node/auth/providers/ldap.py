@@ -1,0 +1,351 @@
+"""Logins through OpenLDAP and Active Directory: search for the person with a service account, then bind as them.
+
+People and groups are known by `entryUUID` (RFC 4530) or `objectGUID`.  Values in filters are escaped (RFC 4515), and
+names of attributes are checked with the settings.  Loading this module does not load the LDAP library.
+"""
+
+import re
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, ClassVar
+from urllib.parse import urlsplit
+from uuid import UUID
+
+import msgspec
+
+from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError
+
+if TYPE_CHECKING:
+    from node.auth.providers.ldap_connection import LdapConnection, LdapEntry
+
+MAX_SERVERS = 5
+MAX_GROUPS = 500
+MAX_FOUND = 50
+_NAME = re.compile(r"[A-Za-z][A-Za-z0-9-]{0,63}")
+_IN_CHAIN = "member:1.2.840.113556.1.4.1941:"
+"""Active Directory's rule for members at any depth."""
+_SECONDS_FROM_1601_TO_1970 = 11_644_473_600
+
+
+class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What both kinds of directory have; the defaults are Rancher's for OpenLDAP."""
+
+    server: str
+    """Names or addresses, each with an optional port, separated by commas; the first that answers is used."""
+    domain: str
+    """The search base."""
+    port: int = 0
+    """0 is 636 with `tls`, and 389 without."""
+    tls: bool = False
+    """LDAPS."""
+    start_tls: bool = True
+    """Counts only without `tls`."""
+    allow_plaintext: bool = False
+    certificate_authority: str = ""
+    """In PEM; if empty, the host's authorities are trusted."""
+    connection_timeout: int = 1000
+    """In milliseconds."""
+    service_account_username: str = ""
+    login_domain: str = ""
+    user_object_class: str = "inetOrgPerson"
+    user_login_field: str = "uid"
+    user_name_field: str = "givenName"
+    user_search_field: str = "uid"
+    user_member_attribute: str = "gidNumber"
+    user_enabled_attribute: str = ""
+    user_disabled_bit_mask: int = 0
+    group_object_class: str = "posixGroup"
+    group_name_field: str = "cn"
+    group_search_field: str = "cn"
+    group_member_mapping_attribute: str = "memberUid"
+
+    def __post_init__(self) -> None:
+        if not 0 < len(self.addresses()) <= MAX_SERVERS:
+            raise ValueError(f"server: give 1 to {MAX_SERVERS} names or addresses, separated by commas")
+        if "=" not in self.domain:
+            raise ValueError("domain: give the search base as a DN, such as dc=example,dc=com")
+        if not (self.tls or self.start_tls or self.allow_plaintext):
+            raise ValueError("passwords would be sent unencrypted: set tls or startTls, or else allowPlaintext")
+        if not (0 <= self.port < 65536 and 0 < self.connection_timeout <= 10_000):
+            raise ValueError("port is at most 65535, and connectionTimeout is 1 to 10000 milliseconds")
+        for field, name in zip(self.__struct_fields__, self.__struct_encode_fields__, strict=True):
+            value = getattr(self, field)
+            is_name = field.endswith(("_field", "_class")) or (field.endswith("_attribute") and value)
+            if is_name and not _NAME.fullmatch(value):
+                raise ValueError(f"{name}: give one name from the directory's schema, in letters, digits and hyphens")
+
+    def addresses(self) -> list[tuple[str, int]]:
+        """Return the host and port of each server."""
+        found = []
+        for text in self.server.replace(",", " ").split():
+            parts = urlsplit(f"//{text}")
+            if not parts.hostname or parts.netloc != text or "@" in text:
+                raise ValueError("server: give HOST or HOST:PORT, not a URL; for ldaps:// set tls")
+            found.append((parts.hostname, parts.port or self.port or (636 if self.tls else 389)))
+        return found
+
+
+class OpenLdapSettings(LdapSettings, frozen=True, kw_only=True):
+    """`openldapconfig`."""
+
+
+class ActiveDirectorySettings(LdapSettings, frozen=True, kw_only=True):
+    """`ldapconfig`."""
+
+    user_object_class: str = "person"
+    user_login_field: str = "sAMAccountName"
+    user_name_field: str = "name"
+    user_search_field: str = "sAMAccountName"
+    user_member_attribute: str = "memberOf"
+    user_enabled_attribute: str = "userAccountControl"
+    user_disabled_bit_mask: int = 2
+    group_object_class: str = "group"
+    group_name_field: str = "name"
+    group_search_field: str = "sAMAccountName"
+    group_member_mapping_attribute: str = "memberOf"
+
+
+def equals(attribute: str, value: str | bytes, wildcard: str = "") -> str:
+    """Return a filter in which no byte of the value has a meaning."""
+    raw = value.encode(errors="replace") if isinstance(value, str) else value
+    escaped = "".join(f"\\{byte:02x}" for byte in raw)
+    return f"({attribute}={escaped}{wildcard})"
+
+
+@dataclass(frozen=True, slots=True)
+class _EntryKind:
+    """How people, or groups, are found and named."""
+
+    type: str
+    filter: str
+    login: str
+    name: str
+    search: str
+    further: tuple[str, ...] = ()
+
+
+class _LdapProvider:
+    """What is the same in both kinds of directory.  Each call has a connection of its own."""
+
+    PREFIX: ClassVar[str]
+    ID: ClassVar[str]
+    ATTRIBUTES: ClassVar[tuple[str, ...]]
+    ONLY_PEOPLE: ClassVar[str] = ""
+
+    def __init__(self, settings: LdapSettings, secret: str) -> None:
+        self._settings, self._secret = settings, secret
+        self._people = _EntryKind(
+            f"{self.PREFIX}_user",
+            equals("objectClass", settings.user_object_class) + self.ONLY_PEOPLE,
+            settings.user_login_field,
+            settings.user_name_field,
+            settings.user_search_field,
+            (*self.ATTRIBUTES, settings.user_enabled_attribute, settings.user_member_attribute),
+        )
+        self._groups = _EntryKind(
+            f"{self.PREFIX}_group",
+            equals("objectClass", settings.group_object_class),
+            settings.group_search_field,
+            settings.group_name_field,
+            settings.group_search_field,
+        )
+
+    def check(self) -> None:
+        with self._connect() as connection:
+            self._require_people(connection)
+
+    def log_in(self, login: str, password: str) -> Person:
+        # A bind without a password is anonymous, and succeeds (RFC 4513, 5.1.2).
+        if not login or not password or "\0" in password:
+            raise LoginRefused("the name or the password is empty")
+        with self._connect() as connection:
+            entry = self._entry_of(connection, self._login_values(login))
+            connection.verify_password(entry.dn, password)
+            return self._person(connection, entry)
+
+    def confirm(self, person: Person) -> Person:
+        with self._connect() as connection:
+            if entry := self._by_id(connection, self._people, person.identity.id):
+                return self._person(connection, entry)
+            self._require_people(connection)
+        raise LoginRefused("the person is no longer in the directory")
+
+    def search(self, text: str, token: str) -> Sequence[Identity]:
+        if not text:
+            return []
+        found = set[Identity]()
+        with self._connect() as connection:
+            # Whole names are asked for by themselves, so that longer ones cannot crowd them out.
+            for kind in (self._people, self._groups):
+                for wildcard in ("", "*"):
+                    names = "".join(equals(name, text, wildcard) for name in (kind.search, kind.login, kind.name))
+                    entries = self._entries(connection, kind, f"(|{names})", MAX_FOUND)
+                    found.update(self._identity(kind, entry) for entry in entries)
+        return sorted(found, key=lambda one: (one.login.lower() != text.lower(), one.login, one.type))[:MAX_FOUND]
+
+    def find(self, type: str, id: str, token: str) -> Identity | None:
+        for kind in (self._people, self._groups):
+            if kind.type == type:
+                with self._connect() as connection:
+                    entry = self._by_id(connection, kind, id)
+                return self._identity(kind, entry) if entry else None
+        return None
+
+    def _connect(self) -> "AbstractContextManager[LdapConnection]":
+        from node.auth.providers.ldap_connection import connect
+
+        settings = self._settings
+        return connect(
+            settings.addresses(),
+            "ldaps" if settings.tls else "starttls" if settings.start_tls else "plain",
+            settings.certificate_authority,
+            settings.connection_timeout / 1000,
+            (self._service_account(), self._secret),
+        )
+
+    def _entries(self, connection: "LdapConnection", kind: _EntryKind, filter: str, limit: int) -> "list[LdapEntry]":
+        attributes = sorted({self.ID, kind.login, kind.name, *kind.further} - {""})
+        return connection.search(self._settings.domain, f"(&{kind.filter}({kind.login}=*){filter})", attributes, limit)
+
+    def _by_id(self, connection: "LdapConnection", kind: _EntryKind, id: str) -> "LdapEntry | None":
+        try:
+            value = self._encode_id(UUID(id))
+        except ValueError:
+            return None
+        return next(iter(self._entries(connection, kind, equals(self.ID, value), 1)), None)
+
+    def _entry_of(self, connection: "LdapConnection", values: Mapping[str, str]) -> "LdapEntry":
+        names = "".join(equals(attribute, value) for attribute, value in values.items())
+        entries = self._entries(connection, self._people, f"(|{names})", 2)
+        if len(entries) > 1:
+            raise LoginRefused(f"several people have this name: {entries[0].dn} and {entries[1].dn}")
+        # Servers ignore spaces and more; each such spelling would have its own count of wrong passwords here.
+        for entry in entries:
+            if any(text.lower() == value.lower() for name, value in values.items() for text in entry.texts(name)):
+                return entry
+        self._require_people(connection)
+        raise LoginRefused(f"nobody below {self._settings.domain} has this {self._people.login}")
+
+    def _require_people(self, connection: "LdapConnection") -> None:
+        """Only a search that can find somebody shows that a person is not there."""
+        entries = self._entries(connection, self._people, f"({self.ID}=*)", 1)
+        if not entries:
+            settings = self._settings
+            raise ProviderError(
+                "search",
+                f"no {settings.user_object_class} with {settings.user_login_field} and {self.ID} is found below "
+                f"{settings.domain}: check domain, userObjectClass, userLoginField and the service account's rights",
+            )
+        self._identity(self._people, entries[0])
+
+    def _identity(self, kind: _EntryKind, entry: "LdapEntry") -> Identity:
+        try:
+            id = self._decode_id(entry.values[self.ID.lower()][0])
+        except (LookupError, ValueError):
+            raise _unreadable(entry, self.ID) from None
+        login = entry.text(kind.login)
+        return Identity(kind.type, str(id), login, entry.text(kind.name) or login)
+
+    def _person(self, connection: "LdapConnection", entry: "LdapEntry") -> Person:
+        if self._is_disabled(entry) or self._has_ended(entry, time.time()):
+            raise LoginRefused(f"the account {entry.dn} is disabled, locked or expired")
+        filter = self._membership(connection, entry)
+        entries = self._entries(connection, self._groups, f"(|{filter})", MAX_GROUPS) if filter else []
+        groups = sorted((self._identity(self._groups, group) for group in entries), key=lambda group: group.id)
+        return Person(self._identity(self._people, entry), tuple(groups))
+
+    def _is_disabled(self, entry: "LdapEntry") -> bool:
+        attribute, mask = self._settings.user_enabled_attribute, self._settings.user_disabled_bit_mask
+        if mask:
+            return bool(entry.number(attribute) & mask)
+        return entry.text(attribute).lower() in ("false", "no", "0", "disabled", "inactive")
+
+    def _service_account(self) -> str:
+        return self._settings.service_account_username
+
+    def _login_values(self, login: str) -> Mapping[str, str]:
+        """Return the attributes that may have a login, each with the value that it would have."""
+        return {self._people.login: login}
+
+    def _encode_id(self, id: UUID) -> bytes:
+        return str(id).encode()
+
+    def _decode_id(self, value: bytes) -> UUID:
+        return UUID(value.decode())
+
+    def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
+        """A lockout after wrong passwords does not count: any stranger can cause one.  The bind enforces it."""
+        raise NotImplementedError
+
+    def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
+        """Return filters of which each group of a person matches one."""
+        raise NotImplementedError
+
+
+def _unreadable(entry: "LdapEntry", attribute: str) -> ProviderError:
+    return ProviderError("search", f"{entry.dn} shows no {attribute}: let the service account read it")
+
+
+class OpenLdap(_LdapProvider):
+    """OpenLDAP, with the groups and `shadowExpire` of RFC 2307 and the attributes of its password policy."""
+
+    PREFIX = "openldap"
+    ID = "entryUUID"
+    ATTRIBUTES = ("uid", "shadowExpire", "pwdAccountLockedTime", "pwdEndTime")
+
+    def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
+        return (
+            entry.text("pwdAccountLockedTime") == "000001010000Z"
+            or 0 < entry.number("shadowExpire") * 86400 <= now
+            or "" < entry.text("pwdEndTime") <= time.strftime("%Y%m%d%H%M%SZ", time.gmtime(now))
+        )
+
+    def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
+        of_group, of_person = self._settings.group_member_mapping_attribute, self._settings.user_member_attribute
+        members = entry.texts("uid") if of_group.lower() == "memberuid" else [entry.dn]
+        filters = [equals(of_group, member) for member in members if of_group]
+        key = "gidNumber" if of_person.lower() == "gidnumber" else "entryDN"
+        return "".join(filters + [equals(key, value) for value in entry.texts(of_person)[:MAX_GROUPS]])
+
+
+class ActiveDirectory(_LdapProvider):
+    """One domain of Active Directory (MS-ADTS)."""
+
+    PREFIX = "ldap"
+    ID = "objectGUID"
+    ATTRIBUTES = ("userPrincipalName", "accountExpires", "objectSid", "primaryGroupID")
+    ONLY_PEOPLE = "(!(objectClass=computer))"
+
+    def _service_account(self) -> str:
+        name, domain = self._settings.service_account_username, self._settings.login_domain
+        if not name or not domain or set(name) & set("\\@="):
+            return name
+        return f"{name}@{domain}" if "." in domain else f"{domain}\\{name}"
+
+    def _login_values(self, login: str) -> Mapping[str, str]:
+        domain, _, name = login.partition("\\")
+        if name and domain.lower() == self._settings.login_domain.lower():
+            return {self._people.login: name}
+        return {self._people.login: login} | ({"userPrincipalName": login} if "@" in login else {})
+
+    def _encode_id(self, id: UUID) -> bytes:
+        return id.bytes_le
+
+    def _decode_id(self, value: bytes) -> UUID:
+        return UUID(bytes_le=value)
+
+    def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
+        if (attribute := self._settings.user_enabled_attribute) and not entry.text(attribute):
+            raise _unreadable(entry, attribute)
+        return 0 < entry.number("accountExpires") <= (now + _SECONDS_FROM_1601_TO_1970) * 10_000_000
+
+    def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
+        filters = equals(_IN_CHAIN, entry.dn)
+        # The primary group does not list its members.  Its SID is the person's with another last part.
+        for sid in entry.values.get("objectsid", ()):
+            primary = equals("objectSid", sid[:-4] + entry.number("primaryGroupID").to_bytes(4, "little"))
+            for group in self._entries(connection, self._groups, primary, 1):
+                filters += primary + equals(_IN_CHAIN, group.dn)
+        return filters
