@@ -564,7 +564,13 @@ class Node:
             now_ms=now_ms,
             rng=rng,
             access=Access(
-                consensus, lambda: keys.signing, lasting=keys.lasting, now_ms=now_ms, clock=trio.current_time, rng=rng
+                consensus,
+                lambda: keys.signing,
+                lasting=keys.lasting,
+                now_ms=now_ms,
+                clock=trio.current_time,
+                rng=rng,
+                open_secret=self._catalogs.secrets.open,
             ),
             keys=keys,
             join_info=self._admission.join_info,

@@ -54,6 +54,11 @@ def git_purpose(url: str) -> str:
     return f"password of git repository {url}"
 
 
+def totp_purpose(account_id: int) -> str:
+    """Return the purpose of the key that an account shares with its authenticator app."""
+    return f"TOTP key of account {account_id}"
+
+
 def seal_secret(key: EnvironmentKey, text: str | bytes, purpose: str, rng: Random) -> SealedSecret:
     """Encrypt `text` with the environment's public key; `rng` must be the system's."""
     return SealedSecret(key.id, seal_text(key.public, text, purpose, rng))

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from node.model import Account, State
+from node.model import Account, SparedSession, State
 from node.state.tables.members import find_account
 
 SESSION_MS = 57_600_000
@@ -92,6 +92,9 @@ def times_ended(state: State) -> int:
 def account_of(session: Session, state: State) -> Account | None:
     """Return the session's account; None after a logout, a change of the password, or the removal of the account."""
     account = find_account(state, session.account_id)
-    if account is None or account.state != "active" or account.sessions + times_ended(state) != session.sessions:
+    if account is None or account.state != "active":
+        return None
+    counter = account.sessions + times_ended(state)
+    if counter != session.sessions and account.spared_session != SparedSession(session.session_id, counter):
         return None
     return None if session.session_id in state.ended_sessions else account

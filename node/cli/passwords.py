@@ -4,10 +4,14 @@ A password is only sent in the body of one request, and stored nowhere.
 """
 
 import sys
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from node.cli.errors import CliError
+
+if TYPE_CHECKING:
+    from node.cli.client import Client
 
 STDIN_HELP = "Read the password from a line of standard input."
 
@@ -23,6 +27,26 @@ def read_password(prompt: str, *, from_stdin: bool, is_new: bool = False) -> str
     if not password:
         raise CliError("the password is empty", "nothing was sent to the cluster")
     return password
+
+
+def read_code(prompt: str = "Code of your authenticator app, or a recovery code") -> str:
+    """Return the code of a second factor: from the terminal, or the next line of standard input."""
+    code = click.prompt(prompt, err=True) if sys.stdin.isatty() else sys.stdin.readline()
+    if not code.strip():
+        raise CliError("the code of an authenticator app is needed", None, "pipe it in, on the line after the password")
+    return str(code).strip()
+
+
+def post_with_code(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
+    """Send a password; if the account has a second factor, ask for a code and send both."""
+    from node.cli.client import ApiFailure
+
+    try:
+        return client.post(path, body)
+    except ApiFailure as failure:
+        if failure.code != "SecondFactorRequired":
+            raise
+    return client.post(path, {**body, "secondFactor": read_code()})
 
 
 def read_login(login: str | None, prompt: str = "Login") -> str:

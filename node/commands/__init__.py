@@ -25,6 +25,7 @@ from node.commands.hosts import *
 from node.commands.key_rotations import *
 from node.commands.pull_tasks import *
 from node.commands.redeploys import *
+from node.commands.second_factors import *
 from node.commands.secrets import *
 from node.commands.services import *
 from node.commands.upgrades import *

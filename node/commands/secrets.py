@@ -13,7 +13,7 @@ from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
-    "backup_repositories", "catalog_sources",
+    "backup_repositories", "catalog_sources", "second_factors",
 ]  # fmt: skip
 
 
@@ -157,7 +157,8 @@ class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
     table: Annotated[
-        SecretTable, Since(4, ("domain_issuers", "domain_certificates", "backup_repositories", "catalog_sources"))
+        SecretTable,
+        Since(4, ("domain_issuers", "domain_certificates", "backup_repositories", "catalog_sources", "second_factors")),
     ]
     id: int
     before: SealedSecret

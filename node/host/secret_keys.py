@@ -24,6 +24,7 @@ from node.model import (
     RefusedError,
     RegistryCredential,
     SealedSecret,
+    SecondFactor,
     Secret,
     State,
 )
@@ -45,6 +46,7 @@ from node.sealing import (
     repository_purpose,
     seal_secret,
     token_purpose,
+    totp_purpose,
 )
 from node.state.secrets import SecretRow
 from node.tasks.slices import in_slices
@@ -181,6 +183,7 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     DomainCertificate: "domain_certificates",
     BackupRepository: "backup_repositories",
     CatalogSource: "catalog_sources",
+    SecondFactor: "second_factors",
 }
 
 
@@ -198,6 +201,8 @@ def purpose_of(state: State, row: SecretRow) -> str:
         return domain_purpose(row.name)
     if isinstance(row, BackupRepository):
         return repository_purpose(row.location)
+    if isinstance(row, SecondFactor):
+        return totp_purpose(row.account_id)
     if isinstance(row, CatalogSource):
         return git_purpose(row.url)
     return certificate_purpose(row.uuid)

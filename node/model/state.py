@@ -23,6 +23,7 @@ from node.model.hosts import Host
 from node.model.pull_tasks import PullTask
 from node.model.results import Result
 from node.model.row import Row
+from node.model.second_factors import SecondFactor
 from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential, Secret
 from node.model.services import Service, Stack
 from node.model.volume_backups import BackupRepository, VolumeTask
@@ -63,6 +64,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     backup_repositories: Annotated[dict[int, BackupRepository], Since(4)] = {}
     volume_tasks: Annotated[dict[int, VolumeTask], Since(4)] = {}
     catalog_sources: Annotated[dict[int, CatalogSource], Since(4)] = {}
+    second_factors: Annotated[dict[int, SecondFactor], Since(4)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -112,6 +114,7 @@ Table = Literal[
     "backup_repositories",
     "volume_tasks",
     "catalog_sources",
+    "second_factors",
 ]
 
 

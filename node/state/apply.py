@@ -44,6 +44,7 @@ from node.state.tables import (  # Each registers its handlers.
     purge as purge,
     redeploys as redeploys,
     registries as registries,
+    second_factors as second_factors,
     secret_files as secret_files,
     service_links as service_links,
     services as services,

@@ -21,6 +21,7 @@ from node.model import (
     Registry,
     RegistryCredential,
     SealedSecret,
+    SecondFactor,
     Secret,
     State,
 )
@@ -32,7 +33,7 @@ MAX_VALUE_BYTES = 500 * 1024
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
 SecretRow = (
     RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
-    | CatalogSource
+    | CatalogSource | SecondFactor
 )  # fmt: skip
 
 
@@ -47,6 +48,7 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(DomainCertificate).values(),
         *tables.table(BackupRepository).values(),
         *tables.table(CatalogSource).values(),
+        *tables.table(SecondFactor).values(),
     )
 
 

@@ -204,7 +204,7 @@ def _entry_of_login(
     account_id = parse_id(str(body.get("accountId"))) if is_login else audited.caller.account_id
     login = str(_sent(audited).get("code")).partition(":")[0].lower()
     row = next((each for each in state.passwords.values() if each.login.lower() == login), None)
-    who = (row.login if row else "unknown") if is_login else _name(state, account_id)
+    who = row.login if row and is_login else _name(state, account_id)
     meant = row.account_id if row and is_login else account_id
     return AuditEntry(
         created=now,

@@ -12,6 +12,7 @@ from typing import Any
 
 import trio
 
+from node.api.calls.second_factors import OpenSecret, use_approval, use_code
 from node.api.http_server.errors import ApiError
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.password_rule import why_weak
@@ -55,7 +56,9 @@ class Access:
         now_ms: Callable[[], int],
         clock: Callable[[], float],
         rng: Random,
+        open_secret: OpenSecret,
     ) -> None:
+        self._open_secret = open_secret
         self._keys = keys
         self.lasting = lasting
         """Returns the key from which containers get their API keys; no rotation changes it."""
@@ -109,7 +112,15 @@ class Access:
         """Verify the password of a logged-in caller, subject to the throttle."""
         return await self._compare(row, LoginAttempt(row.login, address, row.account_id, SIGNED_IN), password)
 
-    async def log_in(self, code: str, address: str, cookie: str | None = None) -> NewSession:
+    async def use_code(self, account_id: int, code: str, status: int = 403) -> None:
+        """After a right password: raise ApiError if the account has a second factor and this is not its code."""
+        await use_code(self._replica, self._open_secret, account_id, code, self._now_ms(), status)
+
+    async def log_in_approved(self, secret: str) -> NewSession:
+        """Return a session of the account that has approved this login in a browser."""
+        return self._new_session(await use_approval(self._replica, secret, self._now_ms()))
+
+    async def log_in(self, code: str, address: str, cookie: str | None = None, second_factor: str = "") -> NewSession:
         """Return a new session, or raise 401 if `user:password` is wrong.  `cookie` is the device cookie."""
         state = self._replica.state
         login, colon, password = code.partition(":")
@@ -124,12 +135,15 @@ class Access:
         if row is None or account is None or not (is_right and can_act) or state.settings.get(PROVIDER) is None:
             log.info("login refused for %r from %s", login[:60], address or "this host")
             raise ApiError("Unauthorized", "the login or the password is wrong")
+        await self.use_code(account.id, second_factor, 401)
         await self._greet(account, row, password)
-        account = find_account(self._replica.state, account.id) or account
+        return self._new_session(find_account(self._replica.state, account.id) or account, device)
+
+    def _new_session(self, account: Account, device: Device | None = None) -> NewSession:
         token, _ = issue_session(
             self.keys,
             account,
-            cluster_id=state.cluster.id,
+            cluster_id=self._replica.state.cluster.id,
             session_id=f"{self._rng.getrandbits(128):032x}",
             now_ms=self._now_ms(),
             ended=times_ended(self._replica.state),

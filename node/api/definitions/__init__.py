@@ -42,6 +42,7 @@ from node.api.definitions.launch import (
 )
 from node.api.definitions.links import SERVICE_CONSUME_MAP
 from node.api.definitions.local_images import LOCAL_IMAGES
+from node.api.definitions.login_approvals import LOGIN_APPROVAL
 from node.api.definitions.logs import CONTAINER_LOGS
 from node.api.definitions.lookups import DNS_LOOKUP, DNS_LOOKUP_INPUT
 from node.api.definitions.members import CHANGE_MEMBER_INPUT, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT
@@ -54,6 +55,7 @@ from node.api.definitions.projects import PROJECT
 from node.api.definitions.pull_tasks import PULL_TASK
 from node.api.definitions.recovery import RECOVER_INPUT, RECOVERY_PLAN
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
+from node.api.definitions.second_factors import SECOND_FACTORS
 from node.api.definitions.secrets import SECRETS
 from node.api.definitions.services import DNS_SERVICE, SERVICE
 from node.api.definitions.settings import ACTIVE_SETTING, SETTING
@@ -105,7 +107,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     DEVICE_REQUEST,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE,
     *STATE_BACKUPS, *CATALOG_SOURCES,
-    WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE,
+    WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE, *SECOND_FACTORS, LOGIN_APPROVAL,
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,

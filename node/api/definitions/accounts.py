@@ -200,6 +200,8 @@ def _change_secret(call: Call, row: Password, data: Input) -> Any:
         if not is_others and not await access.is_right(row, data["oldSecret"], call.client):
             raise ApiError("InvalidFormat", "oldSecret is not the password", field="oldSecret", status=400)
         hashed = await access.hash(row.login, data["newSecret"], "newSecret")
+        if not is_others:
+            await access.use_code(row.account_id, data.get("secondFactor") or "")
         return SetPassword(id=row.id, old_hash=row.secret_hash, secret_hash=hashed)
 
     return command
@@ -218,7 +220,11 @@ def _update_password(call: Call, row: Password, data: Input) -> UpdatePassword:
 CHANGE_SECRET_INPUT = Definition(
     id="changeSecretInput",
     plural="changeSecretInputs",
-    fields={"newSecret": define("string", "cR"), "oldSecret": define("string", "cR")},
+    fields={
+        "newSecret": define("string", "cR"),
+        "oldSecret": define("string", "cR"),
+        "secondFactor": define("password", "cN"),
+    },
     acl={"admin": "c", "project": "c", "user": "c"},
 )
 PASSWORD = Definition(

@@ -72,12 +72,22 @@ def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
 async def _log_in(request: Request, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
     data = parse_body(request, [])
     wants_cookie = _is_set(data, "cookie")
-    login = await access.log_in(code_of(data), request.client, cookie_of(request, devices.COOKIE))
+    if secret := _text(data, "approvalSecret"):
+        login = await access.log_in_approved(secret)
+    else:
+        device = cookie_of(request, devices.COOKIE)
+        login = await access.log_in(code_of(data), request.client, device, _text(data, "secondFactor"))
     headers = _device_cookie(request, urls, login)
     if not wants_cookie:
         return 201, _values(state, urls, login.account, login.token), headers
     cookies = _session_cookies(login.token, SESSION_MS // 1000, urls)
     return 201, _values(state, urls, login.account), (*headers, *cookies)
+
+
+def _text(data: Mapping[str, Any], name: str) -> str:
+    if not isinstance(value := data.get(name) or "", str):
+        raise ApiError("InvalidFormat", f"{name} is a text", field=name)
+    return value
 
 
 def _is_set(data: Mapping[str, Any], name: str) -> bool:

@@ -10,11 +10,11 @@ from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.passwords import STDIN_HELP, read_login, read_password
+from node.cli.passwords import STDIN_HELP, post_with_code, read_code, read_login, read_password
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
-ACCOUNTS, PASSWORDS = "/v1/accounts", "/v1/passwords"
+ACCOUNTS, PASSWORDS, FACTORS = "/v1/accounts", "/v1/passwords", "/v1/secondfactors"
 _PEOPLE = frozenset({"admin", "user"})
 _GONE = frozenset({"removed", "purged"})
 
@@ -165,7 +165,7 @@ def passwd(session: ApiSession, login: str, password_stdin: bool) -> None:
     new = read_password(f"New password of {name}", from_stdin=password_stdin, is_new=True)
     # The API requires an old password even if it does not check it.
     body = {"oldSecret": old or "-", "newSecret": new}
-    session.client.post(f"{PASSWORDS}/{row['id']}/?action=changesecret", body)
+    post_with_code(session.client, f"{PASSWORDS}/{row['id']}/?action=changesecret", body)
     click.echo(f"changed the password of {name}")
 
 
@@ -173,3 +173,67 @@ def _is_own(session: ApiSession, row: Json) -> bool:
     if session.target.session is None:
         return False
     return any(each.get("externalId") == row["accountId"] for each in session.client.list("/v1/identities"))
+
+
+@command.group("totp", cls=CliGroup, examples=("node account totp enable", "node account totp reset alice"))
+def totp() -> None:
+    """Require the code of an authenticator app besides the password."""
+
+
+def _own_factor(session: ApiSession, *, is_on: bool) -> str:
+    """Return the path for actions on the caller's second factor."""
+    account = session.client.get("/v1/token")["data"][0].get("accountId")
+    if account is None:
+        raise CliError("you are not logged in", "only an account itself can do this", "log in: `node login`")
+    row = next((row for row in session.client.list(FACTORS) if row["id"] == account), None)
+    if row is None:
+        raise CliError("your account has no password here", None, "set up a second factor at your login provider")
+    if row["enabled"] != is_on:
+        raise CliError(f"your second factor is {'off' if is_on else 'on'} already")
+    return f"{FACTORS}/{account}/?action="
+
+
+@totp.command("enable", examples=("node account totp enable", "node account totp enable --context lab --json"))
+@click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
+@one_options()
+@reach_options()
+@pass_session
+def enable(session: ApiSession, password_stdin: bool) -> None:
+    """Turn on your second factor, and print recovery codes; your other sessions end."""
+    path = _own_factor(session, is_on=False)
+    password = read_password("Your password", from_stdin=password_stdin)
+    setup = session.client.post(f"{path}prepare")
+    click.echo(f"Give your authenticator app this key: {clean(setup['secret'])}", err=True)
+    click.echo(f"or this address: {clean(setup['uri'])}", err=True)
+    body = {"password": password, "secret": setup["secret"], "secondFactor": read_code("Code that the app shows")}
+    made = session.client.post(f"{path}enable", body)
+    session.note("the second factor is on. Keep these recovery codes: each works once, and they are not shown again")
+    session.printer.one(made, "\n".join(map(clean, made["recoveryCodes"])))
+
+
+@totp.command("disable", examples=("node account totp disable", "node account totp disable --password-stdin < lines"))
+@click.option("--password-stdin", is_flag=True, help="Read from standard input: the password, then a code.")
+@one_options()
+@reach_options()
+@pass_session
+def disable(session: ApiSession, password_stdin: bool) -> None:
+    """Turn off your second factor; that needs your password and a code."""
+    path = _own_factor(session, is_on=True)
+    body = {"password": read_password("Your password", from_stdin=password_stdin), "secondFactor": read_code()}
+    session.printer.one(session.client.post(f"{path}disable", body), "the second factor is off")
+
+
+@totp.command("reset", examples=("node account totp reset alice", "node account totp reset 1a7 --yes"))
+@click.argument("account", shell_complete=complete_names("account"))
+@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@one_options()
+@reach_options()
+@pass_session
+def reset(session: ApiSession, account: str, yes: bool) -> None:
+    """Turn off the second factor of another account, whose phone is lost; for administrators."""
+    found = _find(session, account)
+    name = clean(found.names[0])
+    if not any(row["id"] == found.id and row["enabled"] for row in session.client.list(FACTORS)):
+        raise CliError(f"{name} has no second factor")
+    session.confirm(f"Let {name} log in with the password alone?", yes=yes)
+    session.printer.one(session.client.post(f"{FACTORS}/{found.id}/?action=reset"), f"{name} needs no code any more")

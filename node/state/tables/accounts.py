@@ -40,6 +40,7 @@ from node.state.tables.members import (
     live_account,
     remove_member_everywhere,
 )
+from node.state.tables.second_factors import drop_factor
 from node.state.txn import Txn
 
 MAX_ENDED_OF_ACCOUNT = 64
@@ -144,6 +145,7 @@ def _remove_what_it_has(txn: Txn, account_id: int) -> None:
         if key.account_id == account_id and key.removed is None:
             txn.put(msgspec.structs.replace(key, state="removed", removed=txn.at))
     remove_member_everywhere(txn, account_id)
+    drop_factor(txn, account_id)
 
 
 def _end_sessions(txn: Txn, account_id: int) -> None:

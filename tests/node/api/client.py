@@ -84,6 +84,7 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
             now_ms=replica.now_ms,
             clock=lambda: replica.now / 1000,
             rng=replica.rng,
+            open_secret=ClusterSecrets(PRIVATE, replica, replica.rng).open,
         ),
         "keys": KEYS,
         "join_info": lambda: b'{"cluster_id":"x"}',

@@ -14,6 +14,11 @@ DIFFERENCES = (
     ("type (keyRotation|contactInput)", "Corral's own: new keys for gossip and sessions, and new addresses of hosts"),
     ("type (clusterAuthority|rotateCaInput|readmitInput|rejoinInput)", "Corral's own: the CA of its nodes"),
     ("type (catalogSource|knownCatalogSource)", "the entries of `catalog.url`, with a branch, a login and a state"),
+    (
+        "type (secondFactor|secondFactorSetup|(en|dis)ableSecondFactorInput)|changeSecretInput.*secondFactor.*",
+        "Corral's own: codes of an authenticator app",
+    ),
+    ("type loginApproval", "Corral's own: `node login` through the browser"),
     ("type (resumePlan|stateBackup|stateBackupInput)", "Corral's own: backups of the state"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),
     (r"type changeMemberInput|project actions extra changemember", "changes one member; setmembers replaces them all"),

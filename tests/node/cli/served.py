@@ -26,6 +26,7 @@ from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
 from node.engine.memory import MemoryEngine, _Held
 from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
+from node.host.cluster_secrets import ClusterSecrets
 from node.host.local_images import LocalImages
 from node.host.volumes import Volumes
 from node.model import Done, RefusedError, State
@@ -38,7 +39,7 @@ from protocol.ids import NodeId
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.planning import plan
 from tests.fakes.replica import ME, FakeReplica
-from tests.fakes.sealed import EmptyRepository, KeyHolder
+from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
 from tests.fakes.states import admit, carried_out, done, found, launch
 from tests.fakes.usages import FakeUsages
 from tests.node.api.client import KEYS, context_of
@@ -230,6 +231,7 @@ def serving(folder: Path) -> Iterator[Served]:
             volumes=volumes,
             images=images,
             comparer=KeyHolder(),
+            cluster_secrets=ClusterSecrets(PRIVATE, replica, replica.rng),
             repositories=EmptyRepository(),
             lookups=served.lookups,
             lost=lambda: served.lost,

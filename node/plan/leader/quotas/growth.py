@@ -362,6 +362,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ChangeMember: _member,
     c.EnableLocalAuth: _reserved(_access_control),
     c.EndSession: _reserved(_whole),
+    **dict.fromkeys((c.TrySecondFactor, c.ApproveLogin), _reserved(_whole)),
+    **dict.fromkeys((c.RemoveSecondFactor, c.UseLoginApproval), _nothing),
     c.SetPreference: _preference,
     # A setting may be what raises the limit.
     c.RecordBackup: _nothing,

@@ -38,6 +38,7 @@ GOES_ON = frozenset(
         c.SetContainerDesired,
         c.SetHostState,
         c.SetTokenState,
+        c.TrySecondFactor,
         c.UpdateApiKey,
         c.UpdateHost,
         c.UpdateService,

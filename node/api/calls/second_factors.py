@@ -1,0 +1,67 @@
+"""Checks second factors and approvals of logins, and uses them up through the log."""
+
+from collections.abc import Callable
+
+from node.api.http_server.errors import ApiError
+from node.auth import approvals, totp
+from node.auth.sessions import times_ended
+from node.commands import TrySecondFactor, UseLoginApproval
+from node.model import Account, SealedSecret, SecondFactor
+from node.ports import Replica, Unavailable
+from node.sealing import totp_purpose
+from node.state.tables.second_factors import factor_of
+from protocol.errors import AuthenticityError
+
+FIELD = "secondFactor"
+OpenSecret = Callable[[SealedSecret, str], str]
+
+
+def wrong_code(status: int) -> ApiError:
+    """Return the error for a code that does not fit."""
+    detail = "the code is wrong or has been used: wait for the next one, and check the clocks of phone and host"
+    return ApiError("SecondFactorWrong", detail, field=FIELD, status=status)
+
+
+async def use_code(replica: Replica, open_: OpenSecret, account_id: int, code: str, now: int, status: int) -> None:
+    """Return if the account needs no code, or this one is right.  Only for callers who have given the password.
+
+    Right and wrong codes both go through the log before the answer: nobody learns of a guess that is not counted.
+    """
+    if (row := factor_of(replica.state, account_id)) is None:
+        return
+    if not code:
+        detail = "this account also needs the code of its authenticator app, or a recovery code"
+        raise ApiError("SecondFactorRequired", detail, field=FIELD, status=status)
+    recovery_hash = totp.recovery_hash_of(row, code)
+    step = None if recovery_hash else _step_of(row, open_, code, now)
+    await replica.submit(TrySecondFactor(id=row.id, failures=row.failures, step=step, recovery_hash=recovery_hash))
+    if step is None and recovery_hash is None:
+        raise wrong_code(status)
+
+
+def _step_of(row: SecondFactor, open_: OpenSecret, code: str, now: int) -> int | None:
+    if wait := totp.seconds_to_wait(row, now):
+        detail = f"too many wrong codes: try again in {wait + 0.5:.0f} s, or use a recovery code"
+        raise ApiError("TooManyRequests", detail, status=429, retry_after=wait)
+    if row.secret is None:
+        return None
+    try:
+        return totp.step_of(open_(row.secret, totp_purpose(row.account_id)), code, now, after=row.step)
+    except AuthenticityError:
+        raise Unavailable("this host does not have the key for second factors yet: try another one", 2.0) from None
+
+
+async def use_approval(replica: Replica, secret: str, now: int) -> Account:
+    """Return the account that has approved the login with this secret, as it was then.
+
+    The status of `not yet` is that of RFC 8628, and keeps polling out of the audit log.
+    """
+    request, ended = approvals.request_of(secret), times_ended(replica.state)
+    for account in replica.state.accounts.values():
+        approval = account.approval
+        if approval is None or approval.request != request:
+            continue
+        if now < approval.ends and approval.sessions == account.sessions + ended:
+            await replica.submit(UseLoginApproval(account_id=account.id, request=request))
+            return account
+    raise ApiError(approvals.PENDING, "nobody has approved this login yet", status=400)

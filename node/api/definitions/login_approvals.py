@@ -1,0 +1,34 @@
+"""A person who is logged in approves a login of the command line: node.auth.approvals."""
+
+from node.api.calls.call import Call
+from node.api.definitions.definition import Creation, Definition, Input, define
+from node.api.http_server.errors import ApiError
+from node.auth.approvals import APPROVAL_MS, REQUEST_CHARS
+from node.auth.sessions import times_ended
+from node.commands import ApproveLogin
+from node.model import LoginApproval
+from node.state.tables.members import find_account
+
+
+def _approve(call: Call, data: Input) -> Creation:
+    account = find_account(call.state, call.caller.account_id or 0)
+    if call.caller.session is None or account is None:
+        raise ApiError("Forbidden", "only a person who is logged in can approve a login, not a key")
+    approval = LoginApproval(data["request"], account.sessions + times_ended(call.state), call.now + APPROVAL_MS)
+    return Creation(ApproveLogin(account_id=account.id, approval=approval), identity="own")
+
+
+LOGIN_APPROVAL = Definition(
+    id="loginApproval",
+    plural="loginApprovals",
+    fields={
+        "request": define("string", "cR", min_length=REQUEST_CHARS, max_length=REQUEST_CHARS, valid_chars="0-9a-f")
+    },
+    acl={"admin": "c", "user": "c"},
+    find=lambda call, text: text,
+    values=lambda call, row: {"request": None},
+    create=_approve,
+    identify=lambda row: None,
+    is_fleeting=True,
+    is_admins=True,
+)

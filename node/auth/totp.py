@@ -1,0 +1,66 @@
+"""Codes of authenticator apps (RFC 6238), recovery codes, and the wait after wrong ones.  Pure; times in ms."""
+
+import hmac
+from base64 import b32decode, b32encode
+from random import Random
+from urllib.parse import quote
+
+from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
+from node.auth.throttle import Rule
+from node.model import SecondFactor
+
+KEY_CHARS = 32
+"""160 bits in base 32, as RFC 4226 recommends."""
+DIGITS = 6
+STEP_MS = 30_000
+RECOVERY_CODES = 10
+GUESSES = Rule(free=5, longest=3600.0)
+
+
+def new_key(rng: Random) -> str:
+    """Return a key as apps take it."""
+    return b32encode(rng.randbytes(KEY_CHARS * 5 // 8)).decode()
+
+
+def key_uri(key: str, login: str) -> str:
+    """Return what a QR code tells an app."""
+    return f"otpauth://totp/Corral:{quote(login, safe='')}?secret={key}&issuer=Corral"
+
+
+def code_at(key: str, step: int) -> str:
+    """Return the code of a time step."""
+    from cryptography.hazmat.primitives.hashes import SHA1
+    from cryptography.hazmat.primitives.twofactor.hotp import HOTP
+
+    return HOTP(b32decode(key), DIGITS, SHA1()).generate(step).decode()
+
+
+def step_of(key: str, code: str, now: int, *, after: int = -1) -> int | None:
+    """Return the time step of a code, if that is the present one or its neighbour, and later than `after`."""
+    typed, present = _plain(code).encode(errors="replace"), now // STEP_MS
+    steps = range(present + 1, max(after, present - 2), -1)
+    return next((step for step in steps if hmac.compare_digest(code_at(key, step).encode(), typed)), None)
+
+
+def new_recovery_codes(rng: Random) -> dict[str, bytes]:
+    """Return codes with their hashes; 80 random bits need no slow hash."""
+    texts = [b32encode(rng.randbytes(10)).decode().lower() for _ in range(RECOVERY_CODES)]
+    return {
+        "-".join(text[at : at + 4] for at in range(0, len(text), 4)): hash_secret(text, rng.randbytes(SALT_BYTES))
+        for text in texts
+    }
+
+
+def recovery_hash_of(row: SecondFactor, code: str) -> bytes | None:
+    """Return the hash of a recovery code that is left, or None."""
+    return next((each for each in row.recovery_hashes if secret_matches(each, _plain(code))), None)
+
+
+def seconds_to_wait(row: SecondFactor, now: int) -> float:
+    """Return how long the app's codes are still refused."""
+    pause = GUESSES.pause(row.failures)
+    return max(0.0, min(pause, pause - (now - row.failed) / 1000))
+
+
+def _plain(code: str) -> str:
+    return code.replace(" ", "").replace("-", "").lower()
