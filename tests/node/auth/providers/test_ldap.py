@@ -23,7 +23,7 @@ def server(tmp_path: Path) -> Iterator[Slapd]:
         yield running
 
 
-def provider(server: Slapd, secret: str = SERVICE_PASSWORD, **fields: object) -> PasswordProvider:
+def provider(server: Slapd, secret: str = SERVICE_PASSWORD, /, **fields: object) -> PasswordProvider:
     return OpenLdap(msgspec.convert({**server.settings, **fields}, OpenLdapSettings), secret)
 
 
