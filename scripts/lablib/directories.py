@@ -11,6 +11,7 @@ Both begin with the people alice and bob, whose password is PASSWORD, and the gr
 import os
 import socket
 import subprocess
+from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ PASSWORD = "Correct-horse-7"
 SERVICE_PASSWORD = "Service-secret-7"
 _ADMIN_PASSWORD = "Admin-secret-7"
 _SLAPD = {"slapd": "slapd", "ldapmodify": "ldap-utils", "openssl": "openssl"}
+_SAMBA = {"samba": "samba", "winbindd": "samba-ad-dc", "ldapmodify": "ldap-utils", "openssl": "openssl"}
 _SLAPD_CONFIG = """
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
@@ -75,8 +77,8 @@ class DirectoryServer:
 
     def apply(self, ldif: str) -> None:
         """Change entries as the administrator; a record without `changetype` adds one."""
-        argv = ["ldapmodify", "-a", "-x", "-H", f"ldap://{self.address}:{self.port}", "-D", self.admin]
-        _run([*argv, "-w", _ADMIN_PASSWORD], ldif)
+        argv = ["env", f"LDAPTLS_CACERT={self.folder}/cert.pem", "ldapmodify", "-a", "-x", "-Z"]
+        _run([*argv, "-H", f"ldap://{self.address}:{self.port}", "-D", self.admin, "-w", _ADMIN_PASSWORD], ldif)
 
     def set(self, dn: str, attribute: str, *values: str) -> None:
         """Replace the values of an attribute."""
@@ -146,6 +148,61 @@ def slapd(folder: Path, *, extra: str = "", has_tls: bool = True) -> Iterator[Sl
             f"dn: ou=groups,{BASE}\nobjectClass: organizationalUnit\n\n"
             f"dn: {server.service_account}\nobjectClass: person\nsn: Corral\nuserPassword: {SERVICE_PASSWORD}\n"
         )
+        server.add_person("alice")
+        server.add_person("bob")
+        server.add_group("devs", ["alice"])
+        yield server
+    finally:
+        server.stop()
+
+
+class Samba(DirectoryServer):
+    """A domain controller of EXAMPLE, or example.com."""
+
+    def dn(self, name: str) -> str:
+        return f"cn={name},cn=Users,{BASE}"
+
+    def add_person(self, login: str, password: str = PASSWORD) -> None:
+        quoted = b64encode(f'"{password}"'.encode("utf-16-le")).decode()
+        self.apply(
+            f"dn: {self.dn(login)}\nobjectClass: user\nsAMAccountName: {login}\n"
+            f"userPrincipalName: {login}@example.com\nunicodePwd:: {quoted}\nuserAccountControl: 512\n"
+        )
+
+    def add_group(self, name: str, members: Sequence[str]) -> None:
+        lines = "".join(f"member: {self.dn(member)}\n" for member in members)
+        self.apply(f"dn: {self.dn(name)}\nobjectClass: group\nsAMAccountName: {name}\n{lines}")
+
+
+@contextmanager
+def samba(folder: Path) -> Iterator[Samba]:
+    """Make a domain and run its LDAP service.  Samba's ports are fixed, so it gets an address of its own."""
+    ground.install(_SAMBA, print)
+    if not Path("/usr/share/samba/setup/ad-schema").exists():
+        ground.apt(["install", "--yes", "--no-install-recommends", "samba-ad-provision"])
+    address = f"127.89.{os.getpid() >> 8 & 255}.{os.getpid() % 254 + 1}"
+    _make_certificate(folder, address)
+    options = {
+        "interfaces": f"{address}/8",
+        "bind interfaces only": "yes",
+        "server services": "ldap",
+        "posix:eadb": f"{folder}/eadb.tdb",
+        "tls certfile": f"{folder}/cert.pem",
+        "tls keyfile": f"{folder}/key.pem",
+        "tls cafile": f"{folder}/cert.pem",
+        "log file": f"{folder}/log",
+        "pid directory": f"{folder}/run",
+        "ncalrpc dir": f"{folder}/run/ncalrpc",
+    }
+    config = folder / "etc/smb.conf"
+    argv = ["samba-tool", "domain", "provision", "--server-role=dc", "--dns-backend=NONE", "--host-name=dc"]
+    argv += ["--realm=EXAMPLE.COM", "--domain=EXAMPLE", f"--adminpass={_ADMIN_PASSWORD}", f"--targetdir={folder}"]
+    _run([*argv, "--configfile=/dev/null", *(f"--option={name}={value}" for name, value in options.items())])
+    process = _start(["/usr/sbin/samba", "-i", "-M", "single", "-s", str(config)], folder)
+    server = Samba(folder, address, 389, 636, "Administrator@example.com", "corral@example.com", process)
+    try:
+        server.wait()
+        server.add_person("corral", SERVICE_PASSWORD)
         server.add_person("alice")
         server.add_person("bob")
         server.add_group("devs", ["alice"])

@@ -193,7 +193,9 @@ def test_directory_that_anyone_may_read_needs_no_service_account(tmp_path: Path)
         ("employeeType", "512", "514", {"userEnabledAttribute": "employeeType", "userDisabledBitMask": 2}),
     ],
 )
-def test_disabled_account_is_refused(server: Slapd, attribute: str, good: str, bad: str, fields: dict[str, str]) -> None:
+def test_disabled_account_is_refused(
+    server: Slapd, attribute: str, good: str, bad: str, fields: dict[str, str]
+) -> None:
     ldap = provider(server, **fields)
     alice = ldap.log_in("alice", PASSWORD)
     server.set(server.person("alice"), attribute, good)
