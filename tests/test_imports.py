@@ -13,6 +13,7 @@ OUTSIDE = {
     "josepy",
     "ldap3",
     "docker",
+    "libcloud",
     "pyroute2",
     "h11",
     "wsproto",
@@ -82,6 +83,7 @@ def test_place_keeps_its_import_rule(places: tuple[str, ...], banned: set[str], 
 
 HOMES = {
     "docker": ("node/engine/",),
+    "libcloud": ("node/clouds/ec2.py",),
     "pyroute2": ("node/overlay/",),
     "h11": (),
     "wsproto": ("node/api/http_server/websocket.py", "node/cli/"),

@@ -113,7 +113,7 @@ class Ec2Settings(CloudSettings, frozen=True, kw_only=True):
     """A letter."""
     instance_type: str = "t3.small"
     ami: str = ""
-    """Empty: the region's newest Ubuntu 24.04."""
+    """Empty: the region's newest Debian 13 for the instance type."""
     root_size: str = "16"
     """In GB."""
     volume_type: str = "gp3"
@@ -150,7 +150,8 @@ class AzureSettings(CloudSettings, frozen=True, kw_only=True):
     client_secret: str
     location: str = "westeurope"
     size: str = "Standard_B2s"
-    image: str = "Canonical:ubuntu-24_04-lts:server:latest"
+    image: str = ""
+    """`publisher:offer:sku:version`; empty: Debian 13 for the size."""
 
 
 class DigitalOceanSettings(CloudSettings, frozen=True, kw_only=True):
@@ -166,7 +167,7 @@ class DigitalOceanSettings(CloudSettings, frozen=True, kw_only=True):
     access_token: str
     region: str = "nyc3"
     size: str = "s-1vcpu-2gb"
-    image: str = "ubuntu-24-04-x64"
+    image: str = "debian-13-x64"
     ssh_key_fingerprint: str = ""
     backups: bool = False
     ipv6: bool = False
@@ -180,7 +181,7 @@ class HetznerSettings(CloudSettings, frozen=True, kw_only=True):
     api_token: str
     server_location: str = "nbg1"
     server_type: str = "cx23"
-    image: str = "ubuntu-24.04"
+    image: str = "debian-13"
     ssh_key: str = ""
     """The name of a key in the project."""
 
