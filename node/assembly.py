@@ -19,6 +19,7 @@ from node.api.calls.call import NodeContext
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
+from node.auth.providers.calls import ProviderCalls
 from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
@@ -37,6 +38,7 @@ from node.host.catalogs.store import ArchiveStore
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
 from node.host.cluster_secrets import ClusterSecrets
+from node.host.confirmations import Confirmations
 from node.host.container_path import ContainerPath
 from node.host.disk_watch import DiskWatch
 from node.host.doctor import Doctor
@@ -118,6 +120,7 @@ class Node:
         self._make_for_api(identity, folder)
         self._make_backups(identity, folder)
         self._catalogs = self._make_catalogs(identity, folder)
+        self._providers = ProviderCalls(self._catalogs.secrets)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -169,6 +172,7 @@ class Node:
             *self._list_volume_parts(identity),
             *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
             self._catalogs.part,
+            Confirmations(self.me, self.consensus, self._providers, self._adapters.now_ms).part,
             self._api_certificate.part,
             self._feed.part,
             self.upgrader.part,
@@ -571,6 +575,7 @@ class Node:
                 clock=trio.current_time,
                 rng=rng,
                 open_secret=self._catalogs.secrets.open,
+                providers=self._providers,
             ),
             keys=keys,
             join_info=self._admission.join_info,

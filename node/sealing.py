@@ -34,6 +34,16 @@ def issuer_purpose(uuid: str) -> str:
     return f"keys of issuer {uuid}"
 
 
+def provider_purpose(kind: str, settings: str) -> str:
+    """Return the purpose of a login provider's secret; it can be opened only for these settings."""
+    return f"secret of {kind} {settings}"
+
+
+def person_purpose(realm: str, person_id: str) -> str:
+    """Return the purpose of the token that a login provider has given for a person."""
+    return f"token of {person_id} at {realm}"
+
+
 def token_purpose(token_id: str) -> str:
     """Return the purpose of a join token's secret."""
     return f"secret of join token {token_id}"

@@ -14,6 +14,7 @@ from node.auth.container_keys import key_holder, proven_container
 from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
 from node.model import Account, ApiKey, AuthType, Container, MemberRole, State
+from node.state.site_access import has_site_access
 from node.state.tables.members import find_account
 
 MAX_AUTHORIZATION_CHARS = 4096
@@ -93,12 +94,12 @@ def still(caller: Caller, state: State, now_ms: int) -> Caller:
         return caller
     if caller.session is not None:
         account = account_of(caller.session, state) if now_ms < caller.session.ends else None
-        return ANONYMOUS if account is None else _person(account, session=caller.session) or ANONYMOUS
+        return ANONYMOUS if account is None else _person(account, state, now_ms, session=caller.session) or ANONYMOUS
     if caller.container_id is not None:
         return _container(key_holder(state, caller.container_id), state) or ANONYMOUS
     if caller.key_id is not None:
         key = state.api_keys.get(caller.key_id)
-        return (_holder(key, state) if key is not None and key.state == "active" else None) or ANONYMOUS
+        return (_holder(key, state, now_ms) if key is not None and key.state == "active" else None) or ANONYMOUS
     return caller if state.cluster.open_access else ANONYMOUS
 
 
@@ -116,29 +117,33 @@ def _proven(
         if pair is None:
             return None
         if not pair[0].startswith(BEARER_USER):
-            holder = _holder(_proven_key(pair, state), state)
+            holder = _holder(_proven_key(pair, state), state, now_ms)
             return holder or _container(proven_container(*pair, state, lasting), state)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
     if not token or len(token) > MAX_TOKEN_CHARS:
         return None
     session = read_session(keys, token, cluster_id=state.cluster.id, now_ms=now_ms)
     account = None if session is None else account_of(session, state)
-    return None if account is None else _person(account, session=session, project=project)
+    return None if account is None else _person(account, state, now_ms, session=session, project=project)
 
 
-def _person(account: Account, **more: object) -> Caller | None:
-    """Return the caller for an account; None for internal accounts, which cannot act."""
-    if account.kind not in ("admin", "user") or account.state != "active":
+def _person(account: Account, state: State, now_ms: int, **more: object) -> Caller | None:
+    """Return the caller for an account; None for internal accounts, which cannot act, and if its provider objects."""
+    if (
+        account.kind not in ("admin", "user")
+        or account.state != "active"
+        or not has_site_access(state, account, now_ms)
+    ):
         return None
     return Caller("admin" if account.kind == "admin" else "user", account_id=account.id, **more)  # type: ignore[arg-type]
 
 
-def _holder(key: ApiKey | None, state: State) -> Caller | None:
+def _holder(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
     if key is None:
         return None
     if key.account_id is not None:
         account = find_account(state, key.account_id)
-        return None if account is None else _person(account, key_id=key.id)
+        return None if account is None else _person(account, state, now_ms, key_id=key.id)
     if key.environment_id is None:
         return Caller("admin", key_id=key.id)
     environment = state.environments.get(key.environment_id)

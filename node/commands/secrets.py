@@ -3,7 +3,7 @@
 Secrets are sealed before they become part of a command; that needs only the environment's public key.
 """
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, get_args
 
 import msgspec
 
@@ -13,7 +13,7 @@ from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
-    "backup_repositories", "catalog_sources", "second_factors",
+    "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts",
 ]  # fmt: skip
 
 
@@ -158,7 +158,7 @@ class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
     table: Annotated[
         SecretTable,
-        Since(4, ("domain_issuers", "domain_certificates", "backup_repositories", "catalog_sources", "second_factors")),
+        Since(4, get_args(SecretTable)[4:]),
     ]
     id: int
     before: SealedSecret

@@ -4,8 +4,9 @@ Runs on every host.  Does not keep, log or store any secret that it opens.
 """
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from random import Random
+from typing import Any
 
 import trio
 
@@ -19,8 +20,10 @@ from node.model import (
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
+    ExternalAccount,
     Host,
     JoinToken,
+    LoginProvider,
     RefusedError,
     RegistryCredential,
     SealedSecret,
@@ -43,6 +46,8 @@ from node.sealing import (
     open_bytes,
     open_key,
     password_purpose,
+    person_purpose,
+    provider_purpose,
     repository_purpose,
     seal_secret,
     token_purpose,
@@ -178,6 +183,8 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     RegistryCredential: "registry_credentials",
     Certificate: "certificates",
     JoinToken: "tokens",
+    LoginProvider: "login_providers",
+    ExternalAccount: "external_accounts",
     Secret: "secrets",
     DomainIssuer: "domain_issuers",
     DomainCertificate: "domain_certificates",
@@ -191,18 +198,18 @@ def purpose_of(state: State, row: SecretRow) -> str:
     """Return the purpose that the secret of a row is sealed for."""
     if isinstance(row, RegistryCredential):
         return password_purpose(state.registries[row.registry_id].address)
-    if isinstance(row, JoinToken):
-        return token_purpose(row.token_id)
-    if isinstance(row, Secret):
-        return file_purpose(row.uuid)
-    if isinstance(row, DomainIssuer):
-        return issuer_purpose(row.uuid)
-    if isinstance(row, DomainCertificate):
-        return domain_purpose(row.name)
-    if isinstance(row, BackupRepository):
-        return repository_purpose(row.location)
-    if isinstance(row, SecondFactor):
-        return totp_purpose(row.account_id)
-    if isinstance(row, CatalogSource):
-        return git_purpose(row.url)
-    return certificate_purpose(row.uuid)
+    return _PURPOSES[type(row)](row)
+
+
+_PURPOSES: Mapping[type[SecretRow], Callable[[Any], str]] = {
+    BackupRepository: lambda row: repository_purpose(row.location),
+    CatalogSource: lambda row: git_purpose(row.url),
+    Certificate: lambda row: certificate_purpose(row.uuid),
+    DomainCertificate: lambda row: domain_purpose(row.name),
+    DomainIssuer: lambda row: issuer_purpose(row.uuid),
+    ExternalAccount: lambda row: person_purpose(row.realm, row.identity.id),
+    JoinToken: lambda row: token_purpose(row.token_id),
+    LoginProvider: lambda row: provider_purpose(row.kind, row.settings),
+    SecondFactor: lambda row: totp_purpose(row.account_id),
+    Secret: lambda row: file_purpose(row.uuid),
+}

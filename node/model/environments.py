@@ -27,11 +27,13 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The role of an account in an environment; the account is a `rancher_id` such as `1a7`."""
+    """A role in an environment: of an account, a `rancher_id` such as `1a7`, or of a provider's person or group."""
 
     environment_id: int
     external_id: str
     external_id_type: str = "rancher_id"
+    realm: Annotated[str, Since(4)] = ""
+    """Of a provider's person or group: where the id is from."""
     role: MemberRole = "member"
     name: str | None = None
     state: Literal["active", "removed"] = "active"

@@ -20,6 +20,7 @@ from node.model.environments import ApiKey, Environment, JoinToken, ProjectMembe
 from node.model.features import Since
 from node.model.history import History
 from node.model.hosts import Host
+from node.model.login_providers import ExternalAccount, LoginProvider
 from node.model.pull_tasks import PullTask
 from node.model.results import Result
 from node.model.row import Row
@@ -53,6 +54,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     """Accounts that were created or changed; `node.state.tables.accounts` also knows the fixed ones."""
     passwords: dict[int, Password] = {}
     members: dict[int, ProjectMember] = {}
+    login_providers: Annotated[dict[int, LoginProvider], Since(4)] = {}
+    external_accounts: Annotated[dict[int, ExternalAccount], Since(4)] = {}
     pull_tasks: dict[int, PullTask] = {}
     registries: dict[int, Registry] = {}
     registry_credentials: dict[int, RegistryCredential] = {}
@@ -101,6 +104,8 @@ Table = Literal[
     "accounts",
     "passwords",
     "members",
+    "login_providers",
+    "external_accounts",
     "audit_log",
     "histories",
     "pull_tasks",

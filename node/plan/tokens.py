@@ -13,6 +13,7 @@ import msgspec
 
 from node.model import JoinToken, State
 from node.plan.facts import token_states
+from node.state.site_access import has_site_access
 from node.state.tables.members import find_account
 from protocol.admission import NEW_TOKEN, check_token
 from protocol.join import JoinRefused, TokenProof
@@ -81,7 +82,8 @@ def _may_make(state: State, maker: Maker) -> bool:
             return True
         case "account":
             account = find_account(state, maker.number)
-            return account is not None and (account.kind, account.state) == ("admin", "active")
+            is_in = account is not None and has_site_access(state, account, state.last_at)
+            return is_in and account is not None and (account.kind, account.state) == ("admin", "active")
         case "key":
             key = state.api_keys.get(maker.number)
             return key is not None and key.state == "active" and (key.environment_id, key.account_id) == (None, None)

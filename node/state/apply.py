@@ -39,6 +39,7 @@ from node.state.tables import (  # Each registers its handlers.
     hosts as hosts,
     key_rotations as key_rotations,
     keys as keys,
+    login_providers as login_providers,
     members as members,
     pull_tasks as pull_tasks,
     purge as purge,

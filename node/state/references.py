@@ -11,15 +11,17 @@ from node.model import (
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
+    ExternalAccount,
     History,
+    LoginProvider,
     State,
     Table,
     VolumeTask,
 )
 from node.state.txn import Txn
 
-_KEPT = (AuditRow, DomainCertificate, DomainIssuer, EnvironmentKey, History, VolumeTask)
-"""Rows that are never `removed`: the modules for audit, secrets and history drop them directly."""
+_KEPT = (AuditRow, DomainCertificate, DomainIssuer, EnvironmentKey, ExternalAccount, History, LoginProvider, VolumeTask)
+"""Rows that are never `removed`: the modules for audit, secrets, logins and history drop them directly."""
 
 
 def _references() -> Mapping[Table, tuple[tuple[Table, str], ...]]:

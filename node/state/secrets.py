@@ -15,8 +15,10 @@ from node.model import (
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
+    ExternalAccount,
     Host,
     JoinToken,
+    LoginProvider,
     RefusedError,
     Registry,
     RegistryCredential,
@@ -33,7 +35,7 @@ MAX_VALUE_BYTES = 500 * 1024
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
 SecretRow = (
     RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
-    | CatalogSource | SecondFactor
+    | CatalogSource | SecondFactor | LoginProvider | ExternalAccount
 )  # fmt: skip
 
 
@@ -43,6 +45,8 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(RegistryCredential).values(),
         *tables.table(Certificate).values(),
         *tables.table(JoinToken).values(),
+        *tables.table(LoginProvider).values(),
+        *tables.table(ExternalAccount).values(),
         *tables.table(Secret).values(),
         *tables.table(DomainIssuer).values(),
         *tables.table(DomainCertificate).values(),
@@ -113,7 +117,7 @@ def remove_secrets(txn: Txn, environment_id: int) -> None:
     for row in secret_rows(txn):
         if row.environment_id != environment_id or row.removed is not None:
             continue
-        if isinstance(row, DomainIssuer | DomainCertificate):
+        if isinstance(row, DomainIssuer | DomainCertificate | LoginProvider | ExternalAccount):
             txn.drop(type(row), row.id)
         else:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
+from math import inf
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -23,11 +24,14 @@ from dns.control import ServerOptions
 from node import daemon
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
+from node.auth.providers.calls import ProviderCalls
 from node.commands import (
     AddCatalogSource,
+    AdmitPerson,
     CreateEnvironment,
     CreateService,
     CreateStack,
+    DraftProvider,
     RedeployStack,
     RotateCa,
     RotateKeys,
@@ -45,6 +49,7 @@ from node.host.balancers.part import Balancers
 from node.host.catalogs.part import Catalogs
 from node.host.catalogs.store import ArchiveStore
 from node.host.cluster_secrets import ClusterSecrets
+from node.host.confirmations import Confirmations
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -63,7 +68,7 @@ from node.host.volume_mover import VolumeMover
 from node.host.volumes import Volumes
 from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
-from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck, NextCa
+from node.model import DEFAULT_ENVIRONMENT_ID, ExternalIdentity, HealthCheck, NextCa
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError, PeerCaller
 from node.peers.streams import Streams
@@ -90,6 +95,7 @@ from tests.fakes.consensus import (
     running,
     two_voters,
 )
+from tests.fakes.directory import SERVICE_PASSWORD, FakeDirectory
 from tests.fakes.metadata import MetadataHost
 from tests.fakes.overlay import OverlayInMemory
 from tests.fakes.replica import FakeReplica
@@ -753,6 +759,19 @@ async def catalog_is_refreshed(folder: Path) -> None:
         await until(lambda: bool(site.state.catalog_sources[1].error), seconds=4000)
 
 
+async def account_is_confirmed(folder: Path) -> None:
+    fault, site = Fault(), Site()
+    gone = ExternalIdentity(type="openldap_user", id="gone")
+    site.apply(DraftProvider(uuid="p", kind="openldapconfig", settings="{}", realm="example"))
+    site.apply(AdmitPerson(uuid="a", provider_id=1, identity=gone, valid_ms=1, sets_up=True))
+    directory = FakeDirectory(secret=SERVICE_PASSWORD)
+    calls = ProviderCalls(ClusterSecrets(b"", site, site.rng), lambda *config: directory, timeout=inf)
+    confirmations = Confirmations(site.consensus.node, fault.within(site, "submit"), calls, site.now_ms)
+    async with supervised("confirmations", confirmations.run):
+        await strike(fault)
+        await until(lambda: not any(row.confirmed_until for row in site.state.external_accounts.values()), seconds=4000)
+
+
 class Silent:
     """A link over which no host answers."""
 
@@ -766,6 +785,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
 
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "catalogs": catalog_is_refreshed,
+    "confirmations": account_is_confirmed,
     "host facts": host_says_what_it_is,
     "host certificate": host_certificate_is_renewed,
     "known hosts": others_are_remembered,

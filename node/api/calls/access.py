@@ -9,6 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any
+from unicodedata import normalize
+from uuid import UUID
 
 import trio
 
@@ -17,10 +19,12 @@ from node.api.http_server.errors import ApiError
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.password_rule import why_weak
 from node.auth.passwords import MAX_PASSWORD_CHARS, Lane, Passwords, TooManyWaiting
+from node.auth.providers.calls import VALID_MS, ProviderCalls, stored, stored_groups
+from node.auth.providers.provider import LoginRefused, Person, ProviderError
 from node.auth.sessions import Session, issue_session, times_ended
 from node.auth.throttle import LoginAttempt, Throttle
-from node.commands import CreateOwnEnvironment, EndSession, SetPassword
-from node.model import Account, Password, RefusedError, SealedSecret, State
+from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, EndSession, SetPassword
+from node.model import Account, LoginProvider, Password, RefusedError, SealedSecret, State
 from node.ports import Replica, Unavailable
 from node.sealing import seal_secret
 from node.state.secrets import keys_of
@@ -57,7 +61,9 @@ class Access:
         clock: Callable[[], float],
         rng: Random,
         open_secret: OpenSecret,
+        providers: ProviderCalls,
     ) -> None:
+        self.providers = providers
         self._open_secret = open_secret
         self._keys = keys
         self.lasting = lasting
@@ -68,6 +74,11 @@ class Access:
         self._rng = rng
         self._passwords = Passwords()
         self._throttle = Throttle(rng.randbytes(32))
+
+    @property
+    def state(self) -> State:
+        """The state as it is now."""
+        return self._replica.state
 
     @property
     def keys(self) -> Sequence[bytes]:
@@ -136,7 +147,58 @@ class Access:
             log.info("login refused for %r from %s", login[:60], address or "this host")
             raise ApiError("Unauthorized", "the login or the password is wrong")
         await self.use_code(account.id, second_factor, 401)
-        await self._greet(account, row, password)
+        return await self._start_session(account, row.login, device)
+
+    async def log_in_at(
+        self, provider: LoginProvider, code: str, address: str, cookie: str | None = None
+    ) -> NewSession:
+        """Like `log_in`, at a directory.  The caller of a draft must be an administrator: see `admit`."""
+        login, _, password = code.partition(":")
+        if not login or not password or len(login) > MAX_LOGIN or len(password) > MAX_PASSWORD_CHARS:
+            raise ApiError("Unauthorized", "expected code as `user:password`")
+        sets_up, name = provider.state == "draft", _folded(login)
+        rows = self._replica.state.external_accounts.values()
+        known = next(
+            (row.id for row in rows if row.identity.login.lower() == name and row.realm == provider.realm), None
+        )
+        device = device if (device := read_device(self.keys, cookie)) and device.account_id == known else None
+        attempt = LoginAttempt(name, address, known, device.nonce if device else None)
+        if (wait := self._throttle.start(attempt, self._clock())) > 0:
+            raise _too_many("too many wrong passwords", wait)
+        try:
+            person = await self.providers.call(
+                provider, "set-up" if sets_up else "login", lambda each: each.log_in(login, password)
+            )
+        except LoginRefused as refused:
+            log.info("login refused for %r from %s: %s", login[:60], address or "this host", refused)
+            raise ApiError("Unauthorized", str(refused) if sets_up else "the login or the password is wrong") from None
+        except ProviderError as error:
+            raise provider_failure(error, sets_up=sets_up) from None
+        self._throttle.succeed(attempt)
+        return await self.admit(provider, person, device)
+
+    async def admit(self, provider: LoginProvider, person: Person, device: Device | None = None) -> NewSession:
+        """Return a session for whom a provider has just let in; RefusedError if the cluster does not.
+
+        A draft becomes active, and the person an administrator: pass one only if an administrator has asked for that.
+        """
+        done = await self._replica.submit(
+            AdmitPerson(
+                uuid=str(UUID(int=self._rng.getrandbits(128), version=4)),
+                provider_id=provider.id,
+                identity=stored(person.identity),
+                groups=stored_groups(person),
+                secret=await self.providers.seal_token(provider.realm, person),
+                valid_ms=VALID_MS,
+                sets_up=provider.state == "draft",
+            )
+        )
+        account = self._replica.state.accounts[done.id]
+        device = device if device is not None and device.account_id == account.id else None
+        return await self._start_session(account, person.identity.login or f"1a{account.id}", device)
+
+    async def _start_session(self, account: Account, login: str, device: Device | None) -> NewSession:
+        await self._greet(account, login)
         return self._new_session(find_account(self._replica.state, account.id) or account, device)
 
     def _new_session(self, account: Account, device: Device | None = None) -> NewSession:
@@ -173,12 +235,12 @@ class Access:
             await self._try(renewed)
         return verdict.is_right
 
-    async def _greet(self, account: Account, row: Password, password: str) -> None:
+    async def _greet(self, account: Account, login: str) -> None:
         """Give an account without any membership a project of its own."""
         if is_member(self._replica.state, account.id):
             return
         uuids = [f"{self._rng.getrandbits(128):032x}" for _ in range(2)]
-        name = f"{row.login[: MAX_LOGIN - 16]}-Default"
+        name = f"{login[: MAX_LOGIN - 16]}-Default"
         await self._try(CreateOwnEnvironment(uuid=uuids[0], account_id=account.id, name=name, member_uuid=uuids[1]))
 
     async def log_out(self, session: Session) -> None:
@@ -189,6 +251,9 @@ class Access:
 
     async def log_out_everywhere(self, session: Session) -> None:
         """End all sessions of an account, as a new password does: set the one that it has once more."""
+        if session.account_id in self._replica.state.external_accounts:
+            await self._replica.submit(EndAllSessions(id=session.account_id))
+            return
         rows = (row for row in self._replica.state.passwords.values() if row.account_id == session.account_id)
         row = next((row for row in rows if row.state == "active"), None)
         if row is None:
@@ -210,7 +275,29 @@ def _password_of(state: State, login: str) -> Password | None:
 
 def login_of(state: State, account_id: int) -> str | None:
     """Return the login of an account, or None."""
+    if (external := state.external_accounts.get(account_id)) is not None:
+        return external.identity.login or None
     return next((r.login for r in state.passwords.values() if r.account_id == account_id and r.removed is None), None)
+
+
+def is_local_login(state: State, code: str) -> bool:
+    """Whether `user:password` names a local login, also one that is deactivated."""
+    wanted = code.partition(":")[0].lower()
+    return any(row.removed is None and row.login.lower() == wanted for row in state.passwords.values())
+
+
+def _folded(login: str) -> str:
+    """Return one form for the spellings that a directory takes for the same login, so that they share a throttle."""
+    return " ".join(normalize("NFKC", login).rpartition("\\")[2].lower().split())
+
+
+def provider_failure(error: ProviderError, *, sets_up: bool) -> ApiError:
+    """Return the answer for a provider without a verdict; only an administrator who sets it up learns why."""
+    if sets_up:
+        return ApiError("ProviderFailed", f"the step {error.step} has failed: {error}", field=error.step, status=422)
+    log.warning("the login provider fails at the step %s: %s", error.step, error)
+    why = "the login provider does not answer: try again later; local logins still work"
+    return ApiError("ServiceUnavailable", why, retry_after=5)
 
 
 def _too_many(why: str, wait: float) -> ApiError:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from node.api.definitions.accounts import ACCOUNT, CHANGE_SECRET_INPUT, IDENTITY, LOCAL_AUTH_CONFIG, PASSWORD
+from node.api.definitions.accounts import ACCOUNT, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, PASSWORD
 from node.api.definitions.audit import AUDIT_LOG
 from node.api.definitions.authority import AUTHORITY
 from node.api.definitions.backup_repositories import BACKUP_REPOSITORIES
@@ -30,6 +30,7 @@ from node.api.definitions.expose_maps import SERVICE_EXPOSE_MAP
 from node.api.definitions.external_services import EXTERNAL_SERVICE
 from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST, HOST_DATA
+from node.api.definitions.identities import IDENTITY
 from node.api.definitions.key_rotations import KEY_ROTATION
 from node.api.definitions.keys import API_KEY, REGISTRATION_TOKEN
 from node.api.definitions.launch import (
@@ -43,6 +44,7 @@ from node.api.definitions.launch import (
 from node.api.definitions.links import SERVICE_CONSUME_MAP
 from node.api.definitions.local_images import LOCAL_IMAGES
 from node.api.definitions.login_approvals import LOGIN_APPROVAL
+from node.api.definitions.login_providers import LOGIN_PROVIDERS
 from node.api.definitions.logs import CONTAINER_LOGS
 from node.api.definitions.lookups import DNS_LOOKUP, DNS_LOOKUP_INPUT
 from node.api.definitions.members import CHANGE_MEMBER_INPUT, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT
@@ -110,6 +112,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE, *SECOND_FACTORS, LOGIN_APPROVAL,
     CONTAINER_LOGS, CONTAINER_EXEC, HOST_ACCESS, STATS_ACCESS, SUBSCRIBE, *UNSUPPORTED,
     ACCOUNT, PASSWORD, CHANGE_SECRET_INPUT, LOCAL_AUTH_CONFIG, IDENTITY, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT,
+    *LOGIN_PROVIDERS,
     SETTING, ACTIVE_SETTING, AUDIT_LOG, HISTORY_EVENT, USER_PREFERENCE, REGISTRY, REGISTRY_CREDENTIAL, CERTIFICATE,
     *SECRETS, *CLUSTER_UPGRADES, *AUTHORITY, KEY_ROTATION, CONTACT_INPUT, EXTERNAL_SERVICE,
 )  # fmt: skip

@@ -1,13 +1,13 @@
-"""Accounts, passwords, identities, and local access control."""
+"""Accounts, passwords, and local access control."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Literal
 
 import msgspec
 
 from node.api.calls.access import Access, login_of
-from node.api.calls.call import Call, Urls
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import (
     CREDENTIAL_STATES,
@@ -31,15 +31,13 @@ from node.commands import (
     UpdateAccount,
     UpdatePassword,
 )
-from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password, State
+from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password
 from node.state.tables.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER
 from node.state.tables.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed
 
 _STATE = Literal["active", "inactive", "removed", "purged"]
 _ACTIVE = frozenset({"active"})
 _INACTIVE = frozenset({"inactive"})
-MAX_FOUND = 100
-"""The most identities in one answer to a search."""
 
 
 def _account_values(call: Call, row: Account) -> Values:
@@ -257,69 +255,6 @@ PASSWORD = Definition(
 )
 
 
-def identity_values(state: State, account: Account, urls: Urls) -> Values:
-    """Return an account as an identity, with all fields of a resource."""
-    number = format_id("account", account.id)
-    identity = f"{ACCOUNT_TYPE}:{number}"
-    return {
-        "id": identity,
-        "type": "identity",
-        "links": {"self": f"{urls.collection('identities')}/{identity}"},
-        "actions": {},
-        "all": None,
-        "externalId": number,
-        "externalIdType": ACCOUNT_TYPE,
-        "login": login_of(state, account.id) or account.name,
-        "name": account.name,
-        "profilePicture": None,
-        "profileUrl": None,
-        "projectId": None,
-        "role": None,
-        "user": True,
-    }
-
-
-def _identity_rows(call: Call) -> Sequence[Account]:
-    """Return the caller's own identity, or those whose login or name contains the search text."""
-    people = [row for row in all_accounts(call.state) if row.kind in ("admin", "user") and row.removed is None]
-    text = (call.query.get("name") or call.query.get("all") or "").lower()
-    if not text:
-        mine = call.caller.account_id or (ADMIN_ACCOUNT_ID if call.caller.kind == "admin" else None)
-        return [row for row in people if row.id == mine]
-    found = [row for row in people if text in f"{login_of(call.state, row.id) or ''}\0{row.name or ''}".lower()]
-    return found[:MAX_FOUND]
-
-
-def _find_identity(call: Call, text: str) -> Account | None:
-    kind, _, external_id = text.partition(":")
-    row = _find_account(call, external_id) if kind == ACCOUNT_TYPE else None
-    return row if row is not None and row.kind in ("admin", "user") and row.removed is None else None
-
-
-IDENTITY = Definition(
-    id="identity",
-    plural="identities",
-    fields={
-        "all": define("string", "cN", is_filter=False),
-        "externalId": define("string", "cR", is_filter=False),
-        "externalIdType": define("string", "cR", is_filter=False),
-        "id": define("string", "N", is_filter=False),
-        "login": define("string", "cN", is_filter=False),
-        "name": define("string", "cN", is_filter=False),
-        "profilePicture": define("string", "cN", is_filter=False),
-        "profileUrl": define("string", "cN", is_filter=False),
-        "projectId": define("reference[project]", "cN", is_filter=False),
-        "role": define("string", "cN", is_filter=False),
-        "user": define("boolean", is_filter=False),
-    },
-    acl={"admin": "r", "project": "r"},
-    rows=_identity_rows,
-    find=_find_identity,
-    values=lambda call, row: identity_values(call.state, row, call.urls),
-    identify=lambda row: f"{ACCOUNT_TYPE}:{format_id('account', row.id)}",
-)
-
-
 class LocalAuth(msgspec.Struct, frozen=True):
     """The settings of local access control, as a row."""
 
@@ -330,7 +265,7 @@ def _local_values(call: Call, row: LocalAuth) -> Values:
     admin = find_account(call.state, ADMIN_ACCOUNT_ID)
     return {
         "accessMode": call.state.settings.get(ACCESS_MODE, "unrestricted"),
-        "enabled": not call.state.cluster.open_access and PROVIDER in call.state.settings,
+        "enabled": not call.state.cluster.open_access and call.state.settings.get(PROVIDER) == LOCAL_AUTH,
         "name": None if admin is None else admin.name,
         "password": None,
         "username": login_of(call.state, ADMIN_ACCOUNT_ID),

@@ -14,7 +14,7 @@ from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 _TYPES = (
     "github_user", "github_org", "github_team", "rancher_id", "ldap_user", "ldap_group", "openldap_user",
-    "openldap_group",
+    "openldap_group", "oidc_user", "oidc_group",
 )  # fmt: skip
 _ROLES = ("member", "owner", "readonly", "restricted")
 

@@ -8,22 +8,25 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.api.audit.entries import AuditedRequest
-from node.api.calls.access import Access, NewSession, code_of, login_of
-from node.api.calls.browser import SESSION_COOKIE, cookie_header, cookie_of, is_browser
+from node.api.calls.access import Access, NewSession, code_of, is_local_login, login_of
+from node.api.calls.browser import SESSION_COOKIE, check_name, cookie_header, cookie_of, is_browser
 from node.api.calls.call import Urls
 from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
-from node.api.definitions.accounts import identity_values
+from node.api.definitions.identities import external_values, identities_of
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Request
 from node.api.resources.listing import empty_collection
 from node.api.resources.output import Json
 from node.api.resources.parse import parse_body
 from node.auth import devices
+from node.auth.access import Caller
+from node.auth.providers.kinds import DIRECTORIES
 from node.auth.sessions import SESSION_MS
-from node.model import Account, State
+from node.model import Account, LoginProvider, State
 from node.ports import Unavailable
-from node.state.tables.accounts import PROVIDER
+from node.state.site_access import active_provider, draft_provider
+from node.state.tables.accounts import LOCAL_AUTH, PROVIDER
 from node.state.tables.members import find_account
 
 Headers = tuple[tuple[str, str], ...]
@@ -34,7 +37,7 @@ _PATHS = ("/v1-catalog", "/v1")
 
 def _values(state: State, urls: Urls, account: Account | None = None, token: str | None = None) -> Json:
     """Return the token of an account that is logged in, or what a client must know to log in."""
-    identity = None if account is None else identity_values(state, account, urls)
+    identities = None if account is None else [external_values(each, urls) for each in identities_of(state, account)]
     return {
         "id": None,
         "type": "token",
@@ -45,12 +48,12 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
         "clientId": None,
         "code": None,
         "enabled": not state.cluster.open_access and PROVIDER in state.settings,
-        "identities": None if identity is None else [identity],
+        "identities": identities,
         "jwt": token,
         "redirectUrl": None,
         "security": not state.cluster.open_access,
         "user": None if account is None else login_of(state, account.id),
-        "userIdentity": identity,
+        "userIdentity": identities[0] if identities else None,
         "userType": None if account is None else account.kind,
     }
 
@@ -69,14 +72,39 @@ def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
     return (cookie_header(devices.COOKIE, login.device, scope, urls),)
 
 
-async def _log_in(request: Request, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
+def _directory_for(data: Mapping[str, Any], caller: Caller, state: State) -> LoginProvider | None:
+    """Return the directory that gets the password of a login; None for a local login.
+
+    Rancher's clients try a draft without saying so, while access control is off and everybody is an administrator.
+    """
+    named, active, draft = data.get("authProvider"), active_provider(state), draft_provider(state)
+    if _is_set(data, "setUp"):
+        if caller.kind != "admin":
+            raise ApiError("Forbidden", "only an administrator sets up a provider: log in as one first")
+        if draft is None or draft.kind not in DIRECTORIES or named not in (None, "", draft.kind):
+            raise ApiError("Conflict", "there is no such draft: send the settings with `enabled: false` first")
+        return draft
+    row = draft if active is None and caller.is_unproven else active
+    if row is None or row.kind not in DIRECTORIES or str(named).lower() == LOCAL_AUTH:
+        return None
+    return row if named == row.kind or not is_local_login(state, code_of(data)) else None
+
+
+async def _log_in(
+    request: Request, caller: Caller, urls: Urls, state: State, access: Access
+) -> tuple[int, Json, Headers]:
     data = parse_body(request, [])
     wants_cookie = _is_set(data, "cookie")
+    device = cookie_of(request, devices.COOKIE)
     if secret := _text(data, "approvalSecret"):
         login = await access.log_in_approved(secret)
+    elif (directory := _directory_for(data, caller, state)) is not None:
+        if caller.is_unproven:
+            check_name(request, state)
+        login = await access.log_in_at(directory, code_of(data), request.client, device)
     else:
-        device = cookie_of(request, devices.COOKIE)
         login = await access.log_in(code_of(data), request.client, device, _text(data, "secondFactor"))
+    state = access.state
     headers = _device_cookie(request, urls, login)
     if not wants_cookie:
         return 201, _values(state, urls, login.account, login.token), headers
@@ -119,7 +147,7 @@ async def answer_token(audited: AuditedRequest, urls: Urls, state: State, access
             rows = [_values(state, urls, account)]
             return 200, {**empty_collection("token", urls.collection("tokens")), "data": rows}, ()
         case "POST":
-            return await _log_in(audited.request, urls, state, access)
+            return await _log_in(audited.request, audited.caller, urls, state, access)
         case "DELETE":
             return 200, _values(state, urls), await _log_out(audited, urls, access)
     raise ApiError("Method not allowed")

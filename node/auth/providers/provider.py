@@ -1,7 +1,7 @@
 """What a login provider does (docs/access.md).
 
-Every call blocks, within a timeout of its own, and runs in a thread.  A provider keeps nothing that a login needs between
-calls, so a login may begin on one host and end on another.  It knows nothing of accounts, sessions or the state.
+Every call blocks, within a timeout of its own, and runs in a thread.  A provider keeps nothing that a login needs
+between calls, so a login may begin on one host and end on another.  It knows nothing of accounts or the state.
 """
 
 from collections.abc import Sequence

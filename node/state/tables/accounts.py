@@ -26,12 +26,15 @@ from node.model import (
     Done,
     EndedSession,
     Environment,
+    ExternalAccount,
+    LoginProvider,
     Password,
     ProjectMember,
     RefusedError,
 )
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
+from node.state.site_access import active_provider, draft_provider, has_site_access
 from node.state.tables.members import (
     account_member,
     add_member,
@@ -105,10 +108,12 @@ def _check_may_lose(txn: Txn, row: Account, what: str) -> None:
         raise RefusedError("Conflict", f"account 1a{row.id} is one of the cluster's own and stays as it is")
     if row.kind != "admin" or txn.settings.get(PROVIDER) is None:
         return
-    for other in txn.table(Password).values():
-        account = find_account(txn, other.account_id)
-        is_other = account is not None and account.id != row.id and account.kind == "admin"
-        if is_other and account is not None and account.state == "active" and other.state == "active":
+    others = [each.account_id for each in txn.table(Password).values() if each.state == "active"]
+    if row.id in txn.table(ExternalAccount):  # The last local one stays for when the provider is down.
+        others += txn.table(ExternalAccount)
+    for account in (find_account(txn, number) for number in others if number != row.id):
+        is_admin = account is not None and (account.kind, account.state) == ("admin", "active")
+        if is_admin and account is not None and has_site_access(txn, account, txn.at):
             return
     raise RefusedError(
         "Conflict", f"account 1a{row.id} is the last administrator who can log in: make another before it {what}"
@@ -146,9 +151,11 @@ def _remove_what_it_has(txn: Txn, account_id: int) -> None:
             txn.put(msgspec.structs.replace(key, state="removed", removed=txn.at))
     remove_member_everywhere(txn, account_id)
     drop_factor(txn, account_id)
+    if account_id in txn.table(ExternalAccount):
+        txn.drop(ExternalAccount, account_id)
 
 
-def _end_sessions(txn: Txn, account_id: int) -> None:
+def end_sessions(txn: Txn, account_id: int) -> None:
     row = find_account(txn, account_id)
     if row is not None:
         txn.put(msgspec.structs.replace(row, sessions=row.sessions + 1))
@@ -175,6 +182,8 @@ def _check_login(txn: Txn, login: str, besides: int = 0) -> None:
 @handles(CreatePassword)
 def create_password(txn: Txn, command: CreatePassword) -> Done:
     live_account(txn, command.account_id)
+    if command.account_id in txn.table(ExternalAccount):
+        raise RefusedError("Conflict", "this account logs in through the provider, and has no password", "accountId")
     _check_login(txn, command.login)
     row = txn.new_row(Password, command)
     txn.put(row)
@@ -195,7 +204,7 @@ def update_password(txn: Txn, command: UpdatePassword) -> Done:
         account = find_account(txn, row.account_id)
         if account is not None:
             _check_may_lose(txn, account, "loses its password")
-        _end_sessions(txn, row.account_id)
+        end_sessions(txn, row.account_id)
     txn.put(
         msgspec.structs.replace(
             row,
@@ -215,7 +224,7 @@ def set_password(txn: Txn, command: SetPassword) -> Done:
         raise RefusedError("Conflict", "the password was changed meanwhile: try again with the new one")
     txn.put(msgspec.structs.replace(row, secret_hash=command.secret_hash))
     if not command.is_same:
-        _end_sessions(txn, row.account_id)
+        end_sessions(txn, row.account_id)
     return Done("password", row.id)
 
 
@@ -228,10 +237,10 @@ def enable_local_auth(txn: Txn, command: EnableLocalAuth) -> Done:
     assert account is not None
     txn.put(msgspec.structs.replace(account, name=command.name, kind="admin", state="active", removed=None))
     _set_only_login(txn, command)
-    _give_ownerless(txn, command.member_uuid)
+    give_ownerless(txn, command.member_uuid)
     if not command.is_trial:
         txn.set_cluster(msgspec.structs.replace(txn.cluster, open_access=False))
-    txn.set_setting(PROVIDER, LOCAL_AUTH)
+    txn.set_setting(PROVIDER, LOCAL_AUTH if (provider := active_provider(txn)) is None else provider.kind)
     txn.set_setting(ACCESS_MODE, command.access_mode)
     return Done("account", ADMIN_ACCOUNT_ID)
 
@@ -244,7 +253,7 @@ def _set_only_login(txn: Txn, command: EnableLocalAuth) -> None:
         return
     for old in had:
         txn.put(msgspec.structs.replace(old, state="removed", removed=txn.at))
-    _end_sessions(txn, ADMIN_ACCOUNT_ID)
+    end_sessions(txn, ADMIN_ACCOUNT_ID)
     create_password(
         txn,
         CreatePassword(
@@ -253,7 +262,7 @@ def _set_only_login(txn: Txn, command: EnableLocalAuth) -> None:
     )
 
 
-def _give_ownerless(txn: Txn, seed: str) -> None:
+def give_ownerless(txn: Txn, seed: str, account_id: int = ADMIN_ACCOUNT_ID) -> None:
     """Give environments without an owner one: they were made before there were accounts."""
     owned = {
         row.environment_id for row in txn.table(ProjectMember).values() if row.role == "owner" and row.removed is None
@@ -261,9 +270,7 @@ def _give_ownerless(txn: Txn, seed: str) -> None:
     for environment in list(txn.table(Environment).values()):
         if environment.removed is not None or environment.id in owned:
             continue
-        member = account_member(
-            ADMIN_ACCOUNT_ID, str(uuid.uuid5(uuid.NAMESPACE_URL, f"{seed}/{environment.id}")), "owner"
-        )
+        member = account_member(account_id, str(uuid.uuid5(uuid.NAMESPACE_URL, f"{seed}/{environment.id}")), "owner")
         add_member(txn, environment.id, member)
 
 
@@ -271,7 +278,17 @@ def _give_ownerless(txn: Txn, seed: str) -> None:
 def disable_local_auth(txn: Txn, command: DisableLocalAuth) -> Done:
     txn.set_cluster(msgspec.structs.replace(txn.cluster, open_access=True))
     txn.set_setting(PROVIDER, None)
+    retire_provider(txn)
     return Done("account", ADMIN_ACCOUNT_ID)
+
+
+def retire_provider(txn: Txn) -> None:
+    """Make the active provider, if there is one, the draft."""
+    if (row := active_provider(txn)) is None:
+        return
+    if (draft := draft_provider(txn)) is not None:
+        txn.drop(LoginProvider, draft.id)
+    txn.put(msgspec.structs.replace(row, state="draft"))
 
 
 @handles(EndSession)
@@ -288,7 +305,7 @@ def end_session(txn: Txn, command: EndSession) -> Done:
         }
     if _count_ended(ended, command.account_id) >= MAX_ENDED_OF_ACCOUNT:
         ended = {key: row for key, row in ended.items() if row.account_id != command.account_id}
-        _end_sessions(txn, command.account_id)
+        end_sessions(txn, command.account_id)
     else:
         ended[command.session_id] = EndedSession(account_id=command.account_id, ends=command.ends)
     txn.set_ended_sessions(ended)

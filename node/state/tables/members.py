@@ -23,11 +23,12 @@ from node.model import (
 )
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
+from node.state.site_access import ACCOUNT_TYPE as ACCOUNT_TYPE, active_provider, is_type_of, memberships_of
 from node.state.txn import Txn
 
 MAX_MEMBERS = 1000
 """Members of one environment."""
-ACCOUNT_TYPE = "rancher_id"
+MAX_EXTERNAL_ID = 255
 _EXTERNAL_ID = re.compile(r"1a(0|[1-9][0-9]{0,18})\Z")
 _KEPT = ("external_id", "external_id_type", "role", "name")
 """The fields of a member's row, without its uuid."""
@@ -77,43 +78,62 @@ def account_member(account_id: int, uuid: str, role: MemberRole) -> Member:
 
 
 def roles_in(state: State, account_id: int, environment_id: int) -> list[MemberRole]:
-    """The roles that an account has in an environment."""
-    return [
-        row.role
-        for row in state.members.values()
-        if row.environment_id == environment_id and _is_of(row, account_id) and row.removed is None
-    ]
+    """The roles that an account has in an environment, also through its groups."""
+    return [row.role for row in memberships_of(state, account_id, environment_id)]
 
 
 def is_member(state: State | Txn, account_id: int) -> bool:
     """Whether an account is a member of any environment."""
-    return any(_is_of(row, account_id) and row.removed is None for row in state.table(ProjectMember).values())
+    return any(memberships_of(state, account_id))
 
 
 def _is_of(row: ProjectMember, account_id: int) -> bool:
     return row.external_id_type == ACCOUNT_TYPE and row.external_id == f"1a{account_id}"
 
 
-def check_members(txn: Txn, members: Sequence[Member]) -> None:
+def check_members(txn: Txn, members: Sequence[Member], environment_id: int = 0) -> None:
     """Refuse members that are named twice or do not exist."""
     if len(members) > MAX_MEMBERS:
         raise RefusedError("MaxLimitExceeded", f"an environment has at most {MAX_MEMBERS} members", "members")
     seen: set[tuple[str, str, str]] = set()
+    kept = {_key(row) for row in _members_in(txn, environment_id)}
     for member in members:
         if member.external_id_type != ACCOUNT_TYPE:
-            message = f"only accounts of this cluster ({ACCOUNT_TYPE}) can be members, not a {member.external_id_type}"
-            raise RefusedError("InvalidOption", message, "members")
-        if (match := _EXTERNAL_ID.match(member.external_id)) is None:
+            _check_external(txn, member, kept)
+        elif (match := _EXTERNAL_ID.match(member.external_id)) is None:
             raise RefusedError(
                 "InvalidReference", f"{member.external_id[:40]!a} is no account: expected 1a7", "members"
             )
-        live_account(txn, int(match[1]), "members")
+        else:
+            live_account(txn, int(match[1]), "members")
         if member.name:
             check_free_name(member.name, "member")
         key = _key(member)
         if key in seen:
             raise RefusedError("NotUnique", f"{member.external_id} is named twice as {member.role}", "members")
         seen.add(key)
+
+
+def _check_external(txn: Txn, member: Member, kept: set[tuple[str, str, str]]) -> None:
+    """New ones must be of the active provider; those of an earlier one may stay."""
+    provider = active_provider(txn)
+    if _key(member) not in kept and (provider is None or not is_type_of(provider.kind, member.external_id_type)):
+        message = f"only accounts of this cluster ({ACCOUNT_TYPE}) can be members, not a {member.external_id_type}"
+        raise RefusedError(
+            "InvalidOption", message if provider is None else f"{message}; or those of {provider.kind}", "members"
+        )
+    if not member.external_id or max(len(member.external_id), len(member.external_id_type)) > MAX_EXTERNAL_ID:
+        raise RefusedError("InvalidReference", f"an id has 1 to {MAX_EXTERNAL_ID} characters", "members")
+
+
+def _members_in(txn: Txn, environment_id: int) -> list[ProjectMember]:
+    rows = txn.table(ProjectMember).values()
+    return [row for row in rows if row.environment_id == environment_id and row.removed is None]
+
+
+def _realm_of(txn: Txn, external_id_type: str) -> str:
+    provider = active_provider(txn)
+    return "" if provider is None or external_id_type == ACCOUNT_TYPE else provider.realm
 
 
 def _key(row: Member | ProjectMember) -> tuple[str, str, str]:
@@ -123,9 +143,7 @@ def _key(row: Member | ProjectMember) -> tuple[str, str, str]:
 def put_members(txn: Txn, environment_id: int, members: Sequence[Member]) -> None:
     """Make these the members of an environment; the caller has checked them."""
     wanted = {_key(member): member for member in members}
-    for row in list(txn.table(ProjectMember).values()):
-        if row.environment_id != environment_id or row.removed is not None:
-            continue
+    for row in _members_in(txn, environment_id):
         if wanted.pop(_key(row), None) is None:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
     for member in wanted.values():
@@ -142,6 +160,7 @@ def add_member(txn: Txn, environment_id: int, member: Member) -> None:
             environment_id=environment_id,
             external_id=member.external_id,
             external_id_type=member.external_id_type,
+            realm=_realm_of(txn, member.external_id_type),
             role=member.role,
             name=member.name,
         )
@@ -163,7 +182,7 @@ def remove_member_everywhere(txn: Txn, account_id: int) -> None:
 @handles(SetMembers)
 def set_members(txn: Txn, command: SetMembers) -> Done:
     environment = _environment(txn, command.environment_id)
-    check_members(txn, command.members)
+    check_members(txn, command.members, environment.id)
     put_members(txn, environment.id, command.members)
     return Done("environment", environment.id)
 
@@ -172,9 +191,7 @@ def set_members(txn: Txn, command: SetMembers) -> Done:
 def change_member(txn: Txn, command: ChangeMember) -> Done:
     """Refuse to leave an environment that has members without an owner."""
     environment = _environment(txn, command.environment_id)
-    rows = [
-        row for row in txn.table(ProjectMember).values() if row.environment_id == environment.id and row.removed is None
-    ]
+    rows = _members_in(txn, environment.id)
     who = (command.external_id_type, command.external_id)
     others = [row for row in rows if (row.external_id_type, row.external_id) != who]
     if command.role is None and len(others) == len(rows):
@@ -191,7 +208,10 @@ def change_member(txn: Txn, command: ChangeMember) -> Done:
         )
     if not any(member.role == "owner" for member in wanted):
         raise RefusedError("Conflict", "the environment needs an owner: make another member one first", "role")
-    check_members(txn, wanted)
+    for row in rows:
+        if (row.external_id_type, row.external_id) == who and row.realm != _realm_of(txn, row.external_id_type):
+            txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))  # The same id of another server.
+    check_members(txn, wanted, environment.id)
     put_members(txn, environment.id, wanted)
     return Done("environment", environment.id)
 

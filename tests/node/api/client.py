@@ -14,6 +14,7 @@ from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
+from node.auth.providers.calls import ProviderCalls
 from node.auth.ring import ClusterKeys, derive_keys
 from node.backups.file import BackupHeader
 from node.host.cluster_secrets import ClusterSecrets
@@ -85,6 +86,7 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
             clock=lambda: replica.now / 1000,
             rng=replica.rng,
             open_secret=ClusterSecrets(PRIVATE, replica, replica.rng).open,
+            providers=ProviderCalls(ClusterSecrets(PRIVATE, replica, replica.rng)),
         ),
         "keys": KEYS,
         "join_info": lambda: b'{"cluster_id":"x"}',

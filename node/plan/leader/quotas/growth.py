@@ -25,6 +25,7 @@ from node.plan.leader.quotas.usage import (
     unit_bytes,
 )
 from node.plan.leader.quotas.weights import INDEXED_BYTES
+from node.state.site_access import find_external, key_of
 from node.state.units import launches_of
 
 ROW_BYTES = 512
@@ -355,7 +356,19 @@ def _access_control(state: State, command: c.EnableLocalAuth) -> Growth:
     return Growth(stored=size_of(command) + 2 * ROW_BYTES + 2 * MEMBER_BYTES * len(state.environments))
 
 
+def _person(state: State, command: c.AdmitPerson) -> Growth:
+    """Who has an account can log in even if the cluster is full."""
+    provider = state.login_providers.get(command.provider_id)
+    known = provider and find_external(state, provider.realm, key_of(command.identity))
+    more = 2 * size_of(command) + 2 * ROW_BYTES + (len(provider.realm.encode()) if provider else 0)
+    more += 2 * MEMBER_BYTES * len(state.environments) if command.sets_up else 0
+    return Growth(stored=more, is_reserved=True) if known else Growth(stored=more, table="accounts", rows=1)
+
+
 ESTIMATES: dict[type[Any], Estimate] = {
+    c.AdmitPerson: _person,
+    c.ConfirmPerson: _reserved(_changed("external_accounts")),
+    c.DisableProvider: _nothing,
     c.CreateEnvironment: _environment,
     c.CreateOwnEnvironment: _own_environment,
     c.SetMembers: _members,

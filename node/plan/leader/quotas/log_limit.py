@@ -21,9 +21,13 @@ FIRST_RETRY, LAST_RETRY = 5.0, 60.0
 
 GOES_ON = frozenset(
     {
+        c.AdmitPerson,
+        c.ConfirmPerson,
         c.CreateVolumeTask,
         c.DeactivateService,
+        c.DisableProvider,
         c.DrainHost,
+        c.EndAllSessions,
         c.EndSession,
         c.ForgetVolume,
         c.MoveContainer,

@@ -18,6 +18,7 @@ from node.model import (
     Change,
     Container,
     Environment,
+    ExternalAccount,
     LaunchConfig,
     Password,
     ProjectMember,
@@ -284,7 +285,7 @@ def growth_of_row(table: Table, row: Any) -> Growth:
 def share_of(row: Any) -> int:
     """Return the number of the environment or account that a row belongs to."""
     match row:
-        case Environment() | Account():
+        case Environment() | Account() | ExternalAccount():
             return row.id
         case Password():
             return row.account_id

@@ -202,13 +202,14 @@ export interface Certificate extends Resource {
 
 export interface ChangeMemberInput extends Resource {
   readonly externalId: string;
-  readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | null;
+  readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | "oidc_user" | "oidc_group" | null;
   readonly role: "member" | "owner" | "readonly" | "restricted" | null;
 }
 
 export interface ChangeSecretInput extends Resource {
   readonly newSecret: string;
   readonly oldSecret: string;
+  readonly secondFactor: string | null;
 }
 
 export interface Cluster extends Resource {
@@ -532,6 +533,11 @@ export interface DeviceRequest extends Resource {
   readonly options: Readonly<Record<string, string>>;
 }
 
+export interface DisableSecondFactorInput extends Resource {
+  readonly password: string;
+  readonly secondFactor: string;
+}
+
 export interface DnsLookup extends Resource {
   readonly forwardsTo: readonly string[];
   readonly resolvConf: string;
@@ -605,6 +611,12 @@ export interface Domain extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly url: string;
+}
+
+export interface EnableSecondFactorInput extends Resource {
+  readonly password: string;
+  readonly secondFactor: string;
+  readonly secret: string;
 }
 
 export interface Environment extends Resource {
@@ -704,6 +716,19 @@ export interface ExternalService extends Resource {
   readonly transitioningProgress: number | null;
   readonly upgrade: ServiceUpgrade | null;
   readonly uuid: string | null;
+}
+
+export interface Githubconfig extends Resource {
+  readonly accessMode: "restricted" | "unrestricted";
+  readonly allowedIdentities: readonly Identity[] | null;
+  readonly authority: string | null;
+  readonly clientId: string;
+  readonly clientSecret: string | null;
+  readonly enabled: boolean | null;
+  readonly hostname: string | null;
+  readonly name: string;
+  readonly scheme: "https://" | "http://" | null;
+  readonly siteUrl: string | null;
 }
 
 export interface HaproxyConfig extends Resource {
@@ -1101,6 +1126,35 @@ export interface LaunchVersion extends Resource {
   readonly untilTS: number | null;
 }
 
+export interface Ldapconfig extends Resource {
+  readonly accessMode: "restricted" | "unrestricted";
+  readonly allowPlaintext: boolean | null;
+  readonly allowedIdentities: readonly Identity[] | null;
+  readonly certificateAuthority: string | null;
+  readonly connectionTimeout: number | null;
+  readonly domain: string;
+  readonly enabled: boolean | null;
+  readonly groupMemberMappingAttribute: string | null;
+  readonly groupNameField: string | null;
+  readonly groupObjectClass: string | null;
+  readonly groupSearchField: string | null;
+  readonly loginDomain: string | null;
+  readonly name: string;
+  readonly port: number | null;
+  readonly server: string;
+  readonly serviceAccountPassword: string | null;
+  readonly serviceAccountUsername: string | null;
+  readonly startTls: boolean | null;
+  readonly tls: boolean | null;
+  readonly userDisabledBitMask: number | null;
+  readonly userEnabledAttribute: string | null;
+  readonly userLoginField: string | null;
+  readonly userMemberAttribute: string | null;
+  readonly userNameField: string | null;
+  readonly userObjectClass: string | null;
+  readonly userSearchField: string | null;
+}
+
 export interface LeaveInput extends Resource {
   readonly force: boolean;
   readonly loseData: boolean;
@@ -1200,6 +1254,10 @@ export interface LogConfig extends Resource {
   readonly driver: string | null;
 }
 
+export interface LoginApproval extends Resource {
+  readonly request: string;
+}
+
 export interface Machine extends Resource {
   readonly accountId: string | null;
   readonly authCertificateAuthority: string | null;
@@ -1264,6 +1322,50 @@ export interface Network extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+}
+
+export interface Oidcconfig extends Resource {
+  readonly accessMode: "restricted" | "unrestricted";
+  readonly allowedIdentities: readonly Identity[] | null;
+  readonly authority: string | null;
+  readonly clientId: string;
+  readonly clientSecret: string | null;
+  readonly enabled: boolean | null;
+  readonly groupsClaim: string | null;
+  readonly issuer: string;
+  readonly name: string;
+  readonly prompt: string | null;
+  readonly scopes: string | null;
+  readonly siteUrl: string | null;
+}
+
+export interface Openldapconfig extends Resource {
+  readonly accessMode: "restricted" | "unrestricted";
+  readonly allowPlaintext: boolean | null;
+  readonly allowedIdentities: readonly Identity[] | null;
+  readonly certificateAuthority: string | null;
+  readonly connectionTimeout: number | null;
+  readonly domain: string;
+  readonly enabled: boolean | null;
+  readonly groupMemberMappingAttribute: string | null;
+  readonly groupNameField: string | null;
+  readonly groupObjectClass: string | null;
+  readonly groupSearchField: string | null;
+  readonly loginDomain: string | null;
+  readonly name: string;
+  readonly port: number | null;
+  readonly server: string;
+  readonly serviceAccountPassword: string | null;
+  readonly serviceAccountUsername: string | null;
+  readonly startTls: boolean | null;
+  readonly tls: boolean | null;
+  readonly userDisabledBitMask: number | null;
+  readonly userEnabledAttribute: string | null;
+  readonly userLoginField: string | null;
+  readonly userMemberAttribute: string | null;
+  readonly userNameField: string | null;
+  readonly userObjectClass: string | null;
+  readonly userSearchField: string | null;
 }
 
 export interface Password extends Resource {
@@ -1379,7 +1481,7 @@ export interface ProjectMember extends Resource {
   readonly createdTS: number | null;
   readonly description: string | null;
   readonly externalId: string | null;
-  readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | null;
+  readonly externalIdType: "github_user" | "github_org" | "github_team" | "rancher_id" | "ldap_user" | "ldap_group" | "openldap_user" | "openldap_group" | "oidc_user" | "oidc_group" | null;
   readonly kind: string | null;
   readonly name: string | null;
   readonly projectId: string;
@@ -1578,6 +1680,17 @@ export interface Schema extends Resource {
   readonly resourceActions: Readonly<Record<string, unknown>>;
   readonly resourceFields: Readonly<Record<string, unknown>>;
   readonly resourceMethods: readonly string[];
+}
+
+export interface SecondFactor extends Resource {
+  readonly enabled: boolean;
+  readonly recoveryCodesLeft: number;
+}
+
+export interface SecondFactorSetup extends Resource {
+  readonly recoveryCodes: readonly string[] | null;
+  readonly secret: string | null;
+  readonly uri: string | null;
 }
 
 export interface SecondaryLaunchConfig extends Resource {

@@ -1,0 +1,156 @@
+"""Identities: the accounts of the cluster, and the people and groups of its login provider."""
+
+import logging
+from collections.abc import Sequence
+from urllib.parse import quote
+
+from node.api.calls.access import login_of
+from node.api.calls.call import Call, Urls
+from node.api.calls.ids import parse_id
+from node.api.definitions.definition import Definition, Values, define
+from node.auth.providers.calls import stored
+from node.auth.providers.provider import Identity, LoginRefused, Provider, ProviderError
+from node.model import ADMIN_ACCOUNT_ID, Account, ExternalIdentity, State
+from node.state.site_access import ACCOUNT_TYPE, active_provider, is_type_of, key_of
+from node.state.tables.login_providers import MAX_TEXT
+from node.state.tables.members import all_accounts, find_account
+
+MAX_FOUND = 100
+"""The most identities in one answer to a search."""
+MAX_SEARCHES = 64
+
+log = logging.getLogger(__name__)
+
+
+def _of_account(state: State, account: Account) -> ExternalIdentity:
+    login = login_of(state, account.id) or account.name or ""
+    return ExternalIdentity(type=ACCOUNT_TYPE, id=f"1a{account.id}", login=login, name=account.name or "")
+
+
+def _id_of(row: ExternalIdentity) -> str:
+    return f"{row.type}:{row.id}"
+
+
+def external_values(row: ExternalIdentity, urls: Urls) -> Values:
+    """Return an identity with all fields of a resource."""
+    return {
+        "id": _id_of(row),
+        "type": "identity",
+        "links": {"self": f"{urls.collection('identities')}/{quote(_id_of(row), safe=':')}"},
+        "actions": {},
+        "all": None,
+        "externalId": row.id,
+        "externalIdType": row.type,
+        "login": row.login or row.name or None,
+        "name": row.name or None,
+        "profilePicture": None,
+        "profileUrl": None,
+        "projectId": None,
+        "role": None,
+        "user": row.type == ACCOUNT_TYPE or row.type.endswith("_user"),
+    }
+
+
+def identities_of(state: State, account: Account) -> list[ExternalIdentity]:
+    """Return an account as an identity, then its person and their groups."""
+    external = state.external_accounts.get(account.id)
+    return [_of_account(state, account), *(() if external is None else (external.identity, *external.groups))]
+
+
+def _search_text(call: Call) -> str:
+    return call.query.get("name") or call.query.get("all") or ""
+
+
+async def _ask_provider(call: Call, identity_id: str | None) -> None:
+    """Search at the provider, or look up one id.  If it fails, the answer has what the cluster knows."""
+    row, text = active_provider(call.state), identity_id or _search_text(call)
+    type_, _, external_id = text.partition(":")
+    if row is None or not 0 < len(text) <= 2 * MAX_TEXT or call.caller.kind not in ("admin", "user"):
+        return
+    if identity_id is not None and (not is_type_of(row.kind, type_) or _find(call, text) is not None):
+        return
+    calls, asker = call.node.access.providers, call.state.external_accounts.get(call.caller.account_id or 0)
+
+    def ask(provider: Provider, token: str) -> Sequence[Identity]:
+        if identity_id is None:
+            return provider.search(text, token)
+        return [each for each in [provider.find(type_, external_id, token)] if each is not None]
+
+    try:
+        token = calls.token_of(asker if asker is not None and asker.realm == row.realm else None)
+        calls.found[call.caller.account_id, text] = await calls.call(row, "search", lambda each: ask(each, token))
+    except (ProviderError, LoginRefused) as error:
+        log.info("the login provider cannot be searched: %s", error)
+    while len(calls.found) > MAX_SEARCHES:
+        del calls.found[next(iter(calls.found))]
+
+
+def _known(call: Call) -> list[ExternalIdentity]:
+    """Return the provider's people who have logged in, and the caller's groups."""
+    if (provider := active_provider(call.state)) is None:
+        return []
+    rows = [row for row in call.state.external_accounts.values() if row.realm == provider.realm]
+    return [
+        *(row.identity for row in rows),
+        *(each for row in rows if row.id == call.caller.account_id for each in row.groups),
+    ]
+
+
+def _answers(call: Call, text: str) -> list[ExternalIdentity]:
+    """Take what `_ask_provider` has found."""
+    if active_provider(call.state) is None:
+        return []
+    return [*map(stored, call.node.access.providers.found.pop((call.caller.account_id, text), ()))]
+
+
+def _is_person(row: Account | None) -> bool:
+    return row is not None and row.kind in ("admin", "user") and row.removed is None
+
+
+def _rows(call: Call) -> Sequence[ExternalIdentity]:
+    """Return the caller's own identities, or those whose login or name contains the search text."""
+    state, text = call.state, _search_text(call)
+    if not text:
+        mine = find_account(state, call.caller.account_id or (ADMIN_ACCOUNT_ID if call.caller.kind == "admin" else 0))
+        return identities_of(state, mine) if mine is not None and _is_person(mine) else []
+    local = [
+        _of_account(state, row)
+        for row in all_accounts(state)
+        if _is_person(row) and row.id not in state.external_accounts
+    ]
+    known = [row for row in (*local, *_known(call)) if text.lower() in f"{row.login}\0{row.name}".lower()]
+    found = {key_of(row): row for row in (*known, *_answers(call, text))}.values()
+    return sorted(found, key=lambda row: row.login.lower() != text.lower())[:MAX_FOUND]
+
+
+def _find(call: Call, text: str) -> ExternalIdentity | None:
+    kind, _, external_id = text.partition(":")
+    if kind != ACCOUNT_TYPE:
+        return next((row for row in (*_answers(call, text), *_known(call)) if key_of(row) == (kind, external_id)), None)
+    row = find_account(call.state, parse_id(external_id) or 0)
+    return _of_account(call.state, row) if row is not None and _is_person(row) else None
+
+
+IDENTITY = Definition(
+    id="identity",
+    plural="identities",
+    fields={
+        "all": define("string", "cN", is_filter=False),
+        "externalId": define("string", "cR", is_filter=False),
+        "externalIdType": define("string", "cR", is_filter=False),
+        "id": define("string", "N", is_filter=False),
+        "login": define("string", "cN", is_filter=False),
+        "name": define("string", "cN", is_filter=False),
+        "profilePicture": define("string", "cN", is_filter=False),
+        "profileUrl": define("string", "cN", is_filter=False),
+        "projectId": define("reference[project]", "cN", is_filter=False),
+        "role": define("string", "cN", is_filter=False),
+        "user": define("boolean", is_filter=False),
+    },
+    acl={"admin": "r", "project": "r"},
+    rows=_rows,
+    find=_find,
+    refresh=_ask_provider,
+    values=lambda call, row: external_values(row, call.urls),
+    identify=_id_of,
+)

@@ -1,0 +1,169 @@
+"""The settings of login providers, for administrators: one type for each kind, made from its Settings struct."""
+
+from functools import partial
+from typing import Any, Literal, get_args, get_origin
+
+import msgspec
+
+from node.api.calls.access import Access, provider_failure
+from node.api.calls.call import Call
+from node.api.definitions.definition import Action, Creation, Definition, Field, Input, Values, define
+from node.api.definitions.identities import external_values
+from node.api.http_server.errors import ApiError
+from node.auth.providers.kinds import KINDS, settings_of
+from node.auth.providers.provider import ProviderError
+from node.commands import AnyCommand, DisableProvider, DraftProvider, SetSiteAccess
+from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
+from node.sealing import provider_purpose
+from node.state.site_access import active_provider, draft_provider
+from node.state.tables.login_providers import MAX_IDENTITIES
+from node.state.tables.members import find_account
+
+DRAFT = "draft"
+"""The id under which the draft is shown even if the same kind is active."""
+
+
+class ShownProvider(msgspec.Struct, frozen=True):
+    """A kind, with its settings if it has some."""
+
+    id: str
+    row: LoginProvider | None
+
+
+def _find(kind: ProviderKind, call: Call, text: str) -> ShownProvider | None:
+    active, draft = (
+        row if row and row.kind == kind else None for row in (active_provider(call.state), draft_provider(call.state))
+    )
+    if text == DRAFT:
+        return draft and ShownProvider(DRAFT, draft)
+    return ShownProvider(kind, active or draft) if text == kind else None
+
+
+def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
+    row, fields = shown.row, msgspec.structs.fields(KINDS[kind].settings)
+    defaults = {each.encode_name: None if each.required else each.default for each in fields}
+    return {
+        **(defaults if row is None else msgspec.to_builtins(settings_of(kind, row.settings))),
+        KINDS[kind].secret_field: None,
+        "name": kind,
+        "enabled": row is not None and row.state == "active",
+        "accessMode": KINDS[kind].access_mode if row is None else row.access_mode,
+        "allowedIdentities": [external_values(each, call.urls) for each in (row.allowed if row else ())],
+    }
+
+
+def _read_config(kind: ProviderKind, data: Input) -> ProviderConfig:
+    given = {name: value for name, value in data.items() if value is not None}
+    try:
+        settings = msgspec.convert(given, KINDS[kind].settings)
+    except msgspec.ValidationError as error:
+        name, colon, _ = str(error).partition(":")
+        raise ApiError("InvalidOption", str(error), field=name if colon and name in data else None) from None
+    allowed = {
+        ExternalIdentity(
+            type=each["externalIdType"],
+            id=each["externalId"],
+            login=each.get("login") or "",
+            name=each.get("name") or "",
+        ): None
+        for each in given.get("allowedIdentities", ())
+    }
+    return ProviderConfig(
+        kind=kind,
+        settings=msgspec.json.encode(settings).decode(),
+        realm=f"{kind} {KINDS[kind].realm(settings)}",
+        access_mode=data["accessMode"],
+        allowed=tuple(allowed),
+    )
+
+
+def _configure(kind: ProviderKind, call: Call, data: Input) -> Creation:
+    """With `enabled`, change the site access of the active provider; without, try the settings and save a draft."""
+    if call.state.feature_level < DraftProvider.SINCE:
+        raise ApiError("Conflict", "hosts of earlier releases have no login providers: upgrade all hosts first")
+    config, active = _read_config(kind, data), active_provider(call.state)
+    secret = data.get(KINDS[kind].secret_field) or ""
+    if not data.get("enabled"):
+        return Creation(partial(_draft, call, config, secret), identity=DRAFT)
+    if active is None or not _is_same(active, config) or (secret and secret != _secret_of(call, active)):
+        advice = "send them with `enabled: false`, then log in through the provider with `setUp`"
+        raise ApiError("Conflict", f"new settings take effect only by a login: {advice}", field="enabled")
+    return Creation(SetSiteAccess(id=active.id, access_mode=config.access_mode, allowed=config.allowed), identity=kind)
+
+
+def _is_same(row: LoginProvider, config: ProviderConfig) -> bool:
+    return row.kind == config.kind and settings_of(row.kind, row.settings) == settings_of(row.kind, config.settings)
+
+
+def _secret_of(call: Call, row: LoginProvider) -> str:
+    try:
+        return call.node.access.providers.secret_of(row)
+    except ProviderError as error:
+        raise provider_failure(error, sets_up=True) from None
+
+
+async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access) -> AnyCommand:
+    """A stored secret is used again only with the very same settings: it is never sent elsewhere."""
+    known = next((row for row in call.state.login_providers.values() if _is_same(row, config)), None)
+    if secret := secret or ("" if known is None else _secret_of(call, known)):
+        sealed = await access.providers.secrets.seal(secret, provider_purpose(config.kind, config.settings))
+        config = msgspec.structs.replace(config, secret=sealed)
+    try:
+        await access.providers.call(config, "set-up", lambda provider: provider.check())
+    except ProviderError as error:
+        raise provider_failure(error, sets_up=True) from None
+    return DraftProvider(uuid=call.draw_uuid(), **msgspec.structs.asdict(config))
+
+
+def _disable(call: Call, shown: ShownProvider, data: Input) -> AnyCommand:
+    """Refuse an administrator of the provider who would leave no one who can log in."""
+    state = call.state
+    local = (find_account(state, row.account_id) for row in state.passwords.values() if row.state == "active")
+    has_local = any(row is not None and (row.kind, row.state) == ("admin", "active") for row in local)
+    if call.caller.account_id in state.external_accounts and not has_local:
+        raise ApiError("Conflict", "no one could log in any more: first run `node access-control enable local`")
+    return DisableProvider()
+
+
+def _field(setting: msgspec.structs.FieldInfo) -> Field:
+    options = get_args(setting.type) if get_origin(setting.type) is Literal else ()
+    type_ = "enum" if options else {bool: "boolean", int: "int"}.get(setting.type, "string")
+    default = None if setting.required else setting.default
+    return define(type_, "cR" if setting.required else "cN", default=default, options=options, is_filter=False)
+
+
+def _definition(kind: ProviderKind) -> Definition:
+    modes: dict[str, Any] = {"options": ("restricted", "unrestricted"), "default": KINDS[kind].access_mode}
+    return Definition(
+        id=kind,
+        plural=f"{kind}s",
+        fields={
+            **{each.encode_name: _field(each) for each in msgspec.structs.fields(KINDS[kind].settings)},
+            KINDS[kind].secret_field: define("password", "cN", max_length=4096, is_once=True, is_filter=False),
+            "accessMode": define("enum", "cR", is_filter=False, **modes),
+            "allowedIdentities": define("array[identity]", "cN", max_items=MAX_IDENTITIES, is_filter=False),
+            "enabled": define("boolean", "cN", is_filter=False),
+            "name": define("string", is_filter=False),
+        },
+        actions=(
+            Action(
+                "disable",
+                frozenset({"active"}),
+                output=kind,
+                command=_disable,
+                when=lambda call, shown: shown.row is not None and shown.row.state == "active",
+                status=200,
+            ),
+        ),
+        acl={"admin": "cr"},
+        rows=lambda call: [_find(kind, call, kind)],
+        find=partial(_find, kind),
+        identify=lambda shown: shown.id,
+        values=partial(_values, kind),
+        create=partial(_configure, kind),
+        is_admins=True,
+        whom_to_ask="only administrators see and change the login provider",
+    )
+
+
+LOGIN_PROVIDERS = tuple(map(_definition, KINDS))

@@ -1,0 +1,54 @@
+"""The kinds of providers: their settings, their secret, and the realm in which their ids hold."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from node.auth.providers.github import GitHub, GitHubSettings
+from node.auth.providers.ldap import ActiveDirectory, ActiveDirectorySettings, LdapSettings, OpenLdap, OpenLdapSettings
+from node.auth.providers.oidc import Oidc, OidcSettings
+from node.auth.providers.provider import Provider
+from node.model import AccessMode, ProviderKind
+
+
+@dataclass(frozen=True, slots=True)
+class KindOfProvider:
+    settings: type[msgspec.Struct]
+    make: Callable[[Any, str], Provider]
+    secret_field: str
+    realm: Callable[[Any], str]
+    access_mode: AccessMode
+    """The default: everybody has an account at GitHub or Google."""
+
+
+def _directory(settings: LdapSettings) -> str:
+    """Return the domain, not the server: replicas have the same ids, and a narrower search base keeps them."""
+    parts = [part.replace(" ", "") for part in settings.domain.lower().split(",")]
+    return ",".join([part for part in parts if part.startswith("dc=")] or parts)
+
+
+KINDS: Mapping[ProviderKind, KindOfProvider] = {
+    "openldapconfig": KindOfProvider(OpenLdapSettings, OpenLdap, "serviceAccountPassword", _directory, "unrestricted"),
+    "ldapconfig": KindOfProvider(
+        ActiveDirectorySettings, ActiveDirectory, "serviceAccountPassword", _directory, "unrestricted"
+    ),
+    "githubconfig": KindOfProvider(
+        GitHubSettings, GitHub, "clientSecret", lambda each: each.web_url.lower(), "restricted"
+    ),
+    "oidcconfig": KindOfProvider(
+        OidcSettings, Oidc, "clientSecret", lambda each: each.issuer.rstrip("/"), "restricted"
+    ),
+}
+DIRECTORIES = ("openldapconfig", "ldapconfig")
+"""The kinds to which Corral passes a password."""
+
+
+def settings_of(kind: ProviderKind, settings: str) -> Any:
+    """Read the settings of a row."""
+    return msgspec.json.decode(settings, type=KINDS[kind].settings)
+
+
+def make_provider(kind: ProviderKind, settings: str, secret: str) -> Provider:
+    return KINDS[kind].make(settings_of(kind, settings), secret)

@@ -1,0 +1,60 @@
+"""Rows of the login provider, and of the accounts that come from one (docs/access.md)."""
+
+from typing import ClassVar, Literal
+
+import msgspec
+
+from node.model.row import Row
+from node.model.secrets import CLUSTER_WIDE, SealedSecret
+
+ProviderKind = Literal["openldapconfig", "ldapconfig", "githubconfig", "oidcconfig"]
+AccessMode = Literal["unrestricted", "restricted"]
+
+
+class ExternalIdentity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A person or a group at a provider; only `type` and `id` give rights."""
+
+    type: str
+    id: str
+    login: str = ""
+    name: str = ""
+
+
+class ProviderConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The fields of a provider that its command sets."""
+
+    kind: ProviderKind
+    settings: str
+    """JSON, which only the provider's own module reads."""
+    realm: str
+    """Names the server that gives out the ids.  Accounts and memberships hold only in their realm."""
+    secret: SealedSecret | None = None
+    access_mode: AccessMode = "restricted"
+    allowed: tuple[ExternalIdentity, ...] = ()
+
+
+class LoginProvider(Row, ProviderConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """At most one is active, and at most one is a draft.  Other settings are another row."""
+
+    state: Literal["draft", "active"] = "draft"
+
+    @property
+    def environment_id(self) -> int:
+        return CLUSTER_WIDE
+
+
+class ExternalAccount(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What the provider has last said of the account with the same id."""
+
+    COUNTER: ClassVar[str] = "environments"
+    realm: str
+    identity: ExternalIdentity
+    groups: tuple[ExternalIdentity, ...] = ()
+    secret: SealedSecret | None = None
+    """The token with which the provider is asked again."""
+    confirmed_until: int = 0
+    """After this, its sessions and keys do not work.  0: the provider has refused it."""
+
+    @property
+    def environment_id(self) -> int:
+        return CLUSTER_WIDE

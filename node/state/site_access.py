@@ -1,0 +1,60 @@
+"""Which provider is in use, who an account is there, and whether it may use the cluster (docs/access.md)."""
+
+from collections.abc import Iterator
+
+from node.model import Account, Environment, ExternalAccount, ExternalIdentity, LoginProvider, ProjectMember, State
+from node.state.txn import Txn
+
+ACCOUNT_TYPE = "rancher_id"
+
+
+def active_provider(tables: State | Txn) -> LoginProvider | None:
+    return next((row for row in tables.table(LoginProvider).values() if row.state == "active"), None)
+
+
+def draft_provider(tables: State | Txn) -> LoginProvider | None:
+    return next((row for row in tables.table(LoginProvider).values() if row.state == "draft"), None)
+
+
+def is_type_of(kind: str, identity_type: str) -> bool:
+    """Whether a provider has such identities: `ldapconfig` has `ldap_user`."""
+    return identity_type.startswith(f"{kind.removesuffix('config')}_")
+
+
+def key_of(identity: ExternalIdentity) -> tuple[str, str]:
+    return identity.type, identity.id
+
+
+def find_external(tables: State | Txn, realm: str, key: tuple[str, str]) -> ExternalAccount | None:
+    """Return the account of a person of a realm."""
+    rows = tables.table(ExternalAccount).values()
+    return next(
+        (row for row in rows if row.identity.id == key[1] and (row.identity.type, row.realm) == (key[0], realm)), None
+    )
+
+
+def memberships_of(tables: State | Txn, account_id: int, environment_id: int | None = None) -> Iterator[ProjectMember]:
+    """Yield the memberships of an account, of its person and of their groups, in one environment or in all."""
+    keys = {("", ACCOUNT_TYPE, f"1a{account_id}")}
+    if (external := tables.table(ExternalAccount).get(account_id)) is not None:
+        keys.update((external.realm, each.type, each.id) for each in (external.identity, *external.groups))
+    for row in tables.table(ProjectMember).values():
+        is_there = environment_id in (None, row.environment_id) and row.removed is None
+        if is_there and (row.realm, row.external_id_type, row.external_id) in keys:
+            yield row
+
+
+def has_site_access(tables: State | Txn, account: Account, now_ms: int) -> bool:
+    """Whether the provider lets an account in; local accounts do not depend on it."""
+    if (external := tables.table(ExternalAccount).get(account.id)) is None:
+        return True
+    provider = active_provider(tables)
+    if provider is None or provider.realm != external.realm or now_ms >= external.confirmed_until:
+        return False
+    if provider.access_mode == "unrestricted" or account.kind == "admin":
+        return True
+    if {*map(key_of, provider.allowed)} & {*map(key_of, (external.identity, *external.groups))}:
+        return True
+    # Everybody can make an environment, so one's own does not count.
+    environments = tables.table(Environment)
+    return any(environments[row.environment_id].creator != account.id for row in memberships_of(tables, account.id))
