@@ -35,7 +35,7 @@ def _find(kind: ProviderKind, call: Call, text: str) -> ShownProvider | None:
         row if row and row.kind == kind else None for row in (active_provider(call.state), draft_provider(call.state))
     )
     if text == DRAFT:
-        return draft and ShownProvider(DRAFT, draft)
+        return None if draft is None else ShownProvider(DRAFT, draft)
     return ShownProvider(kind, active or draft) if text == kind else None
 
 

@@ -1,11 +1,13 @@
-"""`access-control`: show access control, turn it on with a first login, and off again."""
+"""`access-control`: show access control, turn it on with a first login or a provider, and off again."""
 
 from typing import Any
 
 import click
 
 from node.cli.errors import CliError
+from node.cli.identities import find_identity
 from node.cli.lazy import CliGroup
+from node.cli.login_providers import COMMANDS, MODES
 from node.cli.options import one_options, reach_options
 from node.cli.output import clean, paint
 from node.cli.passwords import STDIN_HELP, read_login, read_password
@@ -41,6 +43,18 @@ def status(session: ApiSession) -> None:
     session.printer.one(shown, _render(shown, colour=session.printer.colour))
 
 
+def _provider(session: ApiSession) -> str | None:
+    """Return the path of the active provider's type."""
+    kind = _login_state(session).get("authProvider")
+    return None if kind in (None, "localauthconfig") else f"/v1/{kind}s"
+
+
+def _active(session: ApiSession) -> tuple[str, Json]:
+    if (path := _provider(session)) is None:
+        raise CliError("no provider is on", None, "see `node access-control enable --help`")
+    return path, session.client.list(path)[0]
+
+
 def _render(shown: Json, *, colour: bool) -> str:
     alarms = [paint(text, "alarm") if colour else f"!! {text}" for text in open_alarms(shown)]
     if alarms:
@@ -50,14 +64,31 @@ def _render(shown: Json, *, colour: bool) -> str:
     return "access control is on: by key; to allow logins, run `node access-control enable`"
 
 
-@command.command(
+class LocalByDefault(CliGroup):
+    """Without the name of a provider, `local` is meant."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Insert the word."""
+        is_named = bool(args) and (args[0] in ctx.help_option_names or not args[0].startswith("-"))
+        return super().parse_args(ctx, args if is_named or ctx.resilient_parsing else ["local", *args])
+
+
+@command.group(
     "enable",
+    cls=LocalByDefault,
+    examples=("node access-control enable --login root", "node access-control enable openldap --help"),
+)
+def enable() -> None:
+    """Require a key or a login for the API, with local accounts (the default) or through a provider."""
+
+
+@enable.command(
+    "local",
     examples=(
         "node access-control enable local --username root",
         "node access-control enable --login root --password-stdin < password",
     ),
 )
-@click.argument("provider", type=click.Choice(["local"]), default="local")
 @click.option(
     "--login", "--username", metavar="LOGIN", help="Login of the first administrator; asked for if not given."
 )
@@ -65,14 +96,14 @@ def _render(shown: Json, *, colour: bool) -> str:
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @reach_options()
 @pass_session
-def enable(session: ApiSession, provider: str, login: str | None, name: str | None, password_stdin: bool) -> None:
+def enable_local(session: ApiSession, login: str | None, name: str | None, password_stdin: bool) -> None:
     """Create the first administrator, and require a key or a login for the API.
 
-    `local` is optional: the cluster itself has the accounts.  There is no other provider yet.
+    The cluster itself has the accounts.  Beside a provider, this is the login for when that is down.
 
     Existing API keys keep working.  Root on a host of the cluster needs neither a login nor a key there.
     """
-    if _login_state(session).get("enabled"):
+    if _login_state(session).get("enabled") and (not _provider(session) or session.client.list(LOCAL)[0]["username"]):
         raise CliError("access control is on already, and people can log in", None, "see `node access-control status`")
     login = read_login(login)
     password = read_password(f"Password of {login}", from_stdin=password_stdin, is_new=True)
@@ -81,12 +112,50 @@ def enable(session: ApiSession, provider: str, login: str | None, name: str | No
     click.echo(f"access control is on; {clean(login)} administers the cluster")
 
 
-@command.command("disable", examples=("node access-control disable", "node access-control disable --yes"))
+for each in COMMANDS:
+    enable.add_command(each)
+
+
+@command.command(
+    "site-access",
+    examples=("node access-control site-access", "node access-control site-access restricted --allow ops --revoke bob"),
+)
+@click.argument("mode", type=click.Choice(MODES), required=False)
+@click.option("--allow", metavar="NAME", multiple=True, help="Add a person or a group to the allowed ones.")
+@click.option("--revoke", metavar="NAME", multiple=True, help="Take one out.")
+@one_options()
+@reach_options()
+@pass_session
+def site_access(session: ApiSession, mode: str | None, allow: tuple[str, ...], revoke: tuple[str, ...]) -> None:
+    """Show or change who of the provider's people may log in.
+
+    Restricted: administrators, the allowed people and groups, and members of environments that others have made.
+    """
+    path, row = _active(session)
+    allowed = row["allowedIdentities"]
+    if mode or allow or revoke:
+        gone = [find_identity(session, name, allowed)["externalId"] for name in revoke]
+        allowed = [who for who in allowed if who["externalId"] not in gone]
+        allowed += [find_identity(session, name, allowed) for name in allow]
+        row = session.client.post(path, {**row, "accessMode": mode or row["accessMode"], "allowedIdentities": allowed})
+    lines = [f"allowed: {who['login'] or ''} ({who['id']})" for who in row["allowedIdentities"]]
+    shown = {name: row[name] for name in ("accessMode", "allowedIdentities")}
+    session.printer.one(shown, "\n".join([f"site access is {row['accessMode']}", *map(clean, lines)]))
+
+
+@command.command("disable", examples=("node access-control disable", "node access-control disable --provider --yes"))
+@click.option("--provider", is_flag=True, help="Turn only the login provider off: access control stays on.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @reach_options()
 @pass_session
-def disable(session: ApiSession, yes: bool) -> None:
+def disable(session: ApiSession, provider: bool, yes: bool) -> None:
     """Let anyone who can reach the API administer the cluster; accounts and keys are kept."""
+    if provider:
+        path, row = _active(session)
+        session.confirm("Turn the login provider off? Its people lose their sessions and keys at once", yes=yes)
+        session.client.post(f"{path}/{row['id']}?action=disable", {})
+        click.echo("the provider is off; local accounts and their keys keep working")
+        return
     if session.client.get(CLUSTER).get("accessControl") == "open":
         click.echo("access control is off already")
         return

@@ -1,6 +1,5 @@
 """`env`: list, make, choose and remove environments, which the API calls projects, and choose their members."""
 
-import re
 from dataclasses import replace
 from typing import Any
 
@@ -9,6 +8,7 @@ import click
 from node.cli import contexts
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
+from node.cli.identities import find_identity, look_up
 from node.cli.lazy import CliGroup
 from node.cli.names import GONE, NamedRow, candidates_of, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -17,9 +17,6 @@ from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 ROLES = ("owner", "member", "restricted", "readonly")
-ACCOUNT_TYPE = "rancher_id"
-"""What the API calls an identity that is an account of the cluster."""
-_ACCOUNT_ID = re.compile(r"1a[1-9][0-9]{0,18}\Z")
 
 
 @click.group("env", cls=CliGroup, examples=("node env ls", "node env use test"))
@@ -123,32 +120,10 @@ def rm(session: ApiSession, environment_name: str, yes: bool) -> None:
 def _member_rows(session: ApiSession, environment_id: str) -> list[Json]:
     rows = session.client.list(f"/v1/projects/{environment_id}/projectmembers")
     return [
-        {**row, "login": _login_of(session, row["externalIdType"], row["externalId"])}
+        {**row, "login": look_up(session, row["externalIdType"], row["externalId"])["login"]}
         for row in rows
         if row.get("state") not in GONE
     ]
-
-
-def _login_of(session: ApiSession, kind: str, external_id: str) -> str | None:
-    """Return a member's login; the account may be gone."""
-    from node.cli.client import ApiFailure
-
-    try:
-        return str(session.client.get(f"/v1/identities/{kind}:{external_id}")["login"])
-    except ApiFailure as failure:
-        if failure.status != 404:
-            raise
-        return None
-
-
-def _find_identity(session: ApiSession, text: str) -> Json:
-    """Return the account that is meant, by its whole login or id."""
-    if _ACCOUNT_ID.match(text):
-        return session.client.get(f"/v1/identities/{ACCOUNT_TYPE}:{text}")
-    found = [each for each in session.client.list("/v1/identities", name=text) if each["login"].lower() == text.lower()]
-    if len(found) != 1:
-        raise CliError(f"no account logs in as {clean(text[:100])!r}", None, "see `node account ls`")
-    return found[0]
 
 
 def _change_member(session: ApiSession, environment_id: str, who: Json, role: str | None) -> None:
@@ -167,6 +142,7 @@ def members(session: ApiSession, environment_name: str) -> None:
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("ACCOUNT", lambda row: row["externalId"]),
+        Column("TYPE", lambda row: row["externalIdType"].replace("rancher_id", "account")),
         Column("LOGIN", lambda row: row["login"]),
         Column("ROLE", lambda row: row["role"]),
         Column("STATE", lambda row: row["state"], is_state=True),
@@ -181,8 +157,9 @@ def members(session: ApiSession, environment_name: str) -> None:
 @reach_options()
 @pass_session
 def add_member(session: ApiSession, environment_name: str, login: str, role: str) -> None:
-    """Add an account to an environment, or change its role."""
-    found, who = _find(session, environment_name), _find_identity(session, login)
+    """Add an account to an environment, or a person or group of the login provider; or change its role."""
+    found = _find(session, environment_name)
+    who = find_identity(session, login, _member_rows(session, found.id))
     _change_member(session, found.id, who, role)
     click.echo(f"{clean(who['login'])} is {role} of {clean(found.names[0])}")
 
@@ -193,7 +170,8 @@ def add_member(session: ApiSession, environment_name: str, login: str, role: str
 @reach_options()
 @pass_session
 def rm_member(session: ApiSession, environment_name: str, login: str) -> None:
-    """Remove an account from an environment."""
-    found, who = _find(session, environment_name), _find_identity(session, login)
+    """Remove an account, a person or a group from an environment."""
+    found = _find(session, environment_name)
+    who = find_identity(session, login, _member_rows(session, found.id))
     _change_member(session, found.id, who, None)
     click.echo(f"{clean(who['login'])} is not a member of {clean(found.names[0])} any more")

@@ -1,0 +1,46 @@
+"""Finds the account, person or group that a name means."""
+
+import re
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import quote
+
+from node.cli.errors import CliError
+from node.cli.output import clean
+from node.cli.session import ApiSession
+
+Json = dict[str, Any]
+_ACCOUNT_ID = re.compile(r"1a[1-9][0-9]{0,18}\Z")
+_TYPES = ("rancher_id:", "openldap_", "ldap_", "github_", "oidc_")
+
+
+def look_up(session: ApiSession, kind: str, external_id: str) -> Json:
+    """Return an identity; its login is None if nobody knows it, or the provider is down."""
+    from node.cli.client import ApiFailure
+
+    try:
+        return session.client.get(f"/v1/identities/{quote(f'{kind}:{external_id}', safe=':')}")
+    except ApiFailure as failure:
+        if failure.status != 404:
+            raise
+        return {"externalIdType": kind, "externalId": external_id, "login": None}
+
+
+def find_identity(session: ApiSession, text: str, first: Sequence[Json] = ()) -> Json:
+    """Return who is meant by a whole login, an account's id or `TYPE:ID`; logins are looked for in `first` first."""
+    if _ACCOUNT_ID.match(text):
+        return session.client.get(f"/v1/identities/rancher_id:{text}")
+    if text.startswith(_TYPES) and ":" in text:
+        found = look_up(session, *text.split(":", 1))
+        return {**found, "login": found["login"] or text}
+    named = _named(first, text) or _named(session.client.list("/v1/identities", name=text), text)
+    if not named:
+        raise CliError(f"no account or group has the name {clean(text[:100])!r}", None, "see `node account ls`")
+    if len(named) > 1:
+        raise CliError(f"{clean(text[:100])!r} means several", None, f"name one of {clean(', '.join(named))}")
+    return next(iter(named.values()))
+
+
+def _named(rows: Sequence[Json], text: str) -> dict[str, Json]:
+    same = (row for row in rows if (row["login"] or "").lower() == text.lower())
+    return {f"{row['externalIdType']}:{row['externalId']}": row for row in same}

@@ -1,0 +1,153 @@
+"""`access-control enable openldap` and its siblings: one command for each provider, made from its Settings struct."""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+import click
+import msgspec
+
+from node.auth.providers.kinds import DIRECTORIES, KINDS
+from node.cli.errors import CliError
+from node.cli.lazy import CliCommand
+from node.cli.options import reach_options
+from node.cli.output import clean
+from node.cli.passwords import read_login, read_password
+from node.cli.session import ApiSession, pass_session
+from node.model import ProviderKind
+
+Json = dict[str, Any]
+POLL_SECONDS, WAIT_SECONDS = 1.0, 600.0
+MODES = ("restricted", "unrestricted")
+
+_DIRECTORY = "--server ldap.example.com --domain dc=example,dc=com --certificate-authority ca.pem"
+_SITE = "--client-id ID --site-url https://corral.example.org"
+_COMMANDS: dict[ProviderKind, tuple[str, str, str]] = {
+    "openldapconfig": ("openldap", "OpenLDAP", f"{_DIRECTORY} --service-account-username cn=corral,dc=example,dc=com"),
+    "ldapconfig": (
+        "activedirectory",
+        "Active Directory",
+        f"{_DIRECTORY} --service-account-username corral@example.com",
+    ),
+    "githubconfig": ("github", "GitHub", _SITE),
+    "oidcconfig": ("oidc", "OpenID Connect", f"--issuer https://id.example.org {_SITE}"),
+}
+"""The word, the name, and the options of an example."""
+_FILES = ("certificateAuthority", "authority")
+_NAMES_REALM = ("domain", "hostname", "issuer")
+_HELP = {
+    "server": "Names or addresses of the servers, separated by commas.",
+    "domain": "The search base.",
+    "port": "By default 389, or 636 with --tls.",
+    "tls": "Use LDAPS instead of StartTLS.",
+    "allowPlaintext": "With --no-start-tls: send passwords unencrypted.",
+    "serviceAccountUsername": "The account that searches; its password is asked for.",
+    "siteUrl": "The address of Corral at which logins end.",
+    **dict.fromkeys(_FILES, "The authority of the server's certificate, in PEM."),
+}
+
+
+def _option(setting: msgspec.structs.FieldInfo) -> Callable[[Any], Any]:
+    name, flag = setting.encode_name, setting.name.replace("_", "-")
+    usual = (
+        "" if setting.required or setting.default == "" else f"; at first {str(setting.default).replace('True', 'on')}"
+    )
+    help_ = _HELP.get(name, f"The setting {name}{usual}.")
+    if setting.type is bool:
+        return click.option(f"--{flag}/--no-{flag}", default=None, help=help_)
+    type_ = click.File() if name in _FILES else int if setting.type is int else str
+    return click.option(f"--{flag}", type=type_, metavar="FILE" if name in _FILES else None, help=help_)
+
+
+def _settings(session: ApiSession, kind: ProviderKind, options: Json) -> Json:
+    """Lay the options over the settings that the cluster has."""
+    old = session.client.get(f"/v1/{kind}s/{kind}")
+    body = {name: old.get(name) for name in ("accessMode", "allowedIdentities")}
+    for setting in msgspec.structs.fields(KINDS[kind].settings):
+        name, given = setting.encode_name, options[setting.name]
+        body[name] = old.get(name) if given is None else given.read() if name in _FILES else given
+        if setting.required and not body[name]:
+            raise click.UsageError(f"Missing option '--{setting.name.replace('_', '-')}'.")
+        if name in _NAMES_REALM and body[name] != old.get(name):
+            body["allowedIdentities"] = []  # Another server has other ids.
+    return {**body, "accessMode": options["site_access"] or body["accessMode"], "enabled": False}
+
+
+def _enable(session: ApiSession, kind: ProviderKind, options: Json) -> None:
+    body, word, from_stdin = _settings(session, kind, options), _COMMANDS[kind][0], options["password_stdin"]
+    if kind not in DIRECTORIES or body["serviceAccountUsername"]:
+        prompt = "Password of the service account" if kind in DIRECTORIES else "Client secret"
+        body[KINDS[kind].secret_field] = read_password(prompt, from_stdin=from_stdin)
+    draft = session.client.post(f"/v1/{kind}s", body)
+    if kind in DIRECTORIES:
+        who = _log_in(session, kind, read_login(options["login"], "Your login in the directory"), from_stdin)
+    else:
+        who = _wait_for_browser(session, kind, draft)
+    click.echo(f"access control is on, through {word}; {clean(who)} administers the cluster")
+    if body["accessMode"] == "unrestricted":
+        click.echo("everybody whom it lets in can log in: see `node access-control site-access`", err=True)
+
+
+def _log_in(session: ApiSession, kind: ProviderKind, login: str, from_stdin: bool) -> str:
+    from node.cli.client import ApiFailure
+
+    code = f"{login}:{read_password(f'Password of {login}', from_stdin=from_stdin)}"
+    try:
+        session.client.post("/v1/token", {"code": code, "authProvider": kind, "setUp": True})
+    except ApiFailure as failure:
+        if failure.status != 401:
+            raise
+        raise CliError("the directory refuses the login", failure.why, "nothing has changed: try again") from None
+    return login
+
+
+def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> str:
+    from node.cli.client import ApiFailure
+
+    click.echo(
+        f"Open this address in a browser, and log in; it makes an administrator:\n  {draft['setUpUrl']}", err=True
+    )
+    give_up_at = time.monotonic() + WAIT_SECONDS
+    while time.monotonic() < give_up_at:
+        time.sleep(POLL_SECONDS)
+        try:
+            session.client.get(f"/v1/{kind}s/draft")
+        except ApiFailure as failure:
+            # The draft is gone; with 401, access control was off until now.
+            if failure.status not in (401, 404):
+                raise
+            if session.client.get("/v1/token")["data"][0]["authProvider"] == kind:
+                return "who has logged in"
+            break
+    raise CliError(
+        "nobody has logged in through the provider", "it is not turned on", "see `node audit`, and try again"
+    )
+
+
+def _command(kind: ProviderKind) -> click.Command:
+    word, title, example = _COMMANDS[kind]
+
+    def run(session: ApiSession, /, **options: Any) -> None:
+        _enable(session, kind, options)
+
+    lines = "the service account's password, then yours" if kind in DIRECTORIES else "the client secret"
+    options = [
+        *map(_option, msgspec.structs.fields(KINDS[kind].settings)),
+        click.option("--site-access", type=click.Choice(MODES), help=f"At first {KINDS[kind].access_mode}."),
+        *([click.option("--login", metavar="LOGIN", help="Your login in the directory.")] * (kind in DIRECTORIES)),
+        click.option("--password-stdin", is_flag=True, help=f"Read from standard input: {lines}."),
+        reach_options(),
+    ]
+    callback: Any = pass_session(run)
+    for option in reversed(options):
+        callback = option(callback)
+    help_ = (
+        f"Let people log in through {title}, or change its settings.\n\n"
+        "The settings take effect only when you have logged in with them; that makes you an administrator.  "
+        "What is not given stays as it is.  Local accounts keep working."
+    )
+    examples = (f"node access-control enable {word} {example}",)
+    return click.command(word, cls=CliCommand, help=help_, examples=examples)(callback)
+
+
+COMMANDS = tuple(map(_command, KINDS))

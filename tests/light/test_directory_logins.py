@@ -1,0 +1,62 @@
+"""Logins through a real OpenLDAP on real daemons, set up with the command line."""
+
+from pathlib import Path
+
+from scripts.lablib.directories import BASE, PASSWORD, SERVICE_PASSWORD, slapd
+from scripts.lightlib.cluster import LightCluster, eventually, run_node
+from tests.light.test_access import ask
+
+
+def test_directory_is_turned_on_gives_roles_ends_access_and_locks_no_one_out(
+    light: LightCluster, tmp_path: Path
+) -> None:
+    first, second = light.found(), light.join()
+
+    def node(*words: str, lines: tuple[str, ...] = (), code: int = 0) -> str:
+        ran = run_node(*words, "--socket", str(first.run / "api.sock"), stdin="\n".join(lines))
+        assert ran.code == code, ran.err
+        return ran.out + ran.err
+
+    def log_in(code: str) -> str:
+        answer = eventually(lambda: ask(second, "POST", "/v1/token", {"code": code}).body.get("jwt"), "a login")
+        return f"Bearer {answer}"
+
+    def hosts_status(token: str) -> int:
+        return ask(second, "GET", "/v1/projects/1a5/hosts", token=token).status
+
+    (folder := tmp_path / "slapd").mkdir()
+    with slapd(folder) as server:
+        server.add_person("erin")
+        server.add_group("night-shift", ["erin"], 5100)
+        settings, authority = server.settings, tmp_path / "authority.pem"
+        authority.write_text(str(settings["certificateAuthority"]))
+        enable = ("access-control", "enable", "openldap", "--login", "alice", "--password-stdin")
+        untrusted: tuple[str, ...] = (*enable, "--server", f"{settings['server']}:{settings['port']}", "--domain", BASE)
+        untrusted += ("--service-account-username", str(settings["serviceAccountUsername"]))
+        trusted = (*untrusted, "--certificate-authority", str(authority))
+        node("access-control", "enable", "--login", "root", "--password-stdin", lines=("secret of root",))
+        assert "step certificate" in node(*untrusted, lines=(SERVICE_PASSWORD, PASSWORD), code=1)
+        assert "step bind" in node(*trusted, lines=("wrong", PASSWORD), code=1)
+        assert "refuses the login" in node(*trusted, lines=(SERVICE_PASSWORD, "wrong"), code=1)
+        assert "localauthconfig" in node("access-control", "status")
+        assert "alice administers" in node(*trusted, lines=(SERVICE_PASSWORD, PASSWORD))
+
+        node("env", "add-member", "1a5", "night-shift", "--role", "readonly")
+        assert "night-shift" in node("env", "members", "1a5")
+        eventually(
+            lambda: ask(second, "GET", "/v1/token").body["data"][0]["authProvider"] == "openldapconfig" or None, "on"
+        )
+        erin = log_in(f"erin:{PASSWORD}")
+        eventually(lambda: hosts_status(erin) == 200 or None, "a member through her group")
+        server.delete(server.person("erin"))
+        # Each change of the provider's row begins a round of confirmations.
+        assert "devs" in node("access-control", "site-access", "restricted", "--allow", "devs")
+        eventually(lambda: hosts_status(erin) == 401 or None, "her session has ended")
+        alice = log_in(f"alice:{PASSWORD}")
+
+    assert ask(second, "POST", "/v1/token", {"code": f"alice:{PASSWORD}"}).status == 503
+    assert (hosts_status(alice), hosts_status(log_in("root:secret of root"))) == (200, 200)
+    node("access-control", "disable", "--provider", "--yes")
+    eventually(lambda: hosts_status(alice) == 401 or None, "the provider's people are out")
+    for each in light.nodes:
+        assert not [word for word in ("Traceback", SERVICE_PASSWORD, PASSWORD) if word in each.log()]
