@@ -16,6 +16,7 @@ from node.api.http_server.websocket import SocketServer, Upgrader
 from node.api.pages.assets import answer_asset
 from node.api.pages.ui import pages_or
 from node.api.v1 import Api, OtherApi
+from node.auth.browser_logins import PATH as LOGIN
 
 
 async def _not_found(request: Request) -> Response:
@@ -82,6 +83,7 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None) -> Routes:
     """Return the table with everything that a node serves."""
     return Routes(
         PathRoute("/v1", api.handle, upgrade=api.upgrade),
+        PathRoute(LOGIN, api.answer_login),
         PathRoute("/v1/container-proxy", tunnel=container_proxy),
         PathRoute("/v1-catalog", _catalog(api)),
         PathRoute(WEBHOOKS, api.webhooks.handle),

@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from node.api.audit.entries import AuditedRequest, entry_of, name_caller
+from node.api.browser_logins import answer_login
 from node.api.calls import browser
 from node.api.calls.call import (
     Call,
@@ -95,6 +96,7 @@ class Api:
         self._node, self._replica, self._sockets = context, context.replica, sockets or {}
         self._index = Index(context.replica.state)
         self.webhooks = Webhooks(context)
+        self.answer_login = partial(answer_login, context)
         self._compressor = Compressor(context.offload)
         self._catch_up = None if context.linearizable_read is None else CatchUp(context.linearizable_read)
 

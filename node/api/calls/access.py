@@ -20,7 +20,7 @@ from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.password_rule import why_weak
 from node.auth.passwords import MAX_PASSWORD_CHARS, Lane, Passwords, TooManyWaiting
 from node.auth.providers.calls import VALID_MS, ProviderCalls, stored, stored_groups
-from node.auth.providers.provider import LoginRefused, Person, ProviderError
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, Redirect
 from node.auth.sessions import Session, issue_session, times_ended
 from node.auth.throttle import LoginAttempt, Throttle
 from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, EndSession, SetPassword
@@ -176,6 +176,19 @@ class Access:
             raise provider_failure(error, sets_up=sets_up) from None
         self._throttle.succeed(attempt)
         return await self.admit(provider, person, device)
+
+    async def log_in_by_code(self, provider: LoginProvider, code: str) -> NewSession:
+        """Log in with a code that a client has fetched itself.  Those of `/v1/login` fail: they need a verifier."""
+        sets_up, plain = provider.state == "draft", Redirect("", "", "", "")
+        try:
+            person = await self.providers.call(
+                provider, "set-up" if sets_up else "login", lambda each: each.finish(plain, code)
+            )
+        except LoginRefused:
+            raise ApiError("Unauthorized", "the code is wrong or has expired: fetch a new one") from None
+        except ProviderError as error:
+            raise provider_failure(error, sets_up=sets_up) from None
+        return await self.admit(provider, person)
 
     async def admit(self, provider: LoginProvider, person: Person, device: Device | None = None) -> NewSession:
         """Return a session for whom a provider has just let in; RefusedError if the cluster does not.

@@ -9,8 +9,10 @@ from node.api.calls.access import Access, provider_failure
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Creation, Definition, Field, Input, Values, define
 from node.api.definitions.identities import external_values
+from node.api.definitions.keys import url_for_hosts
 from node.api.http_server.errors import ApiError
-from node.auth.providers.kinds import KINDS, settings_of
+from node.auth.browser_logins import setup_url
+from node.auth.providers.kinds import DIRECTORIES, KINDS, settings_of
 from node.auth.providers.provider import ProviderError
 from node.commands import AnyCommand, DisableProvider, DraftProvider, SetSiteAccess
 from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
@@ -49,7 +51,17 @@ def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
         "enabled": row is not None and row.state == "active",
         "accessMode": KINDS[kind].access_mode if row is None else row.access_mode,
         "allowedIdentities": [external_values(each, call.urls) for each in (row.allowed if row else ())],
+        **({} if kind in DIRECTORIES else {"setUpUrl": _setup_url(call, row)}),
     }
+
+
+def _setup_url(call: Call, row: LoginProvider | None) -> str | None:
+    if row is None or row.state != "draft":
+        return None
+    site = settings_of(row.kind, row.settings).site_url
+    return setup_url(
+        call.keys.signing, site or (url_for_hosts(call) if call.caller.is_local else call.urls.base), row.uuid, call.now
+    )
 
 
 def _read_config(kind: ProviderKind, data: Input) -> ProviderConfig:
@@ -144,6 +156,7 @@ def _definition(kind: ProviderKind) -> Definition:
             "allowedIdentities": define("array[identity]", "cN", max_items=MAX_IDENTITIES, is_filter=False),
             "enabled": define("boolean", "cN", is_filter=False),
             "name": define("string", is_filter=False),
+            **({} if kind in DIRECTORIES else {"setUpUrl": define("string", is_private=True, is_filter=False)}),
         },
         actions=(
             Action(

@@ -21,7 +21,8 @@ from node.api.resources.output import Json
 from node.api.resources.parse import parse_body
 from node.auth import devices
 from node.auth.access import Caller
-from node.auth.providers.kinds import DIRECTORIES
+from node.auth.browser_logins import PATH
+from node.auth.providers.kinds import DIRECTORIES, GITHUB, settings_of
 from node.auth.sessions import SESSION_MS
 from node.model import Account, LoginProvider, State
 from node.ports import Unavailable
@@ -35,6 +36,17 @@ _PATHS = ("/v1-catalog", "/v1")
 """Browsers send cookies to all ports of a host, and so to containers there: at least not with each of their pages."""
 
 
+def _oauth_values(state: State, urls: Urls) -> Json:
+    """Rancher's clients add `state` and `redirect_uri` to GitHub's URL; our pages always go to `/v1/login`."""
+    if (row := active_provider(state)) is None or row.kind in DIRECTORIES:
+        return {"clientId": None, "redirectUrl": None}
+    settings = settings_of(row.kind, row.settings)
+    return {
+        "clientId": settings.client_id,
+        "redirectUrl": settings.plain_login_url if row.kind == GITHUB else urls.base + PATH,
+    }
+
+
 def _values(state: State, urls: Urls, account: Account | None = None, token: str | None = None) -> Json:
     """Return the token of an account that is logged in, or what a client must know to log in."""
     identities = None if account is None else [external_values(each, urls) for each in identities_of(state, account)]
@@ -45,12 +57,11 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
         "actions": {},
         "accountId": None if account is None else format_id("project", account.id),
         "authProvider": state.settings.get(PROVIDER),
-        "clientId": None,
+        **_oauth_values(state, urls),
         "code": None,
         "enabled": not state.cluster.open_access and PROVIDER in state.settings,
         "identities": identities,
         "jwt": token,
-        "redirectUrl": None,
         "security": not state.cluster.open_access,
         "user": None if account is None else login_of(state, account.id),
         "userIdentity": identities[0] if identities else None,
@@ -58,7 +69,7 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
     }
 
 
-def _session_cookies(token: str, seconds: int, urls: Urls) -> Headers:
+def session_cookies(token: str, seconds: int, urls: Urls) -> Headers:
     """Return a cookie for each path: to a browser, `/v1-catalog` is not below `/v1`."""
     scopes = (f"Path={path}; HttpOnly; Max-Age={seconds}" for path in _PATHS)
     return tuple(cookie_header(SESSION_COOKIE, token, scope, urls) for scope in scopes)
@@ -72,20 +83,21 @@ def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
     return (cookie_header(devices.COOKIE, login.device, scope, urls),)
 
 
-def _directory_for(data: Mapping[str, Any], caller: Caller, state: State) -> LoginProvider | None:
-    """Return the directory that gets the password of a login; None for a local login.
+def _provider_for(data: Mapping[str, Any], caller: Caller, state: State) -> LoginProvider | None:
+    """Return the directory that gets the password of a login, or GitHub for a code of its own; None for a local login.
 
     Rancher's clients try a draft without saying so, while access control is off and everybody is an administrator.
     """
     named, active, draft = data.get("authProvider"), active_provider(state), draft_provider(state)
+    kinds = DIRECTORIES if ":" in code_of(data) else (*DIRECTORIES, GITHUB)
     if _is_set(data, "setUp"):
         if caller.kind != "admin":
             raise ApiError("Forbidden", "only an administrator sets up a provider: log in as one first")
-        if draft is None or draft.kind not in DIRECTORIES or named not in (None, "", draft.kind):
+        if draft is None or draft.kind not in kinds or named not in (None, "", draft.kind):
             raise ApiError("Conflict", "there is no such draft: send the settings with `enabled: false` first")
         return draft
     row = draft if active is None and caller.is_unproven else active
-    if row is None or row.kind not in DIRECTORIES or str(named).lower() == LOCAL_AUTH:
+    if row is None or row.kind not in kinds or str(named).lower() == LOCAL_AUTH:
         return None
     return row if named == row.kind or not is_local_login(state, code_of(data)) else None
 
@@ -98,17 +110,20 @@ async def _log_in(
     device = cookie_of(request, devices.COOKIE)
     if secret := _text(data, "approvalSecret"):
         login = await access.log_in_approved(secret)
-    elif (directory := _directory_for(data, caller, state)) is not None:
+    elif (provider := _provider_for(data, caller, state)) is not None:
         if caller.is_unproven:
             check_name(request, state)
-        login = await access.log_in_at(directory, code_of(data), request.client, device)
+        if provider.kind == GITHUB:
+            login = await access.log_in_by_code(provider, code_of(data))
+        else:
+            login = await access.log_in_at(provider, code_of(data), request.client, device)
     else:
         login = await access.log_in(code_of(data), request.client, device, _text(data, "secondFactor"))
     state = access.state
     headers = _device_cookie(request, urls, login)
     if not wants_cookie:
         return 201, _values(state, urls, login.account, login.token), headers
-    cookies = _session_cookies(login.token, SESSION_MS // 1000, urls)
+    cookies = session_cookies(login.token, SESSION_MS // 1000, urls)
     return 201, _values(state, urls, login.account), (*headers, *cookies)
 
 
@@ -128,7 +143,7 @@ def _is_set(data: Mapping[str, Any], name: str) -> bool:
 async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Headers:
     """End the session; in any case have the browser forget it, since scripts cannot delete the cookie."""
     has_cookie, session = session_cookie(audited.request) is not None, audited.caller.session
-    headers = _session_cookies("", 0, urls) if has_cookie else ()
+    headers = session_cookies("", 0, urls) if has_cookie else ()
     end = access.log_out_everywhere if _is_set(dict(audited.params), "all") else access.log_out
     if session is None:
         raise ApiError("Unauthorized", "log out with the session's own token", headers=headers)

@@ -10,11 +10,21 @@ from urllib.parse import quote
 
 import msgspec
 
-from node.auth.providers.oauth import JsonAnswer, JsonClient, Tokens, authorization_url, code_grant, is_on_loopback
+from node.auth.providers.oauth import (
+    JsonAnswer,
+    JsonClient,
+    Tokens,
+    authorization_url,
+    check_site_url,
+    code_grant,
+    is_on_loopback,
+    is_origin,
+)
 from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
 
 USER, ORGANISATION, TEAM = "github_user", "github_org", "github_team"
 PUBLIC = "github.com"
+SCOPE = "read:org"
 MAX_PAGES = 10
 """Of 100 organisations or teams each; further ones give no rights."""
 MAX_FOUND = 50
@@ -29,10 +39,15 @@ class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     hostname: str = ""
     """Of GitHub Enterprise Server, with the port if need be; empty for github.com."""
     scheme: Literal["https://", "http://"] = "https://"
-    authority: str = ""
+    certificate_authority: str = ""
     """In PEM; empty for those that the host trusts."""
     site_url: str = ""
     """The address of Corral at which logins end; empty for the one at which they begin."""
+
+    def __post_init__(self) -> None:
+        check_site_url(self.site_url)
+        if not is_origin(self.web_url) or "/" in self.hostname:
+            raise ValueError("hostname: give only the name, such as git.example.org")
 
     @property
     def web_url(self) -> str:
@@ -45,6 +60,11 @@ class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     @property
     def authorize_url(self) -> str:
         return f"{self.web_url}/login/oauth/authorize"
+
+    @property
+    def plain_login_url(self) -> str:
+        """For clients that fetch a code themselves."""
+        return f"{self.authorize_url}?client_id={quote(self.client_id)}&scope={SCOPE}"
 
 
 class _Owner(msgspec.Struct, frozen=True):
@@ -78,7 +98,7 @@ class GitHub:
 
     def __init__(self, settings: GitHubSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
-        self._client = JsonClient(settings.authority, is_local=is_on_loopback(settings.web_url))
+        self._client = JsonClient(settings.certificate_authority, is_local=is_on_loopback(settings.web_url))
 
     def check(self) -> None:
         """GitHub looks at the app's credentials before the code."""
@@ -86,7 +106,7 @@ class GitHub:
 
     def login_url(self, redirect: Redirect) -> str:
         endpoint = self._client.checked(self._settings.authorize_url)
-        return authorization_url(endpoint, redirect, client_id=self._settings.client_id, scope="read:org")
+        return authorization_url(endpoint, redirect, client_id=self._settings.client_id, scope=SCOPE)
 
     def finish(self, redirect: Redirect, code: str) -> Person:
         tokens = self._trade(code_grant(redirect, code))

@@ -41,6 +41,7 @@ KINDS: Mapping[ProviderKind, KindOfProvider] = {
         OidcSettings, Oidc, "clientSecret", lambda each: each.issuer.rstrip("/"), "restricted"
     ),
 }
+GITHUB = "githubconfig"
 DIRECTORIES = ("openldapconfig", "ldapconfig")
 """The kinds to which Corral passes a password."""
 

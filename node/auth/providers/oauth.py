@@ -5,7 +5,9 @@ Credentials travel only over HTTPS, or to this host itself.  Redirects are never
 
 import base64
 import hashlib
+import re
 import ssl
+import string
 import time
 import urllib.request
 from collections.abc import Mapping
@@ -15,7 +17,7 @@ from functools import cached_property
 from http.client import HTTPException, HTTPResponse
 from ipaddress import ip_address
 from typing import TypeVar
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
@@ -24,6 +26,8 @@ from node.auth.providers.provider import ProviderError, Redirect, Step
 TIMEOUT = 10.0
 MAX_ANSWER_BYTES = 2 * 1024 * 1024
 MAX_NAME = 255
+
+_ORIGIN = re.compile(r"https?://(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?/?\Z")
 
 T = TypeVar("T")
 
@@ -120,6 +124,17 @@ def _encode(fields: Mapping[str, str]) -> str:
     return urlencode({name: value for name, value in fields.items() if value})
 
 
+def is_origin(url: str) -> bool:
+    """Whether a URL has a scheme, a host, perhaps a port, and nothing else."""
+    return _ORIGIN.match(url) is not None
+
+
+def check_site_url(url: str) -> None:
+    """Raise ValueError for a wrong `siteUrl`."""
+    if url and not is_origin(url):
+        raise ValueError("siteUrl: give Corral's address without a path, such as https://corral.example.org")
+
+
 def is_on_loopback(url: str) -> bool:
     """Whether a URL leads to this host itself."""
     try:
@@ -134,7 +149,7 @@ def authorization_url(endpoint: str, redirect: Redirect, **more: str) -> str:
     challenge = base64.urlsafe_b64encode(hashlib.sha256(redirect.verifier.encode()).digest()).rstrip(b"=").decode()
     fields = {"response_type": "code", "redirect_uri": redirect.back_url, "state": redirect.state, **more}
     query = _encode({**fields, "code_challenge": challenge, "code_challenge_method": "S256"})
-    return f"{endpoint}{'&' if '?' in endpoint else '?'}{query}"
+    return f"{quote(endpoint, safe=string.punctuation)}{'&' if '?' in endpoint else '?'}{query}"
 
 
 def code_grant(redirect: Redirect, code: str) -> dict[str, str]:

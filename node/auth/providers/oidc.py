@@ -4,15 +4,23 @@ The provider's keys are fetched for each ID token, so new ones count at once, an
 """
 
 import base64
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 from urllib.parse import quote_plus
 
 import msgspec
 
-from node.auth.providers.oauth import MAX_NAME, JsonClient, Tokens, authorization_url, code_grant, is_on_loopback
+from node.auth.providers.oauth import (
+    MAX_NAME,
+    JsonClient,
+    Tokens,
+    authorization_url,
+    check_site_url,
+    code_grant,
+    is_on_loopback,
+)
 from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
 
 USER, GROUP = "oidc_user", "oidc_group"
@@ -22,7 +30,6 @@ SCOPES = ("profile", "email", "groups", "offline_access")
 """Asked for by default, as far as the provider has them."""
 LEEWAY = 120
 """Seconds by which clocks may differ."""
-DISCOVERY_LASTS = 300.0
 
 Claims = Mapping[str, Any]
 
@@ -37,10 +44,13 @@ class OidcSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     groups_claim: str = "groups"
     prompt: str = "consent"
     """Without `consent`, some providers give no refresh token."""
-    authority: str = ""
+    certificate_authority: str = ""
     """In PEM; empty for those that the host trusts."""
     site_url: str = ""
     """The address of Corral at which logins end; empty for the one at which they begin."""
+
+    def __post_init__(self) -> None:
+        check_site_url(self.site_url)
 
 
 class _Discovery(msgspec.Struct, frozen=True):
@@ -100,8 +110,7 @@ class Oidc:
 
     def __init__(self, settings: OidcSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
-        self._client = JsonClient(settings.authority, is_local=is_on_loopback(settings.issuer))
-        self._discovered: tuple[_Discovery, float] | None = None
+        self._client = JsonClient(settings.certificate_authority, is_local=is_on_loopback(settings.issuer))
 
     def check(self) -> None:
         """Providers look at the client's credentials before the code."""
@@ -109,7 +118,7 @@ class Oidc:
         self._trade(code_grant(Redirect("https://corral.invalid/", "", "", "check" * 9), "check"))
 
     def login_url(self, redirect: Redirect) -> str:
-        found, settings = self._discover(), self._settings
+        found, settings = self._found, self._settings
         scopes = settings.scopes.split() or [each for each in SCOPES if each in found.scopes_supported]
         return authorization_url(
             self._client.checked(found.authorization_endpoint),
@@ -142,21 +151,20 @@ class Oidc:
     def find(self, type: str, id: str, token: str) -> Identity | None:
         return Identity(GROUP, id, id, id) if type == GROUP and 0 < len(id) <= MAX_NAME else None
 
-    def _discover(self) -> _Discovery:
-        if self._discovered is None or self._discovered[1] < time.monotonic():
-            issuer = self._settings.issuer
-            answer = self._client.ask(f"{issuer.removesuffix('/')}/.well-known/openid-configuration")
-            found = answer.read(_Discovery, "discovery")
-            if found.issuer != issuer:
-                raise ProviderError("discovery", f"the provider calls itself {found.issuer[:200]!r}: use that issuer")
-            self._discovered = found, time.monotonic() + DISCOVERY_LASTS
-        return self._discovered[0]
+    @cached_property
+    def _found(self) -> _Discovery:
+        issuer = self._settings.issuer
+        answer = self._client.ask(f"{issuer.removesuffix('/')}/.well-known/openid-configuration")
+        found = answer.read(_Discovery, "discovery")
+        if found.issuer != issuer:
+            raise ProviderError("discovery", f"the provider calls itself {found.issuer[:200]!r}: use that issuer")
+        return found
 
     def _keys(self) -> list[dict[str, Any]]:
-        return self._client.ask(self._discover().jwks_uri).read(_KeySet, "discovery").keys
+        return self._client.ask(self._found.jwks_uri).read(_KeySet, "discovery").keys
 
     def _trade(self, form: dict[str, str]) -> Tokens:
-        found, client_id = self._discover(), self._settings.client_id
+        found, client_id = self._found, self._settings.client_id
         if self._secret and "client_secret_basic" in found.token_endpoint_auth_methods_supported:
             pair = base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(self._secret)}".encode()).decode()
             answer = self._client.ask(found.token_endpoint, f"Basic {pair}", form)
@@ -178,7 +186,7 @@ class Oidc:
 
     def _person(self, subject: str, claims: Claims, tokens: Tokens, earlier: str) -> Person:
         """What the ID token lacks comes from the userinfo endpoint."""
-        name, endpoint, sources = self._settings.groups_claim, self._discover().userinfo_endpoint, [claims]
+        name, endpoint, sources = self._settings.groups_claim, self._found.userinfo_endpoint, [claims]
         if endpoint and not (name in claims and "preferred_username" in claims):
             sources.append(self._client.ask(endpoint, f"Bearer {tokens.access_token}").read(dict[str, Any], "search"))
         if {each.get("sub") == subject for each in sources if each} != {True}:

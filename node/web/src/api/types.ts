@@ -721,13 +721,14 @@ export interface ExternalService extends Resource {
 export interface Githubconfig extends Resource {
   readonly accessMode: "restricted" | "unrestricted";
   readonly allowedIdentities: readonly Identity[] | null;
-  readonly authority: string | null;
+  readonly certificateAuthority: string | null;
   readonly clientId: string;
   readonly clientSecret: string | null;
   readonly enabled: boolean | null;
   readonly hostname: string | null;
   readonly name: string;
   readonly scheme: "https://" | "http://" | null;
+  readonly setUpUrl: string;
   readonly siteUrl: string | null;
 }
 
@@ -1327,7 +1328,7 @@ export interface Network extends Resource {
 export interface Oidcconfig extends Resource {
   readonly accessMode: "restricted" | "unrestricted";
   readonly allowedIdentities: readonly Identity[] | null;
-  readonly authority: string | null;
+  readonly certificateAuthority: string | null;
   readonly clientId: string;
   readonly clientSecret: string | null;
   readonly enabled: boolean | null;
@@ -1336,6 +1337,7 @@ export interface Oidcconfig extends Resource {
   readonly name: string;
   readonly prompt: string | null;
   readonly scopes: string | null;
+  readonly setUpUrl: string;
   readonly siteUrl: string | null;
 }
 

@@ -1,0 +1,173 @@
+"""`/v1/login` leads a browser to the provider, and `/v1/login/callback` gives it a session (docs/access.md).
+
+The browser is only ever sent to the provider, to `siteUrl`, or to a path of our pages.  A failure shows a stranger
+nothing but a fixed word; the rest is in the audit log.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from node.api.calls.browser import cookie_header, cookie_of
+from node.api.calls.call import NodeContext, Urls
+from node.api.calls.context import Scope, urls_of
+from node.api.calls.ids import format_id
+from node.api.http_server.errors import ApiError, http_error
+from node.api.http_server.messages import Request, Response
+from node.api.resources.parse import parse_params
+from node.api.resources.session_tokens import Headers, session_cookies
+from node.auth.browser_logins import (
+    CALLBACK,
+    LIFETIME_MS,
+    PATH,
+    BrowserLogin,
+    Purpose,
+    digest_of,
+    own_page,
+    read_login,
+    redirect_of,
+    sign_login,
+)
+from node.auth.providers.kinds import DIRECTORIES, settings_of
+from node.auth.providers.provider import LoginRefused, ProviderError
+from node.auth.sessions import SESSION_MS
+from node.model import AuditEntry, LoginProvider, RefusedError
+from node.ports import Unavailable
+from node.state.site_access import active_provider
+from node.state.tables.audit import LOGIN, MAX_WORD
+
+COOKIE = "login"
+READ_TIMEOUT = 2.0
+_HEADERS = (("Cache-Control", "no-store"), ("Referrer-Policy", "no-referrer"), ("X-Content-Type-Options", "nosniff"))
+
+T = TypeVar("T")
+
+
+class _Outdated(Exception):
+    """The request belongs to no login that may go on."""
+
+
+_FAILURES = (_Outdated, LoginRefused, ProviderError, RefusedError, Unavailable)
+
+
+async def answer_login(node: NodeContext, request: Request) -> Response:
+    """Answer one request."""
+    step = {PATH: _Visit.begin, CALLBACK: _Visit.end}.get(request.path)
+    if step is None or request.method != "GET":
+        return http_error(404 if step is None else 405)
+    try:
+        visit = _Visit(node, request, dict(parse_params(request.query)))
+    except ApiError as error:
+        return error.response()
+    try:
+        return await step(visit)
+    except _FAILURES as error:
+        return visit.fail(error)
+
+
+class _Visit:
+    """One request of the browser."""
+
+    def __init__(self, node: NodeContext, request: Request, query: Mapping[str, str]) -> None:
+        self._node, self._request, self._query = node, request, query
+        self._urls, self._keys = urls_of(request, Scope()), node.access.keys
+        self._is_setup = False
+        self._who = "unknown"
+
+    async def begin(self) -> Response:
+        node, query = self._node, self._query
+        row = await self._provider(self._read("ticket")) if "ticket" in query else active_provider(node.replica.state)
+        if row is None or row.kind in DIRECTORIES:
+            return _see_other("/login")
+        page, site = own_page(query.get("next", "/")), settings_of(row.kind, row.settings).site_url.rstrip("/")
+        if site and "there" not in query:
+            # The cookie must be set at the callback's address.  Behind a proxy a host cannot tell whether it is there.
+            ticket = {"ticket": query["ticket"]} if self._is_setup else {}
+            return _see_other(f"{site}{PATH}?{urlencode({'there': 'true', 'next': page, **ticket})}")
+        site = site or self._urls.base
+        cookie = cookie_of(self._request, COOKIE) or node.rng.randbytes(16).hex()  # Tabs share it.
+        ends, salt = node.now_ms() + LIFETIME_MS, node.rng.randbytes(16).hex()
+        login = BrowserLogin(row.uuid, ends, page, self._is_setup, site + CALLBACK, digest_of(cookie), salt)
+        redirect = redirect_of(self._keys, login, sign_login(self._keys, "state", login))
+        url = await self._ask(row, lambda provider: provider.login_url(redirect))
+        scope = f"Path={PATH}; Max-Age={LIFETIME_MS // 1000}; HttpOnly"
+        return _see_other(url, (cookie_header(COOKIE, cookie, scope, Urls(site)),))
+
+    async def end(self) -> Response:
+        login, query = self._read("state"), self._query
+        if digest_of(cookie_of(self._request, COOKIE) or "") != login.browser:
+            raise _Outdated("the login has begun in another browser, or at another address than that of the callback")
+        row = await self._provider(login)
+        if not query.get("code"):
+            raise LoginRefused(f"the provider says {query.get('error', '')!r} {query.get('error_description', '')!r}")
+        redirect = redirect_of(self._keys, login, query["state"])
+        person = await self._ask(row, lambda provider: provider.finish(redirect, query["code"]))
+        self._who = person.identity.login
+        session = await self._node.access.admit(row, person)
+        self._audit(201, "", session.account.id)
+        return _see_other(login.page, session_cookies(session.token, SESSION_MS // 1000, Urls(login.back_url)))
+
+    def fail(self, error: Exception) -> Response:
+        reason, status = _reason_of(error)
+        detail = (f"the step {error.step} has failed: {error}" if isinstance(error, ProviderError) else str(error))[
+            :300
+        ]
+        self._audit(status, msgspec.json.encode({"reason": reason, "detail": detail}).decode())
+        if not self._is_setup:
+            return _see_other(f"/login?failed={reason}")
+        text = f"The provider is not turned on, because {detail}.\nPut that right, and begin again.\n"
+        return Response(422, text.encode(), (("Content-Type", "text/plain; charset=utf-8"), *_HEADERS))
+
+    def _read(self, purpose: Purpose) -> BrowserLogin:
+        login = read_login(self._keys, purpose, self._query.get(purpose, ""), self._node.now_ms())
+        if login is None:
+            raise _Outdated(f"the {purpose} has expired, or is not of this cluster")
+        return login
+
+    async def _provider(self, login: BrowserLogin) -> LoginProvider:
+        """Return the very settings with which a login has begun."""
+        if login.is_setup and self._node.linearizable_read is not None:
+            with suppress(Unavailable):  # The draft may have been saved on another host a moment ago.
+                await self._node.linearizable_read(READ_TIMEOUT)
+        wanted = login.provider, "draft" if login.is_setup else "active"
+        rows = self._node.replica.state.login_providers.values()
+        row = next((row for row in rows if (row.uuid, row.state) == wanted), None)
+        if row is None:
+            raise _Outdated("the provider's settings have changed, or were turned on already")
+        self._is_setup = login.is_setup
+        return row
+
+    async def _ask(self, row: LoginProvider, use: Callable[[Any], T]) -> T:
+        return await self._node.access.providers.call(row, "set-up" if self._is_setup else "login", use)
+
+    def _audit(self, status: int, response: str, account_id: int | None = None) -> None:
+        self._node.audit(
+            AuditEntry(
+                created=self._node.now_ms(),
+                event=LOGIN,
+                who=self._who[:MAX_WORD],
+                account_id=account_id,
+                auth_type=None if account_id is None else "TokenAuth",
+                client=self._request.client,
+                resource_type="account",
+                resource_id=format_id("account", account_id),
+                code=status,
+                response=response,
+            )
+        )
+
+
+def _reason_of(error: Exception) -> tuple[str, int]:
+    """Return the word for the login page, and the status for the audit log."""
+    if isinstance(error, RefusedError) and error.code == "Forbidden":
+        return "forbidden", 403
+    if isinstance(error, _Outdated | LoginRefused):
+        return "expired" if isinstance(error, _Outdated) else "refused", 401
+    return "unavailable", 503
+
+
+def _see_other(url: str, headers: Headers = ()) -> Response:
+    return Response(303, b"", (("Location", url), *headers, *_HEADERS))
