@@ -21,12 +21,14 @@ _MISSING = {"not_found", "NotFound", "ResourceNotFound", "ResourceGroupNotFound"
 """Other answers with 404, a proxy's or about the subscription, do not prove that anything is gone."""
 
 
-class ProviderError(CloudError):
+class CloudAnswerError(CloudError):
     """The provider has answered with an error."""
 
     def __init__(self, status: int, code: str, message: str) -> None:
         text = f"{code or f'HTTP {status}'}: {message or 'no reason was given'}"
-        super().__init__(text, is_refusal=400 <= status < 500 and status not in _TRY_AGAIN)
+        # EC2 says this of a token with which it has started an instance already.
+        is_unsure = status in _TRY_AGAIN or code == "IdempotentParameterMismatch"
+        super().__init__(text, is_refusal=400 <= status < 500 and not is_unsure)
         self.status, self.code = status, code
 
 
@@ -90,14 +92,14 @@ def send_json(method: str, url: str, explain: Callable[[Any], tuple[str, str]], 
         code, message = explain(msgspec.json.decode(body))
     except (LookupError, TypeError, ValueError):
         code, message = "", ""
-    raise ProviderError(status, code, message)
+    raise CloudAnswerError(status, code, message)
 
 
 def unless_missing(request: Callable[..., Any], *arguments: Any) -> Any:
     """Make a request, and return None if there is no such thing."""
     try:
         return request(*arguments)
-    except ProviderError as error:
+    except CloudAnswerError as error:
         if error.status == 404 and error.code in _MISSING:
             return None
         raise

@@ -5,6 +5,7 @@ demand IMDSv2 nor tag a security group in the request that creates it.
 """
 
 import base64
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any, Literal
@@ -13,7 +14,7 @@ from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from libcloud.common.aws import AWSRequestSignerAlgorithmV4
 
-from node.clouds.calls import ProviderError, guarded, name_of_parts, page_numbers, send
+from node.clouds.calls import CloudAnswerError, guarded, name_of_parts, page_numbers, send
 from node.clouds.cloud import TAG, CloudError, Ec2Settings, Instance, Offer, Offers, OpenPort
 
 VERSION = "2016-11-15"
@@ -64,27 +65,21 @@ class Ec2:
         tags = [{"Key": key, "Value": value} for key, value in {"Name": name, **self._tags(), TAG: uuid}.items()]
         launch = self._launch(self._image())
         subnet = self._subnet()
-        try:
-            interface = {
-                "DeviceIndex": 0,
-                "SubnetId": _text(subnet, "subnetId"),
-                "SecurityGroupId": [self._group(uuid, _text(subnet, "vpcId"), ports, tags)],
-                "AssociatePublicIpAddress": not self.settings.private_address_only,
-                "DeleteOnTermination": True,
-            }
-            answer = self._call(
-                "RunInstances",
-                ClientToken=uuid,
-                UserData=base64.b64encode(user_data.encode()).decode(),
-                NetworkInterface=[interface],
-                TagSpecification=[{"ResourceType": kind, "Tag": tags} for kind in ("instance", "volume")],
-                **launch,
-            )
-        except ProviderError as error:
-            # EC2's lists lag behind: the group is new, or an instance with this token is.
-            if error.code in ("InvalidGroup.NotFound", "InvalidGroup.Duplicate", "IdempotentParameterMismatch"):
-                error.is_refusal = False
-            raise
+        interface = {
+            "DeviceIndex": 0,
+            "SubnetId": _text(subnet, "subnetId"),
+            "SecurityGroupId": [self._group(uuid, _text(subnet, "vpcId"), ports, tags)],
+            "AssociatePublicIpAddress": not self.settings.private_address_only,
+            "DeleteOnTermination": True,
+        }
+        answer = self._call_with_group(
+            "RunInstances",
+            ClientToken=uuid,
+            UserData=base64.b64encode(user_data.encode()).decode(),
+            NetworkInterface=[interface],
+            TagSpecification=[{"ResourceType": kind, "Tag": tags} for kind in ("instance", "volume")],
+            **launch,
+        )
         return _instance(answer.findall("{*}instancesSet/{*}item")[0])
 
     @guarded
@@ -99,7 +94,7 @@ class Ec2:
                     self._call("DeleteVolume", VolumeId=_text(volume, "volumeId"))
             for group in self._tagged("DescribeSecurityGroups", "securityGroupInfo", uuid):
                 self._call("DeleteSecurityGroup", GroupId=_text(group, "groupId"))
-        except ProviderError as error:
+        except CloudAnswerError as error:
             if error.code in ("DependencyViolation", "VolumeInUse") or error.code.endswith(".NotFound"):
                 return False
             raise
@@ -185,11 +180,7 @@ class Ec2:
             {"IpProtocol": p.protocol, "FromPort": p.number, "ToPort": p.number, "IpRanges": anywhere} for p in ports
         ]
         if rules and groups[0].find("{*}ipPermissions/{*}item") is None:
-            try:
-                self._call("AuthorizeSecurityGroupIngress", GroupId=group, IpPermissions=rules)
-            except ProviderError as error:
-                if error.code != "InvalidPermission.Duplicate":
-                    raise
+            self._call_with_group("AuthorizeSecurityGroupIngress", GroupId=group, IpPermissions=rules)
         return group
 
     def _tagged(self, action: str, key: str, uuid: str) -> list[Element]:
@@ -205,6 +196,17 @@ class Ec2:
             if not (token := _text(answer, "nextToken")):
                 break
         return items
+
+    def _call_with_group(self, action: str, **fields: object) -> Element:
+        """It takes a moment until all of EC2's servers know a new security group."""
+        for pause in (0.5, 1, 2, 4, 8):
+            try:
+                return self._call(action, **fields)
+            except CloudAnswerError as error:
+                if error.code not in ("InvalidGroup.NotFound", "InvalidSecurityGroupID.NotFound"):
+                    raise
+            time.sleep(pause)
+        return self._call(action, **fields)
 
     def _call(self, action: str, **fields: object) -> Element:
         settings = self.settings
@@ -227,7 +229,7 @@ class Ec2:
             answer = Element("unreadable")
         if status == 200 and answer.tag.endswith(f"{action}Response"):
             return answer
-        raise ProviderError(status, answer.findtext(".//{*}Code", ""), answer.findtext(".//{*}Message", ""))
+        raise CloudAnswerError(status, answer.findtext(".//{*}Code", ""), answer.findtext(".//{*}Message", ""))
 
 
 def _flat(name: str, value: object) -> Iterator[tuple[str, str]]:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from node.clouds.calls import (
-    ProviderError,
+    CloudAnswerError,
     guarded,
     name_of_parts,
     page_numbers,
@@ -79,7 +79,7 @@ class Hetzner:
             for kind in ("servers",) if servers else ("firewalls", "ssh_keys"):
                 for each in servers or self._labelled(kind, uuid):
                     unless_missing(self._call, "DELETE", f"{kind}/{each['id']}")
-        except ProviderError as error:
+        except CloudAnswerError as error:
             if error.code in ("resource_in_use", "locked", "conflict"):
                 return False
             raise

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl, urlsplit
+from uuid import UUID
 
 KEY = "key-of-the-test"
 Answer = tuple[int, Any]
@@ -49,7 +50,7 @@ class StandIn:
                         return
                 self.send_response(status)
                 self.end_headers()
-                self.wfile.write(b"" if answer is None else json.dumps(answer).encode())
+                self.wfile.write((answer or b"") if isinstance(answer, bytes | None) else json.dumps(answer).encode())
 
             do_GET = do_POST = do_PUT = do_DELETE = respond
 
@@ -92,7 +93,11 @@ class DigitalOceanStandIn(StandIn):
             found = [each for each in found if "name" not in query or query["name"] == each["name"]]
             page = int(query["page"])
             links = {"pages": {"next": "https://api.example/next"}} if page < len(found) else {}
-            return 200, {kind: found[page - 1 : page], "links": links, "meta": {"total": len(found)}}
+            return 200, {
+                kind: [_shown(each) for each in found[page - 1 : page]],
+                "links": links,
+                "meta": {"total": len(found)},
+            }
         for each in things:
             if rest[0] == str(each[{"keys": "fingerprint", "tags": "name"}.get(kind, "id")]):
                 if method == "GET":
@@ -102,7 +107,9 @@ class DigitalOceanStandIn(StandIn):
         return 404, {"id": "not_found", "message": "The resource you requested could not be found."}
 
     def _make(self, kind: str, body: Any) -> Answer:
-        thing = {**body, "id": next(self.ids)}
+        thing = {**body, "id": str(UUID(int=next(self.ids))) if kind == "firewalls" else next(self.ids)}
+        if kind == "tags":
+            del thing["id"]
         if kind == "keys":
             thing["fingerprint"] = hashlib.md5(base64.b64decode(body["public_key"].split()[1])).digest().hex(":")
         if kind == "keys" and any(each["public_key"] == body["public_key"] for each in self.things[kind]):
@@ -115,7 +122,7 @@ class DigitalOceanStandIn(StandIn):
             assert set(body["ssh_keys"]) & {each["fingerprint"] for each in self.things["keys"]}
             v4 = [{"type": "private", "ip_address": "10.0.0.2"}, {"type": "public", "ip_address": "203.0.113.2"}]
             self.things[kind].append({**thing, "status": "active", "networks": {"v4": v4}})
-            return 202, {"droplet": {**thing, "status": "new", "networks": {"v4": []}}}
+            return 202, {"droplet": {**_shown(thing), "status": "new", "networks": {"v4": []}}, "links": {}}
         if kind != "tags" or all(each["name"] != body["name"] for each in self.things[kind]):
             self.things[kind].append(thing)
         return 202 if kind == "firewalls" else 201, {{"keys": "ssh_key"}.get(kind, kind[:-1]): thing}
@@ -142,7 +149,7 @@ class HetznerStandIn(StandIn):
                 int(query["page"]),
             )
             pagination = {"next_page": page + 1 if page < len(found) else None}
-            return 200, {kind: found[page - 1 : page], "meta": {"pagination": pagination}}
+            return 200, {kind: [_shown(each) for each in found[page - 1 : page]], "meta": {"pagination": pagination}}
         if method == "POST":
             return self._make(kind, body)
         if any({"firewall": int(path[2])} in each["firewalls"] for each in self.things.get("servers", [])):
@@ -160,7 +167,7 @@ class HetznerStandIn(StandIn):
             assert set(body["ssh_keys"]) & {each["name"] for each in self.things["ssh_keys"]}
             thing |= {"status": "running", "public_net": {"ipv4": {"ip": "203.0.113.2"}}, "private_net": []}
         self.things[kind].append(thing)
-        return 201, {kind[:-1]: thing}
+        return 201, {kind[:-1]: _shown(thing)}
 
 
 class AzureStandIn(StandIn):
@@ -208,7 +215,7 @@ class AzureStandIn(StandIn):
             return 202, None
         if group["properties"]["provisioningState"] == "Deleting":
             groups.remove(group)
-        return 200, group
+        return 200, {key: value for key, value in group.items() if key != "deployment"}
 
     def _in_group(self, group: Any, method: str, kind: str, body: Any) -> Answer:
         if method == "PUT":
@@ -227,6 +234,12 @@ class AzureStandIn(StandIn):
         if "deployment" in group and self.outcome["provisioningState"] == "Succeeded":
             return 200, self.PARTS[kind]
         return _error(404, "ResourceNotFound", "The resource was not found.")
+
+
+def _shown(thing: dict[str, Any]) -> dict[str, Any]:
+    """Leave out what the provider does not tell of a machine, or not in the form in which it was asked for."""
+    hidden = {"user_data", "ssh_keys", "image", "size", "region", "backups", "ipv6", "server_type", "location"}
+    return {key: value for key, value in thing.items() if key not in {*hidden, "firewalls"}}
 
 
 def _error(status: int, code: str, message: str) -> Answer:

@@ -12,7 +12,7 @@ import pytest
 import requests
 
 from node.clouds.cloud import DRIVERS, TAG, Cloud, CloudError, OpenPort, connect
-from tests.fakes.clouds import KEY, AzureStandIn, DigitalOceanStandIn, HetznerStandIn, StandIn
+from tests.fakes.clouds import KEY, Answer, AzureStandIn, DigitalOceanStandIn, HetznerStandIn, StandIn
 from tests.fakes.ec2 import ARM_DEBIAN, DEBIAN, Moto, moto_server
 
 pytestmark = pytest.mark.tier(2)
@@ -191,6 +191,21 @@ def test_ec2_leaves_the_users_security_group_as_it_is(moto: Moto, uuid: str) -> 
     assert [each["GroupId"] for each in instance_of(moto, uuid)["NetworkInterfaces"][0]["Groups"]] == [group]
     destroy(cloud, uuid)
     assert moto.ask("describe_security_groups", GroupIds=[group])["SecurityGroups"][0]["IpPermissions"] == []
+
+
+def test_ec2_waits_until_its_new_security_group_is_known(moto: Moto, uuid: str) -> None:
+    lagging = {"AuthorizeSecurityGroupIngress", "RunInstances"}
+
+    class Lagging(StandIn):
+        def answer(self, method: str, path: list[str], query: dict[str, str], body: Any, key: str) -> Answer:
+            if body["Action"] in lagging:
+                lagging.remove(body["Action"])
+                return 400, b"<Response><Errors><Error><Code>InvalidGroup.NotFound</Code></Error></Errors></Response>"
+            return 200, requests.post(moto.url, body, headers={"Authorization": key}).content
+
+    with Lagging().serving() as endpoint:
+        made = connect("amazonec2", moto.settings(endpoint=endpoint)).create(uuid, "web", USER_DATA, PORTS)
+    assert (instance_of(moto, uuid)["InstanceId"], lagging) == (made.id, set())
 
 
 def test_ec2_signs_as_amazons_client_does(moto: Moto, uuid: str) -> None:
