@@ -55,3 +55,10 @@ class FakeDirectory:
 
     def find(self, type: str, id: str, token: str) -> Identity | None:
         return next((each for each in self.search("", token) if (each.type, each.id) == (type, id)), None)
+
+
+class AnyProvider(FakeDirectory):
+    """Accepts all settings, and knows nobody."""
+
+    def check(self) -> None:
+        pass

@@ -117,13 +117,14 @@ def _secret_of(call: Call, row: LoginProvider) -> str:
 async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access) -> AnyCommand:
     """A stored secret is used again only with the very same settings: it is never sent elsewhere."""
     known = next((row for row in call.state.login_providers.values() if _is_same(row, config)), None)
-    if secret := secret or ("" if known is None else _secret_of(call, known)):
-        sealed = await access.providers.secrets.seal(secret, provider_purpose(config.kind, config.settings))
-        config = msgspec.structs.replace(config, secret=sealed)
+    secret = secret or ("" if known is None else _secret_of(call, known))
     try:
-        await access.providers.call(config, "set-up", lambda provider: provider.check())
+        await access.providers.call(config, "set-up", lambda provider: provider.check(), secret)
     except ProviderError as error:
         raise provider_failure(error, sets_up=True) from None
+    if secret:
+        sealed = await access.providers.secrets.seal(secret, provider_purpose(config.kind, config.settings))
+        config = msgspec.structs.replace(config, secret=sealed)
     return DraftProvider(uuid=call.draw_uuid(), **msgspec.structs.asdict(config))
 
 

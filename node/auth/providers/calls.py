@@ -45,9 +45,14 @@ class ProviderCalls:
     """The answers to the latest searches, by who has asked for what, until the API has shown them."""
     _lanes: dict[CallLane, tuple[trio.CapacityLimiter, Semaphore]] = field(default_factory=dict)
 
-    async def call(self, config: ProviderConfig | LoginProvider, lane: CallLane, use: Callable[[Any], T]) -> T:
-        """Return what `use` does with the provider; raises ProviderError and LoginRefused."""
-        secret = self.secret_of(config)
+    async def call(
+        self, config: ProviderConfig | LoginProvider, lane: CallLane, use: Callable[[Any], T], secret: str = ""
+    ) -> T:
+        """Return what `use` does with the provider; raises ProviderError and LoginRefused.
+
+        `secret` is that of settings which are not saved yet.
+        """
+        secret = secret or self.secret_of(config)
         callers, threads = self._lanes.setdefault(lane, (trio.CapacityLimiter(AT_ONCE), Semaphore(AT_ONCE)))
 
         def run() -> T:

@@ -3,6 +3,7 @@
 import base64
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from math import inf
 from typing import Any
 
 import msgspec
@@ -22,6 +23,7 @@ from node.model import AuditEntry
 from node.ports import Offload
 from protocol.seal import Keyring
 from tests.fakes.catalogs import EmptyCatalogs
+from tests.fakes.directory import AnyProvider
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
@@ -86,7 +88,7 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
             clock=lambda: replica.now / 1000,
             rng=replica.rng,
             open_secret=ClusterSecrets(PRIVATE, replica, replica.rng).open,
-            providers=ProviderCalls(ClusterSecrets(PRIVATE, replica, replica.rng)),
+            providers=ProviderCalls(ClusterSecrets(PRIVATE, replica, replica.rng), AnyProvider().make, timeout=inf),
         ),
         "keys": KEYS,
         "join_info": lambda: b'{"cluster_id":"x"}',

@@ -18,7 +18,7 @@ PAIR = certificate("www.example")
 
 PASSWORD = "correct horse battery"
 """Of everybody."""
-SAMPLES: Mapping[str, Any] = {
+SAMPLES: dict[str, Any] = {
     "account.kind": "user",
     "backupRepository.location": "/mnt/backups",
     "catalogSource.url": "https://git.example/shop.git",
@@ -33,6 +33,7 @@ SAMPLES: Mapping[str, Any] = {
     "cpuQuota": 25_000,
     "deviceCgroupRules": ["c 188:* rw"],
     "deviceRequest.count": 0,
+    "domain": "dc=example,dc=com",
     "healthCmd": ["CMD", "true"],
     "stopSignal": "SIGQUIT",
     "sysctls": {"net.core.somaxconn": "1024"},
@@ -80,6 +81,16 @@ SAMPLES: Mapping[str, Any] = {
     "volumeTask.volumes": ["sample"],
     "stateBackupInput.recipient": Recipient(public_of(PRIVATE)).text,
     "workingDir": "/srv",
+}
+SAMPLES |= {
+    f"{kind}config.{name}": value
+    for kind in ("openldap", "ldap", "github", "oidc")
+    for name, value in {
+        "allowedIdentities": [{"externalIdType": f"{kind}_user", "externalId": "7"}],
+        "enabled": False,
+        "issuer": "https://id.example",
+        "siteUrl": "https://corral.example",
+    }.items()
 }
 """By `type.field` or, for every type that has one, by the field alone."""
 NEEDED: Mapping[str, tuple[str, ...]] = {

@@ -22,8 +22,12 @@ CALLERS = (
     "admin", "admin inside", "owner", "member", "restricted", "readonly", "user", "account key", "environment key",
     "anonymous",
 )  # fmt: skip
-WITHHELD = {"admin": set[str](), "environment key": {"password", "registrationToken"}}
-"""What Rancher lets these do and Corral does not: an environment's key is no person, and brings in no machines."""
+WITHHELD = {
+    "admin": {"githubconfig", "ldapconfig", "openldapconfig"},
+    "environment key": {"password", "registrationToken"},
+}
+"""What Rancher lets these do and Corral does not: an environment's key is no person, and brings in no machines.
+Rancher's PUT of a provider's settings changes none of them."""
 REFUSED = (401, 403, 404, 405)
 """Statuses for a right that is missing; with any other one the caller was let through."""
 METHODS = {"GET": "list", "POST": "create", "PUT": "update", "DELETE": "delete"}

@@ -1,6 +1,5 @@
 """Logins through a provider: setting it up, accounts, groups, site access, and how access ends."""
 
-from math import inf
 from threading import Event
 from typing import Any
 
@@ -10,10 +9,14 @@ import trio
 
 from node.auth.access import Credentials, decide, still
 from node.auth.providers.calls import AT_ONCE, VALID_MS
-from node.auth.providers.provider import ProviderError
-from node.commands import ConfirmPerson
+from node.auth.providers.provider import Identity, ProviderError
+from node.commands import AdmitPerson, ConfirmPerson
 from node.host.confirmations import RENEW_MS, Confirmations
+from node.model import ExternalIdentity
+from node.plan.leader.quotas.limits import Quotas, why_over
+from node.plan.leader.quotas.usage import QuotaUsage
 from node.state.site_access import active_provider
+from node.state.tables.login_providers import MAX_IDENTITIES
 from protocol.seal import public_of
 from tests.fakes.directory import OPS, SERVICE_PASSWORD, FakeDirectory
 from tests.fakes.replica import FakeReplica
@@ -39,8 +42,7 @@ class Office:
 
     def client(self, **credentials: Any) -> Client:
         client = Client(self.replica, **credentials)
-        calls = client.api._node.access.providers
-        calls.make, calls.timeout = self.directory.make, inf
+        client.api._node.access.providers.make = self.directory.make
         return client
 
     async def draft(self, **more: Any) -> Answer:
@@ -264,3 +266,20 @@ async def test_people_and_groups_are_found_but_not_with_an_environments_key(offi
     ]
     office.directory.failure = ProviderError("connection", "down")
     assert [each["login"] for each in (await ada.get("/v1/identities?name=ada")).body["data"]] == ["ada"]
+
+
+async def test_groups_ids_and_new_accounts_are_bounded(office: Office) -> None:
+    await office.set_up()
+    office.directory.add("bob", *(Identity(OPS.type, str(number), "g" * 999) for number in range(MAX_IDENTITIES + 9)))
+    office.directory.add("eve", id="x" * 256)
+    assert len((await office.try_login("bob")).body["identities"]) == 2 + MAX_IDENTITIES
+    assert (await office.try_login("eve")).body["code"] == "MaxLengthExceeded"
+
+    state, provider = office.replica.state, active_provider(office.replica.state)
+    assert provider is not None
+    full, usage = Quotas(cluster_rows={"accounts": len(state.accounts)}), QuotaUsage()
+    usage.follow(state, ())
+    for who, has_room in (("id-bob", True), ("id-new", False)):
+        identity = ExternalIdentity(type="openldap_user", id=who)
+        login = AdmitPerson(uuid="u", provider_id=provider.id, identity=identity, valid_ms=1)
+        assert (why_over(usage, state, login, quotas=full) is None) == has_room
