@@ -80,10 +80,13 @@ class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Return the host and port of each server."""
         found = []
         for text in self.server.replace(",", " ").split():
-            parts = urlsplit(f"//{text}")
-            if not parts.hostname or parts.netloc != text or "@" in text:
-                raise ValueError("server: give HOST or HOST:PORT, not a URL; for ldaps:// set tls")
-            found.append((parts.hostname, parts.port or self.port or (636 if self.tls else 389)))
+            try:
+                parts = urlsplit(f"//{text}")
+                if not parts.hostname or parts.netloc != text or "@" in text:
+                    raise ValueError
+                found.append((parts.hostname, parts.port or self.port or (636 if self.tls else 389)))
+            except ValueError:
+                raise ValueError("server: give HOST or HOST:PORT, not a URL; for ldaps:// set tls") from None
         return found
 
 

@@ -144,7 +144,8 @@ class LdapConnection:
             raise ProviderError("certificate", f"{problem}: {advice}") from None
         except Exception as error:  # ldap3 raises all kinds of errors on bytes that are not LDAP.
             advice = "check server and port; tls is for LDAPS (636), and must be off for StartTLS (389)"
-            problem = f"no answer from {self._where} ({_printable(str(error))})"
+            reason = _printable(str(error)).replace("invalid server address", "the name does not resolve")
+            problem = f"no answer from {self._where} ({reason})"
             raise ProviderError("connection", f"{problem}: {advice}") from None
 
 

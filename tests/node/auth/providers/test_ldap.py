@@ -54,6 +54,7 @@ def test_person_logs_in_with_starttls_with_ldaps_and_if_asked_for_in_plaintext(s
     [
         ({"startTls": False}, "unencrypted"),
         ({"server": "ldaps://ldap"}, "not a URL"),
+        ({"server": "ldap:x"}, "HOST:PORT"),
         ({"server": ""}, "1 to 5"),
         ({"server": "a,b,c,d,e,f"}, "1 to 5"),
         ({"domain": "example.com"}, "as a DN"),
