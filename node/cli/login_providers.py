@@ -146,7 +146,7 @@ def _command(kind: ProviderKind) -> click.Command:
         "The settings take effect only when you have logged in with them; that makes you an administrator.  "
         "What is not given stays as it is.  Local accounts keep working."
     )
-    examples = (f"node access-control enable {word} {example}",)
+    examples = [f"node access-control enable {word} {each}" for each in (example, "--password-stdin < secrets")]
     return click.command(word, cls=CliCommand, help=help_, examples=examples)(callback)
 
 

@@ -37,7 +37,9 @@ TURNS_TO_READ = 10
 """Rounds of the event loop before the next subscriber is disconnected."""
 AT_A_TIME = 100
 """Subscribers that are processed before other tasks run."""
-RIGHTS: frozenset[Table] = frozenset({"accounts", "api_keys", "environments", "members", "passwords"})
+RIGHTS: frozenset[Table] = frozenset(
+    {"accounts", "api_keys", "environments", "external_accounts", "login_providers", "members", "passwords"}
+)
 """Tables that determine who may see what: after a change in them, all subscribers are checked."""
 
 
@@ -271,7 +273,7 @@ class Feed:
         if is_whole and self._told is not None:
             changes = tuple(await differences(self._told, state))
         if is_whole or any(change.table in RIGHTS for change in changes):  # Sessions expire without a change of a row.
-            await self._renew_all(any(change.table == "members" for change in changes))
+            await self._renew_all(any(change.table in ("members", "external_accounts") for change in changes))
         await self._publish(changes)
 
     async def _renew_all(self, has_new_members: bool) -> None:

@@ -86,7 +86,7 @@ def enable() -> None:
     "local",
     examples=(
         "node access-control enable local --username root",
-        "node access-control enable --login root --password-stdin < password",
+        "node access-control enable local --login root --password-stdin < password",
     ),
 )
 @click.option(

@@ -31,6 +31,7 @@ from node.auth.ring import derive_keys
 from node.commands import (
     ActivateService,
     AddContainer,
+    AdmitPerson,
     AnyCommand,
     ChangeStackUpgrade,
     CreateAccount,
@@ -40,6 +41,8 @@ from node.commands import (
     CreateService,
     CreateStack,
     DeactivateService,
+    DisableProvider,
+    DraftProvider,
     DrainHost,
     FinishStackRemoval,
     Member,
@@ -54,7 +57,7 @@ from node.commands import (
     UpdateStack,
     UpgradeService,
 )
-from node.model import Domain, MemberRole
+from node.model import Domain, ExternalIdentity, MemberRole
 from protocol.seal import Keyring
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, launch
@@ -663,6 +666,21 @@ async def test_indexed_subscriber_lists_again_when_it_sees_with_other_rights(aut
         assert await outside.is_closed_with() == 1013
         one.with_shop()
         assert ("service", "1s1") in names(await heard(plain))
+
+
+async def test_subscriber_is_disconnected_when_its_provider_is_turned_off(autojump_clock: MockClock) -> None:
+    async with node() as one:
+        one.apply(DraftProvider(uuid="p", kind="ldapconfig", settings="{}", realm="example"))
+        ada = ExternalIdentity(type="ldap_user", id="ada")
+        account = one.apply(AdmitPerson(uuid="a", provider_id=1, identity=ada, valid_ms=10**9, sets_up=True))
+        secret = hash_secret("s" * 40, bytes(16))
+        one.apply(CreateApiKey(uuid="k", environment_id=None, account_id=account, public="A" * 20, secret_hash=secret))
+        key = "Basic " + base64.b64encode(f"{'A' * 20}:{'s' * 40}".encode()).decode()
+        peer = await one.open(FOLLOW, is_local=False, authorization=key)
+        await heard(peer)
+        one.apply(DisableProvider())
+        with trio.fail_after(1):
+            assert await peer.is_closed_with() == 1008
 
 
 def member(account: int, role: MemberRole) -> Member:

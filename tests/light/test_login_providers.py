@@ -1,9 +1,14 @@
-"""Logins through a real OpenLDAP on real daemons, set up with the command line."""
+"""Login providers on real daemons, set up with the command line: a real OpenLDAP, and the stand-in for GitHub."""
 
+import subprocess
+import sys
 from pathlib import Path
+
+import httpx
 
 from scripts.lablib.directories import BASE, PASSWORD, SERVICE_PASSWORD, slapd
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
+from tests.fakes.oauth_servers import CLIENT, SECRET, GitHubStandIn, json_server
 from tests.light.test_access import ask
 
 
@@ -60,3 +65,26 @@ def test_directory_is_turned_on_gives_roles_ends_access_and_locks_no_one_out(
     eventually(lambda: hosts_status(alice) == 401 or None, "the provider's people are out")
     for each in light.nodes:
         assert not [word for word in ("Traceback", SERVICE_PASSWORD, PASSWORD) if word in each.log()]
+
+
+def test_command_waits_for_the_login_in_the_browser(light: LightCluster) -> None:
+    first = light.found()
+    root = ("--socket", str(first.run / "api.sock"))
+    with json_server(GitHubStandIn().reply) as place:
+        words = ("--hostname", place, "--scheme", "http://", "--client-id", CLIENT, "--site-url", first.url)
+        argv = [sys.executable, "-m", "node", "access-control", "enable", "github", *words, "--password-stdin", *root]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True) as command:
+            try:
+                assert command.stdin is not None
+                assert command.stdout is not None
+                print(SECRET, file=command.stdin, flush=True)
+                assert "Open this address" in command.stdout.readline()
+                with httpx.Client(follow_redirects=True, trust_env=False, timeout=30) as browser:
+                    browser.get(command.stdout.readline().strip())
+                assert "access control is on, through github" in command.stdout.readline()
+                assert command.wait(30) == 0
+            finally:
+                command.kill()
+        assert "acme (github_org:100)" in run_node("access-control", "site-access", "--allow", "acme", *root).out
+        assert "allowed" not in run_node("access-control", "site-access", "--revoke", "acme", *root).out
