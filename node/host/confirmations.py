@@ -12,7 +12,7 @@ from math import inf
 import trio
 
 from node.auth.providers.calls import AT_ONCE, VALID_MS, ProviderCalls, stored, stored_groups
-from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
 from node.commands import ConfirmPerson
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
 from node.parts import Part
@@ -115,5 +115,5 @@ class Confirmations:
             )
 
 
-def _identity(row: ExternalIdentity) -> Identity:
-    return Identity(row.type, row.id, row.login, row.name)
+def _identity(row: ExternalIdentity) -> ProviderIdentity:
+    return ProviderIdentity(row.type, row.id, row.login, row.name)

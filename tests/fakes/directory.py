@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from threading import Event
 
-from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
 
-OPS = Identity("openldap_group", "g-1", "ops", "Operations")
+OPS = ProviderIdentity("openldap_group", "g-1", "ops", "Operations")
 SERVICE_PASSWORD = "of the service account"
 
 
@@ -20,8 +20,10 @@ class FakeDirectory:
     passwords_seen: list[str] = field(default_factory=list)
     secret: str = ""
 
-    def add(self, login: str, *groups: Identity, id: str = "", token: str = "") -> None:
-        self.people[login] = Person(Identity("openldap_user", id or f"id-{login}", login, login.title()), groups, token)
+    def add(self, login: str, *groups: ProviderIdentity, id: str = "", token: str = "") -> None:
+        self.people[login] = Person(
+            ProviderIdentity("openldap_user", id or f"id-{login}", login, login.title()), groups, token
+        )
 
     def make(self, kind: str, settings: str, secret: str) -> "FakeDirectory":
         self.secret = secret
@@ -49,11 +51,11 @@ class FakeDirectory:
                 return each
         raise LoginRefused("gone")
 
-    def search(self, text: str, token: str) -> Sequence[Identity]:
+    def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
         self.check()
         return [each for each in (OPS, *(one.identity for one in self.people.values())) if each.login.startswith(text)]
 
-    def find(self, type: str, id: str, token: str) -> Identity | None:
+    def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
         return next((each for each in self.search("", token) if (each.type, each.id) == (type, id)), None)
 
 

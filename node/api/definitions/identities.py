@@ -9,7 +9,7 @@ from node.api.calls.call import Call, Urls
 from node.api.calls.ids import parse_id
 from node.api.definitions.definition import Definition, Values, define
 from node.auth.providers.calls import stored
-from node.auth.providers.provider import Identity, LoginRefused, Provider, ProviderError
+from node.auth.providers.provider import LoginRefused, Provider, ProviderError, ProviderIdentity
 from node.model import ADMIN_ACCOUNT_ID, Account, ExternalIdentity, State
 from node.state.site_access import ACCOUNT_TYPE, active_provider, is_type_of, key_of
 from node.state.tables.login_providers import MAX_TEXT
@@ -71,7 +71,7 @@ async def _ask_provider(call: Call, identity_id: str | None) -> None:
         return
     calls, asker = call.node.access.providers, call.state.external_accounts.get(call.caller.account_id or 0)
 
-    def ask(provider: Provider, token: str) -> Sequence[Identity]:
+    def ask(provider: Provider, token: str) -> Sequence[ProviderIdentity]:
         if identity_id is None:
             return provider.search(text, token)
         return [each for each in [provider.find(type_, external_id, token)] if each is not None]

@@ -8,7 +8,7 @@ from typing import Any, Literal, Protocol, TypeVar
 import trio
 
 from node.auth.providers.kinds import make_provider
-from node.auth.providers.provider import Identity, Person, Provider, ProviderError
+from node.auth.providers.provider import Person, Provider, ProviderError, ProviderIdentity
 from node.auth.sessions import SESSION_MS
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind, SealedSecret
 from node.sealing import person_purpose, provider_purpose
@@ -41,7 +41,7 @@ class ProviderCalls:
     secrets: SealsForProviders
     make: Callable[[ProviderKind, str, str], Provider] = make_provider
     timeout: float = TIMEOUT
-    found: dict[tuple[int | None, str], Sequence[Identity]] = field(default_factory=dict)
+    found: dict[tuple[int | None, str], Sequence[ProviderIdentity]] = field(default_factory=dict)
     """The answers to the latest searches, by who has asked for what, until the API has shown them."""
     _lanes: dict[CallLane, tuple[trio.CapacityLimiter, Semaphore]] = field(default_factory=dict)
 
@@ -88,7 +88,7 @@ class ProviderCalls:
             raise ProviderError("token", "this host cannot read the cluster's secrets yet: try again") from None
 
 
-def stored(identity: Identity) -> ExternalIdentity:
+def stored(identity: ProviderIdentity) -> ExternalIdentity:
     """Return an identity as the state has it.  Ids are never cut: the state refuses long ones."""
     login, name = (text[:MAX_TEXT].encode(errors="replace").decode() for text in (identity.login, identity.name))
     return ExternalIdentity(type=identity.type, id=identity.id, login=login, name=name)

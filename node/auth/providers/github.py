@@ -20,7 +20,7 @@ from node.auth.providers.oauth import (
     is_on_loopback,
     is_origin,
 )
-from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity, Redirect
 
 USER, ORGANISATION, TEAM = "github_user", "github_org", "github_team"
 PUBLIC = "github.com"
@@ -77,9 +77,9 @@ class _Owner(msgspec.Struct, frozen=True):
     """Lists of organisations leave it out."""
 
     @property
-    def identity(self) -> Identity:
+    def identity(self) -> ProviderIdentity:
         kind = ORGANISATION if self.type == "Organization" else USER
-        return Identity(kind, str(self.id), self.login, self.name or self.login)
+        return ProviderIdentity(kind, str(self.id), self.login, self.name or self.login)
 
 
 class _Team(msgspec.Struct, frozen=True):
@@ -89,8 +89,8 @@ class _Team(msgspec.Struct, frozen=True):
     organization: _Owner
 
     @property
-    def identity(self) -> Identity:
-        return Identity(TEAM, str(self.id), f"{self.organization.login}/{self.slug}", self.name)
+    def identity(self) -> ProviderIdentity:
+        return ProviderIdentity(TEAM, str(self.id), f"{self.organization.login}/{self.slug}", self.name)
 
 
 class GitHub:
@@ -120,7 +120,7 @@ class GitHub:
             raise LoginRefused("the token is another user's")
         return now
 
-    def search(self, text: str, token: str) -> Sequence[Identity]:
+    def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
         """Finds a user or an organisation by the whole login, and the groups of who asks by the beginning."""
         wanted = text.lower()
         named = self._owner(f"/users/{quote(text, safe='')}", token) if text.strip(".") else None
@@ -128,7 +128,7 @@ class GitHub:
         found = [each for each in own if each.login.lower().startswith(wanted) or each.name.lower().startswith(wanted)]
         return list({(each.type, each.id): each for each in (named, *found) if each}.values())[:MAX_FOUND]
 
-    def find(self, type: str, id: str, token: str) -> Identity | None:
+    def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
         """Finds only the teams of who asks."""
         if not (id.isascii() and id.isdecimal()):
             return None
@@ -145,14 +145,16 @@ class GitHub:
 
     def _person(self, token: str) -> Person:
         user = self._get("/user", token).read(_Owner, "search")
-        return Person(Identity(USER, str(user.id), user.login, user.name or user.login), self._groups(token), token)
+        return Person(
+            ProviderIdentity(USER, str(user.id), user.login, user.name or user.login), self._groups(token), token
+        )
 
-    def _groups(self, token: str) -> tuple[Identity, ...]:
+    def _groups(self, token: str) -> tuple[ProviderIdentity, ...]:
         organisations = self._list("/user/orgs", list[_Owner], token)
         teams = self._list("/user/teams", list[_Team], token)
         return (*(each.identity for each in organisations), *(each.identity for each in teams))
 
-    def _owner(self, path: str, token: str) -> Identity | None:
+    def _owner(self, path: str, token: str) -> ProviderIdentity | None:
         answer = self._get(path, token)
         return None if answer.status == 404 else answer.read(_Owner, "search").identity
 

@@ -15,7 +15,7 @@ from uuid import UUID
 
 import msgspec
 
-from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
 
 if TYPE_CHECKING:
     from node.auth.providers.ldap_connection import LdapConnection, LdapEntry
@@ -175,10 +175,10 @@ class _LdapProvider:
             self._require_people(connection)
         raise LoginRefused("the person is no longer in the directory")
 
-    def search(self, text: str, token: str) -> Sequence[Identity]:
+    def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
         if not text:
             return []
-        found = set[Identity]()
+        found = set[ProviderIdentity]()
         with self._connect() as connection:
             # Whole names are asked for by themselves, so that longer ones cannot crowd them out.
             for kind in (self._people, self._groups):
@@ -188,7 +188,7 @@ class _LdapProvider:
                     found.update(self._identity(kind, entry) for entry in entries)
         return sorted(found, key=lambda one: (one.login.lower() != text.lower(), one.login, one.type))[:MAX_FOUND]
 
-    def find(self, type: str, id: str, token: str) -> Identity | None:
+    def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
         for kind in (self._people, self._groups):
             if kind.type == type:
                 with self._connect() as connection:
@@ -243,13 +243,13 @@ class _LdapProvider:
             )
         self._identity(self._people, entries[0])
 
-    def _identity(self, kind: _EntryKind, entry: "LdapEntry") -> Identity:
+    def _identity(self, kind: _EntryKind, entry: "LdapEntry") -> ProviderIdentity:
         try:
             id = self._decode_id(entry.values[self.ID.lower()][0])
         except (LookupError, ValueError):
             raise _unreadable(entry, self.ID) from None
         login = entry.text(kind.login)
-        return Identity(kind.type, str(id), login, entry.text(kind.name) or login)
+        return ProviderIdentity(kind.type, str(id), login, entry.text(kind.name) or login)
 
     def _person(self, connection: "LdapConnection", entry: "LdapEntry") -> Person:
         if self._is_disabled(entry) or self._has_ended(entry, time.time()):

@@ -21,7 +21,7 @@ from node.auth.providers.oauth import (
     code_grant,
     is_on_loopback,
 )
-from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity, Redirect
 
 USER, GROUP = "oidc_user", "oidc_group"
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
@@ -144,12 +144,12 @@ class Oidc:
         claims = verify_id_token(tokens.id_token, keys, self._settings, None) if tokens.id_token else {}
         return self._person(person.identity.id, claims, tokens, person.token)
 
-    def search(self, text: str, token: str) -> Sequence[Identity]:
+    def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
         """The protocol has no search: any text may be a group."""
         return [group] if (group := self.find(GROUP, text, token)) else []
 
-    def find(self, type: str, id: str, token: str) -> Identity | None:
-        return Identity(GROUP, id, id, id) if type == GROUP and 0 < len(id) <= MAX_NAME else None
+    def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
+        return ProviderIdentity(GROUP, id, id, id) if type == GROUP and 0 < len(id) <= MAX_NAME else None
 
     @cached_property
     def _found(self) -> _Discovery:
@@ -195,7 +195,7 @@ class Oidc:
         listed = claims[name] if isinstance(claims.get(name), list) else [claims.get(name)]
         groups = (self.find(GROUP, each, "") for each in listed if isinstance(each, str))
         login = _first_text(claims, "preferred_username", "email") or subject
-        identity = Identity(USER, subject, login, _first_text(claims, "name") or login)
+        identity = ProviderIdentity(USER, subject, login, _first_text(claims, "name") or login)
         return Person(identity, tuple(dict.fromkeys(filter(None, groups))), tokens.refresh_token or earlier)
 
 

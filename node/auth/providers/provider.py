@@ -24,7 +24,7 @@ class LoginRefused(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class ProviderIdentity:
     """A person or a group."""
 
     type: str
@@ -39,8 +39,8 @@ class Identity:
 class Person:
     """Who has logged in, as the provider sees them now."""
 
-    identity: Identity
-    groups: tuple[Identity, ...] = ()
+    identity: ProviderIdentity
+    groups: tuple[ProviderIdentity, ...] = ()
     token: str = field(default="", repr=False)
     """What `confirm` needs to ask again without the person, if anything; it is kept sealed."""
 
@@ -54,10 +54,10 @@ class Provider(Protocol):
     def confirm(self, person: Person) -> Person:
         """Return the person as they are now; raise LoginRefused if they are gone or disabled."""
 
-    def search(self, text: str, token: str) -> Sequence[Identity]:
+    def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
         """Return at most 50 people and groups whose names begin with the text; `token` is that of who asks."""
 
-    def find(self, type: str, id: str, token: str) -> Identity | None:
+    def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
         """Return one person or group."""
 
 

@@ -9,7 +9,7 @@ import trio
 
 from node.auth.access import Credentials, decide, still
 from node.auth.providers.calls import AT_ONCE, VALID_MS
-from node.auth.providers.provider import Identity, ProviderError
+from node.auth.providers.provider import ProviderError, ProviderIdentity
 from node.commands import AdmitPerson, ConfirmPerson
 from node.host.confirmations import RENEW_MS, Confirmations
 from node.model import ExternalIdentity
@@ -270,7 +270,9 @@ async def test_people_and_groups_are_found_but_not_with_an_environments_key(offi
 
 async def test_groups_ids_and_new_accounts_are_bounded(office: Office) -> None:
     await office.set_up()
-    office.directory.add("bob", *(Identity(OPS.type, str(number), "g" * 999) for number in range(MAX_IDENTITIES + 9)))
+    office.directory.add(
+        "bob", *(ProviderIdentity(OPS.type, str(number), "g" * 999) for number in range(MAX_IDENTITIES + 9))
+    )
     office.directory.add("eve", id="x" * 256)
     assert len((await office.try_login("bob")).body["identities"]) == 2 + MAX_IDENTITIES
     assert (await office.try_login("eve")).body["code"] == "MaxLengthExceeded"

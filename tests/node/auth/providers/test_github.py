@@ -10,16 +10,16 @@ import pytest
 
 from node.auth.providers.github import MAX_PAGES, GitHub, GitHubSettings
 from node.auth.providers.oauth import MAX_ANSWER_BYTES
-from node.auth.providers.provider import Identity, LoginRefused, Person, ProviderError, Redirect
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity, Redirect
 from tests.fakes.oauth_servers import CLIENT, SECRET, GitHubStandIn, Reply, json_server
 from tests.fakes.sealed import certificate
 
 pytestmark = pytest.mark.tier(2)
 
 REDIRECT = Redirect("https://corral.example/v1/login/callback", "state", "nonce", "v" * 43)
-OCTOCAT = Identity("github_user", "1", "octocat", "octocat")
-ACME = Identity("github_org", "100", "acme", "acme")
-TEAM = Identity("github_team", "7", "acme/night-shift", "Night shift")
+OCTOCAT = ProviderIdentity("github_user", "1", "octocat", "octocat")
+ACME = ProviderIdentity("github_org", "100", "acme", "acme")
+TEAM = ProviderIdentity("github_team", "7", "acme/night-shift", "Night shift")
 
 
 @pytest.fixture
@@ -50,7 +50,9 @@ def test_a_person_keeps_their_number_under_a_new_name_and_loses_groups(github: G
     person = log_in(github)
     assert (person.identity, person.groups) == (OCTOCAT, (ACME, TEAM))
     site.users[1], site.members = "renamed", set()
-    assert github.confirm(person) == Person(Identity("github_user", "1", "renamed", "renamed"), (), person.token)
+    assert github.confirm(person) == Person(
+        ProviderIdentity("github_user", "1", "renamed", "renamed"), (), person.token
+    )
 
 
 def test_a_stolen_code_is_useless_in_another_login(github: GitHub) -> None:
