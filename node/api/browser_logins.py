@@ -73,7 +73,7 @@ class _Visit:
 
     def __init__(self, node: NodeContext, request: Request, query: Mapping[str, str]) -> None:
         self._node, self._request, self._query = node, request, query
-        self._urls, self._keys = urls_of(request, Scope()), node.access.keys
+        self._urls, self._keys = urls_of(request, Scope()), node.keys.signing
         self._is_setup = False
         self._who = "unknown"
 

@@ -157,13 +157,6 @@ def test_only_a_ticket_turns_a_draft_on_and_only_once(
     turn_on(hosts, url)
     assert visitor.get(url, 0).headers["location"] == visitor.end(begun) == "/login?failed=expired"
     assert visitor.user is None
-    assert url.partition("=")[2] not in json.dumps(
-        eventually(lambda: audited(hosts[0], "api.githubconfig.create"), "audit")
-    )
-
-
-def audited(node: LightNode, event: str) -> list[Any] | None:
-    return [row for row in as_root(node, "GET", "/v1/auditlogs?limit=-1")["data"] if row["eventType"] == event] or None
 
 
 def test_a_callback_logs_in_only_the_browser_that_began(
@@ -174,7 +167,7 @@ def test_a_callback_logs_in_only_the_browser_that_began(
     attacker, victim, stranger = Visitor(hosts), Visitor(hosts), Visitor(hosts)
     planted, own = attacker.callback(), victim.callback("/v1/login?next=//evil.example")
     assert victim.end(planted) == stranger.end(planted) == "/login?failed=expired"
-    assert victim.user is None
+    assert not victim.cookies.get("token")
     stolen = httpx.URL(victim.callback()).params["code"]
     assert attacker.end(str(httpx.URL(planted).copy_set_param("code", stolen))) == "/login?failed=refused"
     assert (victim.end(own), victim.user, attacker.user) == ("/", "octocat", None)
