@@ -374,6 +374,7 @@ class Node:
             self._adapters.engine,
             self._adapters.overlay,
             on_news=lambda: self.parts.wake("overlay"),
+            address_is_own=identity.address_is_own,
         )
 
     def _make_balancers(self, identity: Identity) -> Balancers:

@@ -86,6 +86,8 @@ class Kind(IntEnum):
     """Ask a host to fetch a catalog with git: node.host.catalogs.part."""
     IMAGES = 60
     """Ask a host for its local images: node.host.local_images."""
+    SEEN_FROM = 77
+    """Also from strangers: no payload, and the reply is the address that the request came from: node.joining.nat."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -105,9 +107,10 @@ SINCE: Mapping[Kind, int] = {
     Kind.CATALOG_PART: 4,
     Kind.CATALOG_FETCH: 4,
     Kind.IMAGES: 4,
+    Kind.SEEN_FROM: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
-OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT})
+OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):

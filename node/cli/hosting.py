@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+AUTO = "auto"
+"""For --advertise: the address that the cluster sees a joining host come from."""
 PORT = click.IntRange(1, 65535)
 FOLDER = click.Path(path_type=Path, readable=False)
 """Our own check reports files that cannot be read, with advice."""
@@ -94,7 +96,7 @@ def host_options() -> Callable[[F], F]:
             "--overlay-interface",
             "advertise",
             metavar="ADDRESS|IFACE",
-            help="Address for the other hosts; needed if this host has several.",
+            help="Address for the other hosts; needed if this host has several.  At a join, `auto` asks the cluster.",
         ),
         click.option("--api-port", type=PORT, help="TCP port of the API; default: 8080."),
         click.option(
@@ -251,6 +253,9 @@ def choose_address(wanted: str | None, overlay_network: str) -> "Chosen":
     """Return the address for the other hosts; never guess between several."""
     from node.joining.addresses import AddressUnclear, local_interfaces, pick_advertise_address
 
+    if wanted == AUTO:
+        why = "only a host that joins can ask the cluster for its address"
+        raise CliError(f"--advertise {AUTO} cannot be used here", why, "give the public address: --advertise ADDRESS")
     try:
         return pick_advertise_address(local_interfaces(), wanted, overlay_network=overlay_network)
     except AddressUnclear as error:

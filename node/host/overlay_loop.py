@@ -51,6 +51,7 @@ class OverlayLoop:
     overlay: "Overlay"
     on_news: Callable[[], None] = lambda: None
     """Called when the kind of tunnel or the MTU has changed."""
+    address_is_own: bool = True
     wakeup: Wakeup = field(default_factory=Wakeup)
     ready: trio.Event = field(default_factory=trio.Event)
     report: OverlayReport | None = None
@@ -146,7 +147,7 @@ class OverlayLoop:
         host = host_of_node(state, self.me)
         if host is None or not host.subnet:
             return
-        config = render_overlay(state, host, self.private_key, self.address())
+        config = render_overlay(state, host, self.private_key, self.address(), address_is_own=self.address_is_own)
         report = await self.overlay.apply(config)
         if report.mtu is not None:
             # Docker creates the bridge, with the tunnel's MTU; then the rest of the plan can follow.

@@ -80,7 +80,8 @@ def _wanted(interfaces: tuple[HostInterface, ...], wanted: str) -> Chosen:
     except ValueError:
         names = ", ".join(interface.name for interface in interfaces)
         raise AddressUnclear(f"{wanted!r} is neither an IP address nor an interface of this host ({names})") from None
-    return Chosen(wanted, DEFAULT_MTU)  # Behind NAT, no interface has the address.
+    # Behind NAT, no interface has the address, and the way to the others is the default route.
+    return Chosen(wanted, min((DEFAULT_MTU, *(each.mtu for each in interfaces if each.has_default_route))))
 
 
 def _is_underlay(text: str, overlay_network: str) -> bool:

@@ -113,7 +113,7 @@ def seal_ca_key(ca_key_pem: bytes, seal_key: bytes, rng: Random) -> bytes:
 
 @dataclass(slots=True, eq=False)
 class Admission:
-    """The handlers of PREFLIGHT, JOIN, ADMIT and RENEW, and the planner that seals the CA key to voters."""
+    """The handlers of SEEN_FROM, PREFLIGHT, JOIN, ADMIT and RENEW, and the planner that seals the CA key to voters."""
 
     identity: Identity
     consensus: Consensus
@@ -134,6 +134,7 @@ class Admission:
         return Part(
             "admission",
             handlers={
+                Kind.SEEN_FROM: self.answer_seen_from,
                 Kind.PREFLIGHT: self.answer_preflight,
                 Kind.JOIN: self.answer_join,
                 Kind.ADMIT: self.answer_admit,
@@ -158,6 +159,10 @@ class Admission:
             clock=self.now(),
         )
         return encode_join_info(info)
+
+    async def answer_seen_from(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Tell a host the address that it comes from."""
+        return caller.address.encode()
 
     async def answer_preflight(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Check the new host's facts, and probe its ports from here."""

@@ -69,6 +69,7 @@ class ClusterSettings:
     labels: dict[str, str]
     facts: HostFacts
     api_tls: ApiTls = USUAL_API_TLS
+    address_is_own: bool = True
 
 
 class NewCluster(msgspec.Struct, frozen=True):
@@ -134,6 +135,7 @@ def new_identity(
         overlay_network=settings.overlay_network,
         overlay_mode=settings.overlay_mode,
         address=settings.address,
+        address_is_own=settings.address_is_own,
         peer_port=settings.peer_port,
         api_port=settings.api_port,
         overlay_port=settings.overlay_port,

@@ -7,8 +7,8 @@ the cluster's CA; its secret is sent only over TLS, to a member with a certifica
 import os
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
@@ -17,6 +17,7 @@ import msgspec
 import trio
 
 from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, ApiTls, Folders
+from node.joining import nat
 from node.joining.host_io import THIS_HOST, Conversation, JoinHostIO
 from node.joining.preflight import Local, PairReport, ProbeTarget, ask_docker, merge_ways
 from node.peers.outbox import NETWORK_ERRORS
@@ -41,7 +42,7 @@ from protocol.join import (
     TokenProof,
     decode_join_info,
 )
-from protocol.messages import Kind
+from protocol.messages import SINCE, Kind
 from protocol.pki import (
     ca_digest,
     certificate_from_der,
@@ -81,6 +82,7 @@ class Joining:
 
     name: str
     address: str
+    """Empty: the one that the cluster sees this host come from."""
     underlay_mtu: int
     addresses: tuple[str, ...]
     api_port: int
@@ -100,6 +102,8 @@ class Joining:
     """False with the in-memory engine, which needs no kernel."""
     leftovers: "Leftovers | None" = None
     """What a former membership left here, to be removed before the cluster admits this host."""
+    mtu_at: Callable[[str], int] | None = None
+    """Returns the MTU for an address that the cluster sees; None if the user has named the address."""
 
 
 def probe_address(joining: Joining) -> str:
@@ -154,10 +158,9 @@ async def join_cluster(
     attempt = _Attempt(joining, node, facts, own=own, now=now, host_io=host_io)
     # Trust only the certificate that the digest covers: a man in the middle could have appended a CA of its own.
     talk = partial(_conversation, host_io, info, certificate_to_pem(ca).decode(), own)
-    async with talk() as conversation:
-        found = await attempt.preflight(conversation, proof_of(token))
-        say(found)
-        _stop_if_refused(refusal_of(found), found)
+    found = await attempt.settle_address(talk, proof_of(token), info)
+    say(found)
+    _stop_if_refused(refusal_of(found), found)
     if joining.leftovers is not None and (cleared := await _clear(joining.leftovers)) is not None:
         say((cleared,))
     # Members do not wait for the end of that on one connection.
@@ -180,7 +183,10 @@ async def _conversation(
     try:
         conversation = await host_io.connect(info.peers, ca_pem)
     except ProtocolError as error:
-        advice = "open the peer port (TCP 8090) on the members and see that they are up: `node status` there"
+        advice = (
+            "open the peer port (TCP 8090) on the members and see that they are up: `node status` there; "
+            "behind the same NAT as they, this host needs hairpin NAT"
+        )
         raise JoinRefusedError(str(error), advice, own) from None
     try:
         yield conversation
@@ -217,6 +223,28 @@ class _Attempt:
     def _facts_now(self) -> JoinFacts:
         """Return the facts with the present time: the member takes the age of a reading for a wrong clock."""
         return msgspec.structs.replace(self.facts, clock=self.now())
+
+    async def settle_address(
+        self, talk: Callable[[], AbstractAsyncContextManager[Conversation]], proof: TokenProof, info: JoinInfo
+    ) -> tuple[Finding, ...]:
+        """Run the pre-flight at this host's address; if it has none or is not reached, at the one that is seen."""
+        own, mtu_at = self.joining.address, self.joining.mtu_at
+        async with talk() as conversation:
+            may_ask = mtu_at is not None and info.feature_level >= SINCE[Kind.SEEN_FROM]
+            seen = await nat.ask_address(conversation) if may_ask else None
+            found = await self.preflight(conversation, proof) if own else ()
+        if seen is None or mtu_at is None:
+            why = "the cluster does not tell hosts their addresses yet"
+            return found if own else (Finding("address", "fail", why, "upgrade it, or give --advertise ADDRESS"),)
+        if own and seen in (own, *self.joining.addresses):
+            return found
+        if own and not nat.is_unreachable(self.facts, found):
+            return (*found, nat.warn_of_private(own, seen))
+        self.joining = replace(self.joining, address=seen, underlay_mtu=mtu_at(seen))
+        self.facts = msgspec.structs.replace(self.facts, advertise=seen, underlay_mtu=self.joining.underlay_mtu)
+        async with talk() as conversation:
+            found = await self.preflight(conversation, proof)
+        return (*nat.judge_seen(self.facts, found), await nat.check_members(info.peers))
 
     async def preflight(self, conversation: Conversation, proof: TokenProof) -> tuple[Finding, ...]:
         """Answer the member's probes while it checks this host, then probe the member."""
@@ -359,7 +387,7 @@ async def _check_this_host(
         range_in_use=in_use,
         underlay_mtu=joining.underlay_mtu,
     )
-    known = {finding.check for finding in findings}
+    known = {finding.check for finding in findings} | (set() if joining.address else {"address"})
     return facts, (*findings, *(f for f in check_info(info, facts, now) if f.check not in known))
 
 

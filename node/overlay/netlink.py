@@ -129,7 +129,7 @@ def create_vxlan(netlink: IPRoute, step: CreateTunnel, vxlan: Vxlan) -> None:
         address=step.mac,
         vxlan_id=vxlan.vni,
         vxlan_port=vxlan.port,
-        vxlan_local=vxlan.local,
+        vxlan_local=vxlan.local or "0.0.0.0",
         vxlan_learning=int(vxlan.learning),
     )
 

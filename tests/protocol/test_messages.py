@@ -79,7 +79,7 @@ def test_submit_whose_id_all_replicas_would_have_to_remember_is_refused_when_tha
 
 
 def test_strangers_may_only_ask_to_join_or_to_return() -> None:
-    assert {Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT} == OPEN_TO_STRANGERS
+    assert {Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM} == OPEN_TO_STRANGERS
 
 
 def test_kinds_keep_their_numbers() -> None:

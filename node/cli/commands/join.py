@@ -16,6 +16,7 @@ from node.cli.commands.start import restart
 from node.cli.contained import advise_member
 from node.cli.errors import CliError, Interrupted
 from node.cli.hosting import (
+    AUTO,
     DaemonSettings,
     HostFlags,
     become_daemon,
@@ -55,6 +56,7 @@ MAX_TOKEN_BYTES = 4096
     examples=(
         "node join http://h1:8080 --token corral1_… --detach",
         "node join h1 --token-file ./token --name h2 --label zone=b",
+        "node join 203.0.113.7 --token-file ./token --advertise auto",
     ),
 )
 @click.argument("url")
@@ -136,6 +138,7 @@ def _join(place: DaemonSettings, host: HostFlags, base: str, token: str) -> "Joi
     """Join the cluster and return this host's new identity."""
     import trio
 
+    from node.joining.addresses import Chosen
     from node.joining.join import JoinRefusedError
     from protocol.errors import ProtocolError
     from protocol.tokens import parse_token
@@ -145,7 +148,7 @@ def _join(place: DaemonSettings, host: HostFlags, base: str, token: str) -> "Joi
     except ProtocolError as error:
         raise CliError("this join token cannot be used", str(error), "make one with `node token create`") from None
     name, labels = host_name(host.name), read_pairs(host.labels, "--label")
-    chosen = choose_address(host.advertise, USUAL_NETWORK)
+    chosen = Chosen("", 0) if host.advertise == AUTO else choose_address(host.advertise, USUAL_NETWORK)
     try:
         with held_folder(place):
             return trio.run(_run_join, place, host, base, token, name, labels, chosen.address, chosen.mtu)
@@ -224,6 +227,7 @@ async def _run_join(
         has_overlay=place.has_overlay,
         api_tls=choose_api_tls(host),
         leftovers=leftovers,
+        mtu_at=(lambda seen: choose_address(seen, USUAL_NETWORK).mtu) if host.advertise in (None, AUTO) else None,
     )
     return await join_cluster(
         place.folders,

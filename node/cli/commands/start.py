@@ -15,6 +15,7 @@ import click
 from node.cli.contained import keep_welcome
 from node.cli.errors import CliError, typed
 from node.cli.hosting import (
+    AUTO,
     DaemonSettings,
     HostFlags,
     become_daemon,
@@ -28,6 +29,7 @@ from node.cli.hosting import (
     load_identity,
     look_at_kernel,
     look_for_leftovers,
+    own_addresses,
     say_findings,
     split_flags,
     version_asker,
@@ -134,6 +136,7 @@ def plan_cluster(host: HostFlags, mode: "OverlayMode", network: str, bits: int, 
         labels=labels,
         facts=HostFacts(mtu=chosen.mtu),
         api_tls=choose_api_tls(host),
+        address_is_own=chosen.address in own_addresses(),
     )
 
 
@@ -174,8 +177,10 @@ def restart(
     _refuse_contradictions(host, identity, member)
     with held_folder(place) as folder:
         wanted = replace(identity, api_tls=choose_api_tls(host, identity.api_tls), seeds=seeds)
-        if host.advertise is not None:
-            wanted = replace(wanted, address=choose_address(host.advertise, identity.overlay_network).address)
+        # Docker repeats the options of the join.
+        if host.advertise is not None and not (IS_IMAGE and host.advertise == AUTO):
+            address = choose_address(host.advertise, identity.overlay_network).address
+            wanted = replace(wanted, address=address, address_is_own=address in own_addresses())
         if wanted != identity:
             folder.save(wanted)
         if wanted.address != identity.address:

@@ -128,7 +128,9 @@ def tunnel_mtu(config: OverlayConfig, facts: Facts) -> int:
         return config.mtu
     underlay = _underlay(config, facts)
     if underlay is not None:
-        return max(MIN_MTU, underlay.mtu - OVERHEAD[config.mode])
+        # Clouds have jumbo frames inside, but not on the way through a public address.
+        mtu = min(underlay.mtu, DEFAULT_UNDERLAY_MTU) if _is_behind_nat(config, facts) else underlay.mtu
+        return max(MIN_MTU, mtu - OVERHEAD[config.mode])
     # The underlay's address comes and goes with its lease: hold on to what there is.
     tunnel = facts.link(config.tunnel)
     return tunnel.mtu if tunnel else DEFAULT_UNDERLAY_MTU - OVERHEAD[config.mode]
@@ -193,7 +195,7 @@ def _misfit(config: OverlayConfig, link: Interface, facts: Facts) -> str | None:
     if config.mode == "vxlan":
         if link.kind != "vxlan":
             return f"{link.name} is {link.kind or 'a plain link'}, not vxlan"
-        if link.vxlan != _wanted_vxlan(config) or link.mac != vxlan_mac(config.gateway):
+        if link.vxlan != _wanted_vxlan(config, facts) or link.mac != vxlan_mac(config.gateway):
             return f"{link.name} has another underlay address, port, identifier or link address"
         return None
     if link.kind not in ("wireguard", "tun"):
@@ -221,14 +223,15 @@ def _plan_rules(config: OverlayConfig, facts: Facts) -> list[Action]:
     return [LoadRules(render_script(config, has_firewalld=has_firewalld), why)]
 
 
-def _wanted_vxlan(config: OverlayConfig) -> Vxlan:
-    return Vxlan(config.vni, config.listen_port, config.underlay_address)
+def _wanted_vxlan(config: OverlayConfig, facts: Facts) -> Vxlan:
+    # The kernel sends nothing from an address that it lacks; without one, it picks the source by the route.
+    return Vxlan(config.vni, config.listen_port, "" if _is_behind_nat(config, facts) else config.underlay_address)
 
 
 def _plan_tunnel(config: OverlayConfig, facts: Facts) -> list[Action]:
     actions: list[Action] = []
     link, mtu, name = facts.link(config.tunnel), tunnel_mtu(config, facts), config.tunnel
-    vxlan = _wanted_vxlan(config) if config.mode == "vxlan" else None
+    vxlan = _wanted_vxlan(config, facts) if config.mode == "vxlan" else None
     if link is None:
         mac = vxlan_mac(config.gateway) if vxlan else ""
         actions.append(CreateTunnel(name, vxlan, mac, f"{name} is absent"))
@@ -405,7 +408,14 @@ def _plan_removal(facts: Facts) -> OverlayPlan:
     return OverlayPlan(tuple(actions))
 
 
+def _is_behind_nat(config: OverlayConfig, facts: Facts) -> bool:
+    return not config.address_is_own and all(each.address != config.underlay_address for each in facts.addresses)
+
+
 def _underlay(config: OverlayConfig, facts: Facts) -> Interface | None:
+    if _is_behind_nat(config, facts):
+        ways = sorted((route.metric, route.link) for route in facts.routes if route.dst == "0.0.0.0/0" and route.link)
+        return facts.link(ways[0][1]) if ways else None
     carriers = (address.link for address in facts.addresses if address.address == config.underlay_address)
     return facts.link(next(carriers, ""))
 
@@ -417,6 +427,6 @@ def _warnings(config: OverlayConfig, facts: Facts) -> list[str]:
         warnings.append(f"{config.bridge} is absent: the engine has not made its network yet")
     elif all((at.link, at.address) != (config.bridge, config.gateway) for at in facts.addresses):
         warnings.append(f"{config.bridge} does not have {config.gateway}: its network is for another subnet")
-    if _underlay(config, facts) is None:
+    if config.address_is_own and _underlay(config, facts) is None:
         warnings.append(f"no link has the underlay address {config.underlay_address}: advertise another one")
     return warnings

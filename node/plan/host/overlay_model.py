@@ -114,6 +114,8 @@ class OverlayConfig:
     vni: int = 42
     peer_port: int = 8090
     """Where other hosts try the tunnel: node.host.tunnel_health."""
+    address_is_own: bool = True
+    """False behind NAT, where no link is expected to have the underlay address."""
 
     def __post_init__(self) -> None:
         """Refuse what no kernel would take, naming the field."""

@@ -9,7 +9,9 @@ from node.plan.host.overlay_model import OverlayConfig, Peer, gateway_of
 from node.state.tables.hosts import KEY_BYTES
 
 
-def render_overlay(state: State, host: Host, private_key: bytes, listen_address: str) -> OverlayConfig:
+def render_overlay(
+    state: State, host: Host, private_key: bytes, listen_address: str, *, address_is_own: bool = True
+) -> OverlayConfig:
     """Return what the overlay of `host` should be; `private_key` is the host's own and never in the state."""
     peers = tuple(
         Peer(
@@ -38,4 +40,5 @@ def render_overlay(state: State, host: Host, private_key: bytes, listen_address:
         private_key=private_key,
         peers=peers,
         peer_port=host.peer_port,
+        address_is_own=address_is_own,
     )

@@ -305,3 +305,9 @@ def test_install_prints_the_unit_and_refuses_where_systemd_does_not_run(away: Ty
         result = away("install")
         assert result.code == 1
         assert "systemd does not run here" in result.err
+
+
+def test_first_host_has_nobody_to_ask_for_its_address(away: Typed, tmp_path: Path) -> None:
+    result = away("start", "--engine", "memory", "--advertise", "auto", "--data-dir", str(tmp_path / "data"))
+    assert result.code == 1
+    assert "only a host that joins can ask" in result.err

@@ -64,7 +64,7 @@ def test_ipv6_address_is_chosen_where_there_is_no_other() -> None:
 
 
 def test_wanted_address_behind_nat_is_taken_as_told() -> None:
-    assert pick(ETH0, wanted="198.51.100.7") == Chosen("198.51.100.7", 1500)
+    assert pick(ETH0, wanted="198.51.100.7") == Chosen("198.51.100.7", ETH0.mtu)
 
 
 def test_wanted_name_that_is_nothing_here_is_refused_with_what_there_is() -> None:

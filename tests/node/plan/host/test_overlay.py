@@ -39,7 +39,7 @@ from node.plan.host.overlay_model import (
     vxlan_mac,
 )
 from node.plan.host.overlay_rules import CHAINS, iptables_rules, render_script, script_digest
-from node.plan.host.overlay_steps import ConfigureWireGuard, LoadRules, PutRoute, RemoveTunnel
+from node.plan.host.overlay_steps import ConfigureWireGuard, CreateTunnel, LoadRules, PutRoute, RemoveTunnel
 from protocol.probe import MAGIC
 from tests.fakes.overlay_host import OverlayHost
 
@@ -357,3 +357,17 @@ def test_guard_of_vxlan_lets_the_probes_of_a_joining_host_through() -> None:
     script = render_script(make_config(mode="vxlan"))
     assert f"ip saddr != @members @th,64,32 != 0x{MAGIC.hex()} counter drop" in script
     assert not MAGIC[0] & 0x08, "the bit that makes a VXLAN header valid (RFC 7348 section 5)"
+
+
+@pytest.mark.parametrize(("link_mtu", "expected"), [(9001, 1450), (1460, 1410)])
+def test_tunnel_behind_nat_fits_the_default_route_and_names_no_source(link_mtu: int, expected: int) -> None:
+    config = replace(make_config("vxlan"), address_is_own=False)
+    facts = Facts(
+        (Interface("eth0", "", link_mtu, True),),
+        (InterfaceAddress("eth0", "172.31.0.5", 20),),
+        (Route("0.0.0.0/0", via="172.31.0.1", link="eth0", proto=16),),
+    )
+    plan = plan_overlay(config, facts, {}, NOW)
+    assert tunnel_mtu(config, facts) == expected
+    assert [step.vxlan.local for step in plan.actions if isinstance(step, CreateTunnel) and step.vxlan] == [""]
+    assert not any("advertise" in warning for warning in plan.warnings)
