@@ -248,6 +248,9 @@ def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFail
     if status == 503 and _MAY_HAPPEN in str(detail):
         try_ = "check whether it happened before you try again: `node status`, then list what you changed"
         return ApiFailure(status, code, detail, "the cluster did not confirm the change in time", try_)
+    if status == 503 and str(detail).startswith("the login provider"):
+        try_ = "an administrator finds the reason in `node status`"
+        return ApiFailure(status, code, detail, "the login provider cannot be asked", try_)
     if status == 503:
         try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"
         return ApiFailure(status, code, detail, "the cluster accepts no changes now; nothing was changed", try_)

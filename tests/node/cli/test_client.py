@@ -9,6 +9,8 @@ from datetime import datetime
 
 import pytest
 
+from node.api.calls.access import provider_failure
+from node.auth.providers.provider import ProviderError
 from node.cli.client import ApiFailure, Client, failure_of, fetch_join_info
 from node.cli.errors import CliError
 from node.cli.reach import Target
@@ -146,3 +148,9 @@ def test_node_without_a_leader_says_once_how_old_its_answers_are(served: Served,
     assert typed("status").err == ""  # Its alarms say it.
     served.replica.leaderless_since = None
     assert typed("host", "ls").err == ""
+
+
+def test_login_provider_that_is_down_is_not_taken_for_a_lost_leader() -> None:
+    error = provider_failure(ProviderError("connection", "refused"), sets_up=False)
+    failure = failure_of(error.status, {"detail": error.detail}, Target("http://h1:8080"))
+    assert "the login provider cannot be asked" in failure.message
