@@ -15,18 +15,16 @@ def _approve(call: Call, data: Input) -> Creation:
     if call.caller.session is None or account is None:
         raise ApiError("Forbidden", "only a person who is logged in can approve a login, not a key")
     approval = LoginApproval(data["request"], account.sessions + times_ended(call.state), call.now + APPROVAL_MS)
-    return Creation(ApproveLogin(account_id=account.id, approval=approval), identity="own")
+    return Creation(ApproveLogin(account_id=account.id, approval=approval), identity=approval.request)
 
 
 LOGIN_APPROVAL = Definition(
     id="loginApproval",
     plural="loginApprovals",
-    fields={
-        "request": define("string", "cR", min_length=REQUEST_CHARS, max_length=REQUEST_CHARS, valid_chars="0-9a-f")
-    },
+    fields={"request": define("string", "cR", max_length=REQUEST_CHARS, valid_chars="0-9a-f")},
     acl={"admin": "c", "user": "c"},
     find=lambda call, text: text,
-    values=lambda call, row: {"request": None},
+    values=lambda call, row: {"request": row},
     create=_approve,
     identify=lambda row: None,
     is_fleeting=True,

@@ -57,6 +57,8 @@ async def _prepare(call: Call, row: Account, data: Input) -> Values:
 
 
 async def _enable(call: Call, row: Account, data: Input) -> Values:
+    if len(data["secret"]) < totp.KEY_CHARS:
+        raise ApiError("MinLengthExceeded", "send the secret that the action `prepare` has given", field="secret")
     await _check_password(call, row, data["password"])
     if (step := totp.step_of(data["secret"], data[FIELD], call.now)) is None:
         raise wrong_code(403)
@@ -88,7 +90,7 @@ def _reset(call: Call, row: Account, data: Input) -> RemoveSecondFactor:
 
 
 _PROOFS = {"password": define("password", "cR"), FIELD: define("password", "cR")}
-_KEY = define("password", "cR", min_length=totp.KEY_CHARS, max_length=totp.KEY_CHARS, valid_chars="A-Z2-7")
+_KEY = define("password", "cR", max_length=totp.KEY_CHARS, valid_chars="A-Z2-7")
 ENABLE_INPUT = Definition(
     id="enableSecondFactorInput",
     plural="enableSecondFactorInputs",

@@ -9,8 +9,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from node.auth import totp
 from node.backups.file import Recipient
 from protocol.seal import public_of
+from tests.fakes.replica import START
 from tests.fakes.sealed import PRIVATE, certificate
 
 Schema = Mapping[str, Any]
@@ -47,6 +49,9 @@ SAMPLES: dict[str, Any] = {
     "dnsSearch": ["example.com"],
     "dockerCompose": "added: {image: nginx}",
     "domains": ["www.example:80"],
+    "enableSecondFactorInput.password": PASSWORD,
+    "enableSecondFactorInput.secondFactor": totp.code_at("A" * totp.KEY_CHARS, START // totp.STEP_MS),
+    "enableSecondFactorInput.secret": "A" * totp.KEY_CHARS,
     "expose": ["90"],
     "externalIpAddresses": ["192.0.2.7"],
     "extraHosts": ["db:192.0.2.7"],
@@ -57,6 +62,7 @@ SAMPLES: dict[str, Any] = {
     "localAuthConfig.accessMode": "unrestricted",
     "localAuthConfig.password": PASSWORD,
     "logConfig": {"driver": "json-file", "config": {"max-size": "1m"}},
+    "loginApproval.request": "0f" * 16,
     "memory": 64 << 20,
     "memoryReservation": 64 << 20,
     "memorySwap": 0,

@@ -141,7 +141,8 @@ def test_environment_key_does_what_members_do_but_makes_no_project() -> None:
 
 @pytest.mark.parametrize("caller", ["user", "account key"])
 def test_person_outside_of_projects_changes_only_what_is_its_own(caller: str) -> None:
-    assert {type_ for type_, _ in changes(caller)} == {"apiKey", "password", "project", "userPreference"}
+    own = {"apiKey", "password", "project", "userPreference"}
+    assert {type_ for type_, _ in changes(caller)} == (own | {"loginApproval"} if caller == "user" else own)
 
 
 def test_administrator_is_let_through_wherever_anybody_is() -> None:
@@ -170,5 +171,7 @@ def test_schemas_of_everybody_say_what_it_may_do(world: World) -> None:
                 continue
             through = {name for type_, name in let_through(caller.name) if type_ == definition.id}
             # What is only part of requests has a POST in its schema, and no rows.
-            said = methods_of(schema) - (set() if definition.rows else {"create"})
+            said = methods_of(schema) - (set() if definition.rows or definition.create else {"create"})
+            if definition.id == "loginApproval" and caller.name == "account key":
+                said = set()  # The schemas are those of its account, but a key approves no login.
             assert said == through & {*METHODS.values()}, (caller.name, definition.id)

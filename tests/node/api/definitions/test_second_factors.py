@@ -75,7 +75,8 @@ async def test_enrolment_needs_password_and_code_and_ends_only_other_sessions() 
     good = {"password": PASSWORD, "secret": alice.key, "secondFactor": alice.code()}
     assert outcome(await alice.act("enable", None, **{**good, "password": "guess"})) == (403, "PasswordWrong")
     assert outcome(await alice.act("enable", None, **{**good, "secondFactor": "é"})) == (403, "SecondFactorWrong")
-    assert (await alice.act("enable", None, **{**good, "secret": "1" * 32})).status == 422
+    for secret in ("1" * 32, "A" * 16):
+        assert (await alice.act("enable", None, **{**good, "secret": secret})).status == 422
     assert (await alice.act("enable", alice.root, **good)).status == 403
     assert (await alice.log_in()).status == 201
     codes = (await alice.act("enable", None, **good)).body["recoveryCodes"]
