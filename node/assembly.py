@@ -52,6 +52,7 @@ from node.host.key_rotator import KeyRotator
 from node.host.local_identity import LocalIdentity
 from node.host.local_images import LocalImages
 from node.host.lookups import Lookups
+from node.host.machines import CloudMachines
 from node.host.metadata import MetadataServer
 from node.host.names import Names
 from node.host.names_check import ask_names
@@ -121,6 +122,7 @@ class Node:
         self._make_backups(identity, folder)
         self._catalogs = self._make_catalogs(identity, folder)
         self._providers = ProviderCalls(self._catalogs.secrets)
+        self._machines = CloudMachines(self.me, self.consensus, self._catalogs.secrets, adapters.now_ms, adapters.rng)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -173,6 +175,7 @@ class Node:
             *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
             self._catalogs.part,
             Confirmations(self.me, self.consensus, self._providers, self._adapters.now_ms).part,
+            self._machines.part,
             self._api_certificate.part,
             self._feed.part,
             self.upgrader.part,
@@ -595,6 +598,7 @@ class Node:
             repositories=self._repositories,
             catalogs=self._catalogs,
             cluster_secrets=self._catalogs.secrets,
+            clouds=self._machines,
             balancers=self._counters,
             wheels=self._wheels,
             rejoin=self._rejoiner.rejoin if self._rejoiner else None,

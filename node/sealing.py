@@ -54,6 +54,11 @@ def file_purpose(uuid: str) -> str:
     return f"value of secret {uuid}"
 
 
+def cloud_purpose(driver: str, settings: Mapping[str, object]) -> str:
+    """Return the purpose of a cloud provider's keys; they can be opened only for that endpoint."""
+    return f"keys of {driver} at {settings.get('endpoint', '')}"
+
+
 def repository_purpose(location: str) -> str:
     """Return the purpose of a repository's password and credentials; they can be opened only for that location."""
     return f"keys of repository {location}"

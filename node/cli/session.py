@@ -37,6 +37,7 @@ PLURALS = {
     "lb": "loadbalancerservices",
     "container": "containers",
     "host": "hosts",
+    "machine": "machines",
     "apikey": "apikeys",
     "token": "registrationtokens",
     "registry": "registries",

@@ -23,7 +23,7 @@ class CloudError(Exception):
     def __init__(self, message: str, *, is_refusal: bool = False) -> None:
         super().__init__(message)
         self.is_refusal = is_refusal
-        """The provider has said no (a wrong key, size or image, a quota): the call has certainly started no instance."""
+        """The provider has said no (a wrong key, size or image, a quota): the call has surely started no instance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class Cloud(Protocol):
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
         """Start the instance, tagged in the same request, without waiting for it.
 
-        What an earlier call has made is used again.  Where the provider allows, a second call starts no second instance.
+        What an earlier call has made is used again.  Where the provider allows, it starts no second instance.
         """
 
     def destroy(self, uuid: str) -> bool:

@@ -24,6 +24,7 @@ from node.commands.environments import *
 from node.commands.hosts import *
 from node.commands.key_rotations import *
 from node.commands.login_providers import *
+from node.commands.machines import *
 from node.commands.pull_tasks import *
 from node.commands.redeploys import *
 from node.commands.second_factors import *

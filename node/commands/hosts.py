@@ -108,6 +108,8 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     id: int
     lose_data: Annotated[bool, Since(4)] = False
     """Without it, a host that holds data is not removed."""
+    machine: Annotated[Literal["", "destroy", "keep"], Since(4)] = ""
+    """What becomes of its machine at a cloud provider; empty: that stays, and is reported."""
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -13,7 +13,7 @@ from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
-    "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts",
+    "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts", "machines",
 ]  # fmt: skip
 
 

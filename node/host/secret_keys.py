@@ -17,6 +17,7 @@ from node.model import (
     BackupRepository,
     CatalogSource,
     Certificate,
+    CloudMachine,
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
@@ -37,6 +38,7 @@ from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
 from node.sealing import (
     certificate_purpose,
+    cloud_purpose,
     copy_key,
     domain_purpose,
     draw_key,
@@ -188,6 +190,7 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     Secret: "secrets",
     DomainIssuer: "domain_issuers",
     DomainCertificate: "domain_certificates",
+    CloudMachine: "machines",
     BackupRepository: "backup_repositories",
     CatalogSource: "catalog_sources",
     SecondFactor: "second_factors",
@@ -205,6 +208,7 @@ _PURPOSES: Mapping[type[SecretRow], Callable[[Any], str]] = {
     BackupRepository: lambda row: repository_purpose(row.location),
     CatalogSource: lambda row: git_purpose(row.url),
     Certificate: lambda row: certificate_purpose(row.uuid),
+    CloudMachine: lambda row: cloud_purpose(row.driver, row.settings),
     DomainCertificate: lambda row: domain_purpose(row.name),
     DomainIssuer: lambda row: issuer_purpose(row.uuid),
     ExternalAccount: lambda row: person_purpose(row.realm, row.identity.id),

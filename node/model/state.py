@@ -21,6 +21,7 @@ from node.model.features import Since
 from node.model.history import History
 from node.model.hosts import Host
 from node.model.login_providers import ExternalAccount, LoginProvider
+from node.model.machines import CloudMachine
 from node.model.pull_tasks import PullTask
 from node.model.results import Result
 from node.model.row import Row
@@ -65,6 +66,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     domain_issuers: Annotated[dict[int, DomainIssuer], Since(4)] = {}
     domain_certificates: Annotated[dict[int, DomainCertificate], Since(4)] = {}
     backup_repositories: Annotated[dict[int, BackupRepository], Since(4)] = {}
+    machines: Annotated[dict[int, CloudMachine], Since(4)] = {}
     volume_tasks: Annotated[dict[int, VolumeTask], Since(4)] = {}
     catalog_sources: Annotated[dict[int, CatalogSource], Since(4)] = {}
     second_factors: Annotated[dict[int, SecondFactor], Since(4)] = {}
@@ -117,6 +119,7 @@ Table = Literal[
     "domain_issuers",
     "domain_certificates",
     "backup_repositories",
+    "machines",
     "volume_tasks",
     "catalog_sources",
     "second_factors",

@@ -40,6 +40,7 @@ from node.state.tables import (  # Each registers its handlers.
     key_rotations as key_rotations,
     keys as keys,
     login_providers as login_providers,
+    machines as machines,
     members as members,
     pull_tasks as pull_tasks,
     purge as purge,

@@ -19,6 +19,7 @@ from node.state.secrets import drop_lost
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
 from node.state.tables.key_rotations import make_keys_due
 from node.state.tables.keys import note_former_holder
+from node.state.tables.machines import suspend_machines
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import SnapshotMeta, make_config
@@ -66,6 +67,7 @@ def recovered_state(
     if lost:
         make_keys_due(txn, "removal")
     drop_lost(txn)
+    suspend_machines(txn)
     names = {host.node: host.name for host in hosts}
     known = (before.given_up if before else {}) | {node: names.get(node, node[:8]) for node in sorted(lost)}
     given_up = dict(list(known.items())[-MAX_GIVEN_UP:])

@@ -12,6 +12,7 @@ from node.model import (
     BackupRepository,
     CatalogSource,
     Certificate,
+    CloudMachine,
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
@@ -35,7 +36,7 @@ MAX_VALUE_BYTES = 500 * 1024
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
 SecretRow = (
     RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
-    | CatalogSource | SecondFactor | LoginProvider | ExternalAccount
+    | CatalogSource | CloudMachine | SecondFactor | LoginProvider | ExternalAccount
 )  # fmt: skip
 
 
@@ -50,6 +51,7 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(Secret).values(),
         *tables.table(DomainIssuer).values(),
         *tables.table(DomainCertificate).values(),
+        *tables.table(CloudMachine).values(),
         *tables.table(BackupRepository).values(),
         *tables.table(CatalogSource).values(),
         *tables.table(SecondFactor).values(),

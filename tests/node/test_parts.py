@@ -119,6 +119,7 @@ from tests.node.host.test_agent import SharedEngine, until
 from tests.node.host.test_audit_writer import entry, rows
 from tests.node.host.test_backups import BackingUp
 from tests.node.host.test_claims import make_claims
+from tests.node.host.test_machines import CloudSite
 from tests.node.host.test_names import METADATA, FakeServer
 from tests.node.host.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
@@ -772,6 +773,16 @@ async def account_is_confirmed(folder: Path) -> None:
         await until(lambda: not any(row.confirmed_until for row in site.state.external_accounts.values()), seconds=4000)
 
 
+async def machine_is_created(folder: Path) -> None:
+    fault, site = Fault(), CloudSite()
+    await site.wish()
+    leader = site.leader()
+    leader.replica = fault.within(site, "submit")
+    async with supervised("machines", leader.run):
+        await strike(fault)
+        await until(lambda: site.machine.state == "bootstrapping", seconds=4000)
+
+
 class Silent:
     """A link over which no host answers."""
 
@@ -786,6 +797,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "catalogs": catalog_is_refreshed,
     "confirmations": account_is_confirmed,
+    "machines": machine_is_created,
     "host facts": host_says_what_it_is,
     "host certificate": host_certificate_is_renewed,
     "known hosts": others_are_remembered,

@@ -125,6 +125,7 @@ ELSEWHERE = tuple(
     in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations", "volume_backups", "volume_moves")
     or kind.__module__ == "node.commands.second_factors"
     or kind.__module__ == "node.commands.login_providers"
+    or kind.__module__ == "node.commands.machines"
     or kind.__module__ in ("node.commands.backups", "node.commands.catalogs", "node.commands.redeploys")
 )
 """Played in the scenes `entry`, `self-upgrade`, `moves` and `cluster`, and in tests/node/host and tests/node/api."""

@@ -15,12 +15,14 @@ from node.api.derived.logs import Frame, LogQuery
 from node.auth.access import Caller
 from node.auth.ring import Signing
 from node.backups.file import BackupHeader
+from node.clouds.cloud import Cloud, CloudSettings
 from node.commands import ReportCatalogRefresh
 from node.config import PlainHttp
 from node.model import (
     AuditEntry,
     CatalogCopy,
     CatalogSource,
+    CloudMachine,
     Container,
     GitRemote,
     Host,
@@ -148,6 +150,14 @@ class KeepsCatalogs(Protocol):
         """Raise RefusedError with git's reason."""
 
 
+class CallsClouds(Protocol):
+    """Cloud providers: node.host.machines.  Both methods raise CloudError."""
+
+    def settings_of(self, row: CloudMachine) -> CloudSettings: ...
+
+    async def ask(self, driver: str, settings: CloudSettings, question: Callable[[Cloud], Any]) -> Any: ...
+
+
 class SealsForCluster(Protocol):
     """Secrets that every host can open: node.host.cluster_secrets."""
 
@@ -241,6 +251,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     repositories: ReadsRepositories | None = None
     catalogs: KeepsCatalogs | None = None
     cluster_secrets: SealsForCluster | None = None
+    clouds: CallsClouds | None = None
     backups: MakesBackups | None = None
     restored: PlansResuming | None = None
     wheels: KeepsWheels | None = None

@@ -47,6 +47,7 @@ from node.api.definitions.login_approvals import LOGIN_APPROVAL
 from node.api.definitions.login_providers import LOGIN_PROVIDERS
 from node.api.definitions.logs import CONTAINER_LOGS
 from node.api.definitions.lookups import DNS_LOOKUP, DNS_LOOKUP_INPUT
+from node.api.definitions.machines import MACHINES
 from node.api.definitions.members import CHANGE_MEMBER_INPUT, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT
 from node.api.definitions.networking import NETWORKING
 from node.api.definitions.payloads import PAYLOADS
@@ -105,7 +106,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     DOCTOR_REPORT, LAUNCH_VERSION, SERVICE_CONSUME_MAP, *STORAGE, *NETWORKING, *PAYLOADS,
     *BACKUP_REPOSITORIES, VOLUME_TASK,
     COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, DNS_LOOKUP, DNS_LOOKUP_INPUT, SERVICE_PLACEMENT, PULL_TASK, PROCESS_INSTANCE,
-    *VOLUME_MOVES, *LOCAL_IMAGES,
+    *VOLUME_MOVES, *LOCAL_IMAGES, *MACHINES,
     DEVICE_REQUEST,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE,
     *STATE_BACKUPS, *CATALOG_SOURCES,

@@ -18,6 +18,7 @@ from node.plan.engine_health import describe_engine, hosts_without_engine
 from node.plan.host.backups import state_backup_alarms
 from node.plan.host.problems import host_problems
 from node.plan.host.volume_backups import backup_alarms
+from node.plan.leader.machines import machine_alarms
 from node.plan.tunnel_health import describe_tunnel
 from protocol.ids import NodeId
 
@@ -88,6 +89,7 @@ def _alarms(call: Call) -> list[str]:
         *(f"{host.name}: {describe_engine(host)}" for host in engines),
         *(f"{host.name}: {describe_tunnel(host)}" for host in tunnels if is_admin or call.owns(host.environment_id)),
         *(each.text for each in quotas),
+        *(machine_alarms(call.state) if is_admin else ()),
         *backup_alarms(call.state, call.now, lambda environment_id: is_admin or call.owns(environment_id)),
     ]
 

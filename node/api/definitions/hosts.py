@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import (
@@ -26,6 +28,7 @@ from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import drain_values
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
+from node.api.http_server.errors import ApiError
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, describe_engine
@@ -34,6 +37,7 @@ from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_data, host_removal
 from node.state.resources.reservations import amounts_of, reserved_on
 from node.state.resources.volumes import data_on_host
+from node.state.tables.machines import machine_under
 
 MAX_LISTED = 100
 COMPUTE_TOTAL = 1_000_000
@@ -111,7 +115,15 @@ def _update(call: Call, row: Host, data: Input) -> UpdateHost:
 
 
 def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
-    return host_removal(call.state, row, lose_data=call.query.get("loseData") == "true")
+    removal = host_removal(call.state, row, lose_data=call.query.get("loseData") == "true")
+    if (machine := machine_under(call.state, row)) is None:
+        return removal
+    if call.caller.kind != "admin":
+        raise ApiError("Forbidden", f"{row.name} is a machine at {machine.driver}: ask an administrator to remove it")
+    if (fate := call.query.get("machine")) not in ("destroy", "keep"):
+        choices = "add machine=destroy to destroy it with its disk, or machine=keep to go on paying for it"
+        raise ApiError("Conflict", f"{row.name} is a machine at {machine.driver}: {choices}")
+    return replace(removal, machine=fate)
 
 
 def _data_values(call: Call, row: Host) -> Values:

@@ -25,6 +25,7 @@ from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.api.join_script.script import pasted_line
+from node.api.join_script.user_data import render_user_data
 from node.auth.access import Caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
@@ -123,7 +124,8 @@ def _shown(call: Call, token: ParsedToken) -> Values:
     """Return what a new host is given; `digests` must have been called in a thread."""
     text, url = render_token(token), url_for_hosts(call)
     command = pasted_line(url, text, *digests())
-    return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}"}
+    user_data = render_user_data(url, text, digests(), call.state.cluster.ca)
+    return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}", "userData": user_data}
 
 
 async def _open_tokens(call: Call, text: str | None) -> None:
@@ -252,6 +254,7 @@ REGISTRATION_TOKEN = Definition(
         "image": define("string", is_filter=False, description="always null: there is no agent image"),
         "registrationUrl": define("string", is_private=True, is_filter=False),
         "token": define("string", is_private=True, is_filter=False),
+        "userData": define("string", is_private=True, is_filter=False, description="the command, for cloud-init"),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(

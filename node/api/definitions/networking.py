@@ -41,7 +41,7 @@ _PORTS = "ports are published by a container's launch configuration"
 _ADDRESSES = "addresses are chosen by the cluster"
 _NETWORKS = "an environment has one managed network for as long as it exists"
 _LABELS = "labels belong to their host (PUT its labels) or to a container's launch configuration"
-_MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
+_MACHINES = "a physicalHost only shows a host: create a machine, or run the command of a registrationToken"
 
 
 def _state_of_container(row: Container) -> str:

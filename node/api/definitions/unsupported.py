@@ -11,7 +11,6 @@ from node.api.definitions.common import (
     DEFAULT_PROCESSES,
     DEFAULT_STATES,
     LABEL_CHARS,
-    MACHINE_STATES,
     MAP_STATES,
     SERVICE_STATES,
     STACK_STATES,
@@ -23,7 +22,6 @@ from node.api.definitions.launch import CONFIG_FIELDS
 
 _COMPOSE_AGENT = "Corral reads compose files itself and has no services of Docker Compose's"
 _KUBERNETES = "Corral runs its own scheduler only"
-_MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
 _VIRTUAL = "virtual machines are not built"
 _AGENTS = "Corral has no agents apart from its nodes: see clusterMember"
 _SNAPSHOTS = "snapshots of volumes are not built"
@@ -151,7 +149,6 @@ _INSTANCE_PROCESSES = (
     "allocate", "create", "deallocate", "error", "migrate", "purge", "remove", "restart", "restore", "start", "update",
     "updatehealthy", "updatereinitializing", "updateunhealthy",
 )  # fmt: skip
-_TEXTS = "array[string]"
 _MACHINES_AND_HOSTS = (
     _absent(
         "virtualMachine",
@@ -188,23 +185,6 @@ _MACHINES_AND_HOSTS = (
             *refused("hostAccess", _VIRTUAL, "proxy", input="containerProxy"),
             *refused("container", _VIRTUAL, "setlabels", input="setLabelsInput"),
         ),
-    ),
-    _absent(
-        "machine",
-        _MACHINES,
-        {
-            **common_fields(MACHINE_STATES),
-            **{name: define("string", "cN", is_filter=False) for name in (
-                "authCertificateAuthority", "authKey", "dockerVersion", "engineInstallUrl", "engineStorageDriver",
-            )},
-            **{name: define("map[string]", "cN") for name in ("engineEnv", "engineLabel", "engineOpt", "labels")},
-            **{name: define(_TEXTS, "cN") for name in ("engineInsecureRegistry", "engineRegistryMirror")},
-            "driver": define("string", "N", max_length=128),
-            "externalId": define("string", "N", max_length=128),
-            "extractedConfig": define("string", "uN", is_filter=False, admin_only=True),
-            "name": define("string", "cR", min_length=1),
-        },
-        refused("physicalHost", _MACHINES, "bootstrap", "create", "error", "remove", "update"),
     ),
     _absent(
         "agent",

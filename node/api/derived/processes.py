@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 NO_WAY_BACK = "a rollback runs to its end, or until the next upgrade"
 _HEALTH = "the hosts that check a container set its health"
 _ENGINE = "a step of Rancher's process engine that no client asks for"
-_MACHINES = "hosts join by running the command of a registrationToken; Corral makes no machines"
+_MACHINES = "a physicalHost only shows a host: create a machine, or run the command of a registrationToken"
 _UNFINISHED = "upgrading canceling-upgrade canceled-upgrade upgraded"
 _UPGRADES = f"{_UNFINISHED} rolling-back finishing-upgrade"
 """The states of a stack while some of its services are upgraded."""

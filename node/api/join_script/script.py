@@ -32,13 +32,13 @@ def is_welcome(state: State, text: str, now: int) -> bool:
     return refuse_token(state, proof_of(token), now / 1000) is None
 
 
-def pasted_line(url: str, token: str, package: str, dependencies: str) -> str:
+def pasted_line(url: str, token: str, package: str, dependencies: str, *, shell: str = "sudo sh") -> str:
     """Return the command that adds a host; it runs nothing but the script for the files with these digests."""
     digest = hashlib.sha256(render_pinned(token, package).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
     fetch = f"s=$(curl -fsSL {shlex.quote(f'{url}/v1/scripts/{token}/{PINNED}')}) || exit"
     complaint = "corral: the script was altered, or is of another release: get a new line from that node"
     verify = f"""printf %s "$s" | sha256sum | grep -q {digest} || {{ echo '{complaint}' >&2; exit 1; }}"""
-    return f"""({fetch}; {verify}; printf %s "$s" | sudo sh -s {shlex.quote(url)} {dependencies})"""
+    return f"""({fetch}; {verify}; printf %s "$s" | {shell} -s {shlex.quote(url)} {dependencies})"""
 
 
 def render_pinned(token: str, package: str) -> str:
@@ -138,6 +138,7 @@ set -- join "$base" --detach
 if [ -n "${CATTLE_AGENT_IP:-}" ]; then
     set -- "$@" --advertise "$CATTLE_AGENT_IP"
 fi
+[ -z "${CORRAL_HOST_NAME:-}" ] || set -- "$@" --name "$CORRAL_HOST_NAME"
 labels=${CATTLE_HOST_LABELS:-}
 while [ -n "$labels" ]; do
     label='' rest=${labels%%&*}

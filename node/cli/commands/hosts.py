@@ -8,6 +8,7 @@ import click
 
 from node.cli.commands.authority import readmit
 from node.cli.commands.drains import drain
+from node.cli.commands.machines import create, fate_of, keys, machines_in, offers, remove_machine, wait_for_machines
 from node.cli.completing import complete_names
 from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError
@@ -24,7 +25,6 @@ MIB = 1024 * 1024
 
 HINTS = {
     "add": "token create",
-    "create": "token create",
     "cordon": "host deactivate HOST",
     "evacuate": "host drain HOST",
     "uncordon": "host activate HOST",
@@ -35,7 +35,7 @@ HINTS = {
 
 @click.group("host", cls=CliGroup, hints=HINTS, examples=("node host ls", "node host label h1 zone=a"))
 def command() -> None:
-    """List, label, drain, deactivate and remove hosts."""
+    """Create, list, label, drain, deactivate and remove hosts."""
 
 
 def _state_of(row: Json) -> str:
@@ -122,8 +122,9 @@ def _reserved_of(row: Json) -> str:
 @reach_options()
 @pass_session
 def ls(session: ApiSession) -> None:
-    """List the hosts of the environment, and how busy they are: what is used / what there is."""
+    """List the hosts of the environment, with machines on their way, and what is used / what there is."""
     rows = session.list("host", include="instances")
+    rows += [{**row, "agentIpAddress": row["publicAddress"]} for row in machines_in(session) if not row["hostId"]]
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row.get("name") or row.get("hostname")),
@@ -226,6 +227,9 @@ def deactivate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 
 command.add_command(drain)
 command.add_command(readmit)
+command.add_command(create)
+command.add_command(offers)
+command.add_command(keys)
 
 
 @command.command("activate", examples=("node host activate h2", "node host activate h2 h3"))
@@ -242,21 +246,36 @@ def activate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 @click.argument("host", shell_complete=complete_names("host"))
 @click.option("--force", is_flag=True, help="Remove it even if it is active and answers.")
 @lose_data_option()
+@click.option("--keep-machine", "keep", is_flag=True, help="Leave its machine at the cloud provider, and forget it.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
 @reach_options()
 @pass_session
-def rm(session: ApiSession, host: str, force: bool, lose_data: bool, yes: bool) -> None:
-    """Remove a host that will not come back; otherwise run `node leave` on the host itself."""
+def rm(session: ApiSession, host: str, force: bool, lose_data: bool, keep: bool, yes: bool) -> None:
+    """Remove a host that will not come back; otherwise run `node leave` on the host itself.
+
+    A machine that `node host create` has made is destroyed.
+    """
+    machines = {row["hostId"] or row["id"]: row for row in machines_in(session)}
+    for each in candidates_of([row for row in machines.values() if not row["hostId"]]):
+        if each.is_full(host):
+            remove_machine(session, each, keep=keep, yes=yes)
+            return
     found = session.find("host", host)
+    machine = machines.get(found.id)
     name = found.names[0]
     if found.row["state"] == "active" and found.row.get("agentState") not in AWAY and not force:
-        try_ = f"run `node leave` on {name} itself; or `node host drain {name}` first, or --force"
+        leave = "" if machine else f"run `node leave` on {name} itself; or "
+        try_ = f"{leave}`node host drain {name}` first, or --force"
         raise CliError(f"{name} is active", "only hosts that are down or inactive can be removed", try_)
     name_lost_data(session, session.path("host", found.id), name, lose_data=lose_data)
-    session.confirm(f"Remove {name}{session.where}, and its containers from the cluster?", yes=yes)
+    fate = f" {fate_of(machine, keep=keep)}." if machine else ""
+    session.confirm(f"Remove {name}{session.where}, and its containers from the cluster?{fate}", yes=yes)
     if found.row["state"] == "active":
         session.act("host", found.id, "deactivate")
-    session.client.delete(session.path("host", found.id) + ("?loseData=true" if lose_data else ""))
+    query = ["loseData=true"] * lose_data + [f"machine={'keep' if keep else 'destroy'}"] * bool(machine)
+    session.client.delete(f"{session.path('host', found.id)}?{'&'.join(query)}".rstrip("?"))
     wait_for(session, [Goal("host", name, found.id, is_removal=True)])
+    if machine:
+        wait_for_machines(session, [machine], is_removal=True)
     session.printer.one(found.row, f"removed {name}")

@@ -15,6 +15,7 @@ from node.commands import (
 from node.model import (
     DEFAULT_ENVIRONMENT_ID,
     ApiKey,
+    CloudMachine,
     Cluster,
     Container,
     Done,
@@ -153,7 +154,8 @@ def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
     row = _existing(txn, command.id)
     if row.id == DEFAULT_ENVIRONMENT_ID:
         raise RefusedError("Conflict", f"{row.name} is the default environment and stays; it can be renamed")
-    hosts = [host.name for host in txn.table(Host).values() if host.environment_id == row.id and host.removed is None]
+    hosts = {host.name for host in txn.table(Host).values() if host.environment_id == row.id and host.removed is None}
+    hosts |= {each.name for each in txn.table(CloudMachine).values() if each.joins == row.id and each.removed is None}
     if hosts:
         message = f"{row.name} still has hosts ({', '.join(sorted(hosts)[:5])}): remove them first"
         raise RefusedError("Conflict", message)

@@ -12,6 +12,7 @@ from node.commands import (
     MarkHostUp,
     RaiseFeatureLevel,
     RemoveHost,
+    RemoveMachine,
     ReportHost,
     SetHostState,
     UpdateHost,
@@ -26,6 +27,7 @@ from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
 from node.state.tables.environments import live_environment
 from node.state.tables.key_rotations import make_keys_due
+from node.state.tables.machines import machine_under, remove_machine
 from node.state.txn import Txn
 from protocol.admission import NEW_TOKEN
 from protocol.ids import NodeId
@@ -256,6 +258,8 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
     _return_use(txn, row)
+    if command.machine and (machine := machine_under(txn, row)) is not None:
+        remove_machine(txn, RemoveMachine(id=machine.id, keeps_instance=command.machine == "keep"))
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
     if txn.feature_level >= 4:
         make_keys_due(txn, "removal")

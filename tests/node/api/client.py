@@ -19,12 +19,14 @@ from node.auth.providers.calls import ProviderCalls
 from node.auth.ring import ClusterKeys, derive_keys
 from node.backups.file import BackupHeader
 from node.host.cluster_secrets import ClusterSecrets
+from node.host.machines import CloudMachines
 from node.model import AuditEntry
 from node.ports import Offload
 from protocol.seal import Keyring
 from tests.fakes.catalogs import EmptyCatalogs
 from tests.fakes.directory import AnyProvider
 from tests.fakes.lookups import FakeLookups
+from tests.fakes.machines import FakeCloud
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
 
@@ -75,6 +77,13 @@ class EmptyBackups:
         pass
 
 
+def clouds_of(replica: FakeReplica) -> CloudMachines:
+    secrets = ClusterSecrets(PRIVATE, replica, replica.rng)
+    return CloudMachines(
+        replica.consensus.node, replica, secrets, replica.now_ms, replica.rng, FakeCloud(replica.now_ms).connect
+    )
+
+
 def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
     """Return the context of an API on this replica; `fields` add to it or replace the usual ones."""
     usual = {
@@ -91,6 +100,7 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
             providers=ProviderCalls(ClusterSecrets(PRIVATE, replica, replica.rng), AnyProvider().make, timeout=inf),
         ),
         "keys": KEYS,
+        "clouds": clouds_of(replica),
         "join_info": lambda: b'{"cluster_id":"x"}',
     }
     return NodeContext(replica=replica, **{**usual, **fields})

@@ -204,13 +204,20 @@ DIFFERENCES = (
         r"(composeProject|composeService|volume) actions extra \w+",
         "the captured project role has fewer actions; here all are refused alike",
     ),
-    (r"machine field missing \w+Config", "providers of machines, which Corral does not make"),
+    (r"machine field missing \w+Config", "providers for which Corral has no driver, and docker-machine's files"),
+    (r"type (hetznerConfig|cloudProvider|cloudOffers|cloudOffersInput)", "another provider, and what providers offer"),
+    (
+        r"(amazonec2|azure|digitalocean)Config .*",
+        "today's APIs of the providers; keys are never shown",
+    ),
+    (r"machine .*", "for administrators only, and without docker-machine: see docs/clouds.md"),
+    (r"registrationToken field extra userData", "the command as user data for cloud-init"),
     (r"processInstance field exitReason\.maxLength", "why something is not done yet is said in whole"),
     (r"processInstance field \w+\.description", "what is never known here is said to be so"),
     (r"machine field name\.minLength", "the two captured documents disagree"),
 )
 
-_MACHINES = "machines: hosts that Rancher made at a provider, which Corral does not"
+_MACHINES = "docker-machine and its other drivers: such hosts join with user data"
 CAPTURED: dict[str, str | None] = {
     "account": None,
     "activeSetting": None,
@@ -218,10 +225,10 @@ CAPTURED: dict[str, str | None] = {
     "addRemoveLoadBalancerServiceLinkInput": None,
     "addRemoveServiceLinkInput": None,
     "agent": None,
-    "amazonec2Config": _MACHINES,
+    "amazonec2Config": None,
     "apiKey": None,
     "auditLog": None,
-    "azureConfig": _MACHINES,
+    "azureConfig": None,
     "baseMachineConfig": _MACHINES,
     "certificate": None,
     "changeSecretInput": None,
@@ -239,7 +246,7 @@ CAPTURED: dict[str, str | None] = {
     "credential": "the base of apiKey, password and registrationToken, which have ids of their own here",
     "databasechangelog": "tables and parts of Rancher's server itself",
     "databasechangeloglock": "tables and parts of Rancher's server itself",
-    "digitaloceanConfig": _MACHINES,
+    "digitaloceanConfig": None,
     "dnsService": None,
     "dockerBuild": None,
     "dynamicSchema": "tables and parts of Rancher's server itself",

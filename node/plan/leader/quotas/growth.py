@@ -413,6 +413,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     **dict.fromkeys((c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_whole)),
     **dict.fromkeys((c.MoveVolume, c.CancelVolumeMove, c.ReportVolumeMove), _reserved(_volume_move)),
     c.CreateRegistryCredential: _login,
+    c.ClaimMachine: _reserved(_new("tokens")),
+    c.ReportMachine: _reserved(_changed("machines")),
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),
     c.ShareEnvironmentKey: _reserved(_key_copies),
     c.ResealSecrets: _reserved(_resealed),

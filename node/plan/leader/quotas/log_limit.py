@@ -33,6 +33,7 @@ GOES_ON = frozenset(
         c.MoveContainer,
         c.RemoveEnvironment,
         c.RemoveHost,
+        c.RemoveMachine,
         c.RemoveService,
         c.RemoveServiceLink,
         c.RemoveStack,

@@ -63,6 +63,34 @@ export interface Agent extends Resource {
   readonly uuid: string | null;
 }
 
+export interface Amazonec2Config extends Resource {
+  readonly accessKey: string | null;
+  readonly ami: string | null;
+  readonly deviceName: string | null;
+  readonly endpoint: string | null;
+  readonly iamInstanceProfile: string | null;
+  readonly instanceType: string | null;
+  readonly keypairName: string | null;
+  readonly monitoring: boolean | null;
+  readonly privateAddressOnly: boolean | null;
+  readonly region: string | null;
+  readonly requestSpotInstance: string | null;
+  readonly rootSize: string | null;
+  readonly secretKey: string | null;
+  readonly securityGroup: string | null;
+  readonly sessionToken: string | null;
+  readonly spotPrice: string | null;
+  readonly sshKeypath: string | null;
+  readonly sshUser: string | null;
+  readonly subnetId: string | null;
+  readonly tags: string | null;
+  readonly useEbsOptimizedInstance: boolean | null;
+  readonly usePrivateAddress: string | null;
+  readonly volumeType: string | null;
+  readonly vpcId: string | null;
+  readonly zone: string | null;
+}
+
 export interface ApiKey extends Resource {
   readonly accountId: string | null;
   readonly created: string | null;
@@ -99,6 +127,24 @@ export interface AuditLog extends Resource {
   readonly resourceType: string | null;
   readonly responseCode: string;
   readonly responseObject: string;
+}
+
+export interface AzureConfig extends Resource {
+  readonly clientId: string | null;
+  readonly clientSecret: string | null;
+  readonly dockerPort: string | null;
+  readonly dockerSwarmMasterPort: string | null;
+  readonly endpoint: string | null;
+  readonly image: string | null;
+  readonly location: string | null;
+  readonly password: string | null;
+  readonly publishSettingsFile: string | null;
+  readonly size: string | null;
+  readonly sshPort: string | null;
+  readonly subscriptionCert: string | null;
+  readonly subscriptionId: string | null;
+  readonly tenantId: string | null;
+  readonly username: string | null;
 }
 
 export interface BackupRepository extends Resource {
@@ -210,6 +256,24 @@ export interface ChangeSecretInput extends Resource {
   readonly newSecret: string;
   readonly oldSecret: string;
   readonly secondFactor: string | null;
+}
+
+export interface CloudOffers extends Resource {
+  readonly images: readonly unknown[];
+  readonly regions: readonly unknown[];
+  readonly sizes: readonly unknown[];
+}
+
+export interface CloudOffersInput extends Resource {
+  readonly amazonec2Config: Amazonec2Config | null;
+  readonly azureConfig: AzureConfig | null;
+  readonly digitaloceanConfig: DigitaloceanConfig | null;
+  readonly hetznerConfig: HetznerConfig | null;
+  readonly keysFrom: string | null;
+}
+
+export interface CloudProvider extends Resource {
+  readonly name: string;
 }
 
 export interface Cluster extends Resource {
@@ -533,6 +597,21 @@ export interface DeviceRequest extends Resource {
   readonly options: Readonly<Record<string, string>>;
 }
 
+export interface DigitaloceanConfig extends Resource {
+  readonly accessToken: string | null;
+  readonly backups: boolean | null;
+  readonly endpoint: string | null;
+  readonly image: string | null;
+  readonly ipv6: boolean | null;
+  readonly privateNetworking: string | null;
+  readonly region: string | null;
+  readonly size: string | null;
+  readonly sshKeyFingerprint: string | null;
+  readonly sshPort: string | null;
+  readonly sshUser: string | null;
+  readonly userdata: string | null;
+}
+
 export interface DisableSecondFactorInput extends Resource {
   readonly password: string;
   readonly secondFactor: string;
@@ -754,6 +833,15 @@ export interface HealthcheckInstanceHostMap extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+}
+
+export interface HetznerConfig extends Resource {
+  readonly apiToken: string | null;
+  readonly endpoint: string | null;
+  readonly image: string | null;
+  readonly serverLocation: string | null;
+  readonly serverType: string | null;
+  readonly sshKey: string | null;
 }
 
 export interface HistoryEvent extends Resource {
@@ -1261,11 +1349,14 @@ export interface LoginApproval extends Resource {
 
 export interface Machine extends Resource {
   readonly accountId: string | null;
+  readonly amazonec2Config: Amazonec2Config | null;
   readonly authCertificateAuthority: string | null;
   readonly authKey: string | null;
+  readonly azureConfig: AzureConfig | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly digitaloceanConfig: DigitaloceanConfig | null;
   readonly dockerVersion: string | null;
   readonly driver: string | null;
   readonly engineEnv: Readonly<Record<string, string>> | null;
@@ -1276,10 +1367,16 @@ export interface Machine extends Resource {
   readonly engineRegistryMirror: readonly string[] | null;
   readonly engineStorageDriver: string | null;
   readonly externalId: string | null;
-  readonly extractedConfig: string | null;
+  readonly hetznerConfig: HetznerConfig | null;
+  readonly hostId: string | null;
+  readonly joinUrl: string;
+  readonly keysFrom: string | null;
   readonly kind: string | null;
   readonly labels: Readonly<Record<string, string>> | null;
   readonly name: string;
+  readonly openPorts: readonly number[] | null;
+  readonly privateAddress: string | null;
+  readonly publicAddress: string | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly state: "active" | "bootstrapping" | "created" | "creating" | "error" | "erroring" | "removed" | "removing" | "requested" | "updating";
@@ -1603,6 +1700,7 @@ export interface RegistrationToken extends Resource {
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
+  readonly userData: string;
   readonly usesLeft: number | null;
   readonly uuid: string | null;
 }

@@ -1,0 +1,295 @@
+"""Machines at cloud providers, and what the providers offer; for administrators (docs/clouds.md).
+
+Keys are tried before they are stored: with wrong ones a machine could never be removed.
+"""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+
+from node.api.calls.access import Access
+from node.api.calls.call import Call, CallsClouds
+from node.api.calls.ids import format_id
+from node.api.definitions.common import MACHINE_STATES, common_fields, common_values, find_in, refused, rows_of
+from node.api.definitions.definition import (
+    Action,
+    Creation,
+    Deferred,
+    Definition,
+    Field,
+    Input,
+    Relationship,
+    Values,
+    define,
+)
+from node.api.definitions.keys import url_for_hosts
+from node.api.definitions.stacks import environment_for_new
+from node.api.http_server.errors import ApiError
+from node.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
+from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKeys
+from node.config import is_loopback
+from node.installation.wheels import digests
+from node.model import CloudMachine, SealedSecret
+from node.sealing import cloud_purpose
+from node.state.tables.machines import host_on
+
+T = TypeVar("T")
+MAX_LABEL_CHARS = 4096
+"""Of all labels together: EC2 takes 16 KB of user data."""
+_ENGINE = "Docker is installed from the image's distribution, with its defaults"
+_CONFIGS = {f"{driver}Config": driver for driver in DRIVERS}
+_LIVE = frozenset({"creating", "bootstrapping", "active", "error"})
+
+
+def _clouds(call: Call) -> CallsClouds:
+    if call.node.clouds is None or call.state.feature_level < CreateMachine.SINCE:
+        raise ApiError("Conflict", "hosts of earlier releases know no machines: upgrade all hosts first")
+    return call.node.clouds
+
+
+def _given(data: Input) -> tuple[str, Input]:
+    """Return the driver, and those of its settings that are not empty."""
+    named = [name for name in _CONFIGS if data.get(name) is not None]
+    if len(named) != 1:
+        raise ApiError("MissingRequired", f"give exactly one of {', '.join(_CONFIGS)}", field="driver")
+    return _CONFIGS[named[0]], {name: value for name, value in data[named[0]].items() if value not in (None, "")}
+
+
+def _account_of(call: Call, driver: str, row: CloudMachine) -> Input:
+    """Return the keys of a machine with all that says where they are sent."""
+    if row.driver != driver:
+        raise ApiError("InvalidReference", f"{row.name} is at {row.driver}, not at {driver}", field="keysFrom")
+    try:
+        settings = _clouds(call).settings_of(row)
+    except CloudError as error:
+        raise ApiError("Conflict", f"{row.name}: {error}") from None
+    return {
+        each.encode_name: getattr(settings, each.name)
+        for each in msgspec.structs.fields(settings)
+        if each.required or each.encode_name in settings.KEYS or each.name.endswith("endpoint")
+    }
+
+
+def _settings(driver: str, given: Input) -> CloudSettings:
+    kind = DRIVERS[driver][0]
+    for each in msgspec.structs.fields(kind):
+        if each.required and each.encode_name not in given:
+            raise ApiError("MissingRequired", f"{driver}Config needs {each.encode_name}", field=each.encode_name)
+    return msgspec.convert(given, kind)
+
+
+def _read(call: Call, data: Input) -> tuple[str, CloudSettings]:
+    driver, given = _given(data)
+    if data.get("keysFrom") is not None:
+        given |= _account_of(call, driver, call.state.machines[data["keysFrom"]])
+    return driver, _settings(driver, given)
+
+
+async def _ask(call: Call, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
+    try:
+        answer: T = await _clouds(call).ask(driver, settings, question)
+    except CloudError as error:
+        raise ApiError("InvalidOption", f"{driver}: {error}", field=f"{driver}Config") from None
+    return answer
+
+
+async def _seal(call: Call, driver: str, settings: CloudSettings) -> tuple[Input, SealedSecret]:
+    """Return the settings without the keys, and the keys."""
+    assert call.node.cluster_secrets is not None
+    public: Input = msgspec.to_builtins(settings)
+    keys = msgspec.json.encode({name: public.pop(name) for name in settings.KEYS}).decode()
+    return public, await call.node.cluster_secrets.seal(keys, cloud_purpose(driver, public))
+
+
+def _join_url(call: Call) -> str:
+    url = url_for_hosts(call)
+    if (host := urlsplit(url).hostname or "") == "localhost" or is_loopback(host):
+        advice = "`node setting set api.host URL` names an address that it can reach"
+        raise ApiError("Conflict", f"no machine in a cloud can join through {url}: {advice}")
+    if call.state.cluster.overlay_mode == "vxlan":
+        raise ApiError("Conflict", "a vxlan overlay is not encrypted: add hosts of its own network, with --user-data")
+    return url
+
+
+def _create(call: Call, data: Input) -> Creation:
+    (driver, settings), url, uuid = _read(call, data), _join_url(call), call.draw_uuid()
+    labels = data.get("labels") or {}
+    text = "&".join(f"{key}={value}" for key, value in labels.items())
+    if len(text) > MAX_LABEL_CHARS or not (text.isascii() and text.isprintable()) or any("=" in key for key in labels):
+        raise ApiError("InvalidFormat", f"labels have up to {MAX_LABEL_CHARS} ASCII characters in all", field="labels")
+
+    async def wish(access: Access) -> AnyCommand:
+        await _ask(call, driver, settings, lambda cloud: cloud.find(uuid))
+        public, secret = await _seal(call, driver, settings)
+        return CreateMachine(
+            uuid=uuid,
+            name=data["name"],
+            description=data.get("description"),
+            joins=environment_for_new(call),
+            driver=driver,
+            settings=public,
+            secret=secret,
+            labels=labels,
+            open_ports=tuple(data.get("openPorts") or ()),
+            join_url=url,
+            dependencies=(await call.node.offload(digests))[1],
+        )
+
+    return Creation(wish)
+
+
+def _update(call: Call, row: CloudMachine, data: Input) -> Deferred:
+    """Only the keys change.  Those of another account would report that nothing is left of the machine."""
+    given = data.get(f"{row.driver}Config") or {}
+    keys = {name: given[name] for name in DRIVERS[row.driver][0].KEYS if given.get(name)}
+    settings = _settings(row.driver, row.settings | keys)
+
+    async def replace_keys(access: Access) -> AnyCommand:
+        if not await _ask(call, row.driver, settings, lambda cloud: cloud.find(row.uuid)) and row.instance:
+            advice = f"if it is gone, use `node host rm {row.name} --keep-machine`"
+            raise ApiError("Conflict", f"these keys do not see instance {row.instance.id}: {advice}")
+        return SetMachineKeys(id=row.id, secret=(await _seal(call, row.driver, settings))[1])
+
+    return replace_keys
+
+
+def _remove(call: Call, row: CloudMachine, data: Input | None = None) -> AnyCommand:
+    return RemoveMachine(id=row.id)
+
+
+def _values(call: Call, row: CloudMachine) -> Values:
+    host, found, message = host_on(call.state, row), row.instance, row.message
+    if not message and row.state == "removing" and call.now < row.quiet_after:
+        message = f"an instance may still appear: looking for {(row.quiet_after - call.now) // 60_000 + 1} more min"
+    failed = row.state == "error"
+    return {
+        **common_values(row, kind="machine", owner=row.joins, state=row.state, message=message, failed=failed),
+        f"{row.driver}Config": dict(row.settings),
+        "driver": row.driver,
+        "externalId": found and found.id,
+        "hostId": host and format_id("host", host.id),
+        "joinUrl": row.join_url,
+        "labels": row.labels,
+        "openPorts": list(row.open_ports),
+        "privateAddress": (found and found.private_address) or None,
+        "publicAddress": (found and found.public_address) or None,
+    }
+
+
+def _config(driver: str) -> Definition:
+    kind, fields = DRIVERS[driver][0], dict[str, Field]()
+    for each in msgspec.structs.fields(kind):
+        type_ = "password" if each.encode_name in kind.KEYS else "boolean" if each.type is bool else "string"
+        default, needed = (None, "needed, unless `keysFrom` is given") if each.required else (each.default, None)
+        longest = {"password": 4096, "string": 1024}.get(type_)
+        fields[each.encode_name] = define(type_, "cN", default=default or None, max_length=longest, description=needed)
+    fields |= {name: define("string", "cN", later=why) for name, why in kind.REFUSED.items()}
+    return Definition(id=f"{driver}Config", plural=f"{driver}Configs", fields=fields, acl={"admin": ""}, is_admins=True)
+
+
+async def _offers(call: Call, driver: str, data: Input) -> Offers:
+    config = f"{driver}Config"
+    _, settings = _read(call, {"keysFrom": data.get("keysFrom"), config: data.get(config) or {}})
+    return await _ask(call, driver, settings, lambda cloud: cloud.offers())
+
+
+def _hosts(call: Call, row: CloudMachine) -> list[Any]:
+    return list(filter(None, [host_on(call.state, row)]))
+
+
+_KEYS_FROM = define("reference[machine]", "cN", is_filter=False, description="a machine whose keys are used again")
+MACHINE = Definition(
+    id="machine",
+    prefix="1mc",
+    plural="machines",
+    fields={
+        **common_fields(MACHINE_STATES, writable="c"),
+        "name": define("string", "cR", min_length=1, max_length=63, valid_chars="a-zA-Z0-9-"),
+        **{name: define(name, "cuN", is_filter=False) for name in _CONFIGS},
+        **{
+            name: define("string", "cN", is_filter=False, later=_ENGINE)
+            for name in (
+                "authCertificateAuthority",
+                "authKey",
+                "dockerVersion",
+                "engineInstallUrl",
+                "engineStorageDriver",
+            )
+        },
+        **{name: define("map[string]", "cN", later=_ENGINE) for name in ("engineEnv", "engineLabel", "engineOpt")},
+        "engineInsecureRegistry": define("array[string]", "cN", later=_ENGINE),
+        "engineRegistryMirror": define("array[string]", "cN", later=_ENGINE),
+        "driver": define("string", "N", max_length=128),
+        "externalId": define("string", "N", max_length=128, description="the provider's id of the instance"),
+        "hostId": define("reference[host]", "N"),
+        "joinUrl": define("string", description="through which it joins"),
+        "keysFrom": _KEYS_FROM,
+        "labels": define("map[string]", "cN", description="of its host"),
+        "openPorts": define("array[int]", "cN", min=1, max=65535, max_items=32, description="TCP, besides Corral's"),
+        "privateAddress": define("string", "N"),
+        "publicAddress": define("string", "N"),
+    },
+    links=(
+        Relationship("account", "project", lambda call, row: call.state.environments.get(row.joins)),
+        Relationship("hosts", "host", _hosts, many=True),
+    ),
+    actions=(
+        Action("update", _LIVE | {"removing"}, output="machine", command=_update),
+        Action("remove", _LIVE, output="machine", command=_remove),
+        Action(
+            "forget",
+            _LIVE | {"removing"},
+            output="machine",
+            command=lambda call, row, data: RemoveMachine(id=row.id, keeps_instance=True),
+        ),
+        *refused("physicalHost", "the leader takes these steps", "bootstrap", "create", "error"),
+    ),
+    acl={"admin": "crud"},
+    is_admins=True,
+    whom_to_ask="only administrators see and make machines, since root on any host administers the cluster",
+    rows=rows_of("machines"),
+    find=find_in("machines"),
+    may_see=lambda call, row: call.caller.kind == "admin" and call.owns(row.joins),
+    values=_values,
+    create=_create,
+    update=_update,
+    delete=_remove,
+)
+MACHINES = (
+    MACHINE,
+    *map(_config, DRIVERS),
+    Definition(
+        id="cloudProvider",
+        plural="cloudProviders",
+        fields={"id": define("string"), "name": define("string")},
+        actions=(
+            Action("offers", frozenset({"active"}), "cloudOffersInput", "cloudOffers", answer=_offers, status=200),
+        ),
+        acl={"admin": "r"},
+        is_admins=True,
+        rows=lambda call: list(DRIVERS),
+        find=lambda call, text: text if text in DRIVERS else None,
+        identify=str,
+        values=lambda call, row: {"name": row},
+    ),
+    Definition(
+        id="cloudOffersInput",
+        plural="cloudOffersInputs",
+        fields={**{name: define(name, "cN") for name in _CONFIGS}, "keysFrom": _KEYS_FROM},
+        acl={"admin": ""},
+        is_admins=True,
+    ),
+    Definition(
+        id="cloudOffers",
+        plural="cloudOffers",
+        fields=dict.fromkeys(
+            ("regions", "sizes", "images"), define("array[json]", description="each with `id` and `description`")
+        ),
+        acl={"admin": ""},
+        is_admins=True,
+        values=lambda call, row: msgspec.to_builtins(row),
+        is_fleeting=True,
+    ),
+)

@@ -1,0 +1,54 @@
+"""Machines that the cluster has asked a cloud provider for (docs/clouds.md)."""
+
+from typing import ClassVar, Literal
+
+import msgspec
+
+from node.model.row import Row
+from node.model.secrets import CLUSTER_WIDE, SealedSecret
+
+MachineState = Literal["creating", "bootstrapping", "active", "error", "removing", "removed"]
+
+
+class MachineWish(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What an administrator has asked for."""
+
+    name: str
+    description: str | None = None
+    joins: int
+    """The environment of its host."""
+    driver: str
+    settings: dict[str, str | bool] = {}
+    """The driver's, without the keys."""
+    secret: SealedSecret | None = None
+    """The keys as a JSON object, sealed to the cluster's key."""
+    labels: dict[str, str] = {}
+    """Of its host."""
+    open_ports: tuple[int, ...] = ()
+    """TCP ports that the provider's firewall lets in, besides Corral's."""
+    join_url: str
+    dependencies: str = ""
+    """The digest of those that the node at `join_url` hands out."""
+
+
+class MachineInstance(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What the provider has listed."""
+
+    id: str
+    public_address: str = ""
+    private_address: str = ""
+
+
+class CloudMachine(Row, MachineWish, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """It stays until the provider confirms that nothing is left.  All that is made there carries its uuid."""
+
+    environment_id: ClassVar[int] = CLUSTER_WIDE
+    state: MachineState = "creating"
+    message: str = ""
+    asked: int | None = None
+    """When a leader took the right to call `create`; that is given once."""
+    quiet_after: int = 0
+    """From when an empty list is believed: before, a call may be on its way, or the list may lag."""
+    token: int | None = None
+    """The row of its join token, by which its host is known."""
+    instance: MachineInstance | None = None

@@ -1,0 +1,126 @@
+"""What commands mean for machines at cloud providers, and which host is on one."""
+
+from msgspec.structs import replace
+
+from node.commands import ClaimMachine, CreateMachine, CreateToken, RemoveMachine, ReportMachine, SetMachineKeys
+from node.model import CLUSTER_WIDE, CloudMachine, Done, Host, JoinToken, RefusedError, State
+from node.state.handlers import handles
+from node.state.rules.configs import check_host_name
+from node.state.secrets import check_secret, drop_unused_keys
+from node.state.tables.environments import create_token, live_environment
+from node.state.txn import Txn
+
+MAX_MACHINES = 250
+MAX_MESSAGE = 1024
+
+
+def live_machines(tables: Txn | State) -> list[CloudMachine]:
+    """Return the machines that may cost money."""
+    return [row for row in tables.table(CloudMachine).values() if row.removed is None]
+
+
+def is_on(host: Host, row: CloudMachine) -> bool:
+    """Whether a host has joined with the machine's token, or by hand with its name and from its address."""
+    if host.removed is not None or row.removed is not None:
+        return False
+    if row.token is not None and host.counted_token == row.token:
+        return True
+    found = row.instance
+    return found is not None and host.name == row.name and host.address in (found.public_address, found.private_address)
+
+
+def host_on(tables: Txn | State, row: CloudMachine) -> Host | None:
+    return next((host for host in tables.table(Host).values() if is_on(host, row)), None)
+
+
+def machine_under(tables: Txn | State, host: Host) -> CloudMachine | None:
+    return next((row for row in tables.table(CloudMachine).values() if is_on(host, row)), None)
+
+
+def _live_machine(txn: Txn, machine_id: int) -> CloudMachine:
+    row = txn.table(CloudMachine).get(machine_id)
+    if row is None or row.removed is not None:
+        raise RefusedError("Not Found", f"there is no machine 1mc{machine_id}: see `node host ls`")
+    return row
+
+
+@handles(CreateMachine)
+def create_machine(txn: Txn, command: CreateMachine) -> Done:
+    live_environment(txn, command.joins)
+    check_host_name(command.name)
+    check_secret(txn, CLUSTER_WIDE, command.secret)
+    others = live_machines(txn)
+    if len(others) >= MAX_MACHINES:
+        raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MAX_MACHINES} machines: remove one first")
+    names = [*(row.name for row in others), *(host.name for host in txn.table(Host).values() if host.removed is None)]
+    if command.name.lower() in map(str.lower, names):
+        raise RefusedError("NotUnique", f"a host or a machine is already called {command.name}", "name")
+    row = txn.new_row(CloudMachine, command)
+    txn.put(row)
+    return Done("machine", row.id)
+
+
+@handles(SetMachineKeys)
+def set_keys(txn: Txn, command: SetMachineKeys) -> Done:
+    check_secret(txn, CLUSTER_WIDE, command.secret)
+    txn.put(replace(_live_machine(txn, command.id), secret=command.secret))
+    drop_unused_keys(txn, CLUSTER_WIDE)
+    return Done("machine", command.id)
+
+
+@handles(ClaimMachine)
+def claim_machine(txn: Txn, command: ClaimMachine) -> Done:
+    row = _live_machine(txn, command.id)
+    if row.asked is not None:
+        raise RefusedError("Conflict", f"the provider has been asked for {row.name} already")
+    token = CreateToken(
+        uuid=command.token_uuid,
+        environment_id=row.joins,
+        token_id=command.token_id,
+        secret_hash=command.secret_hash,
+        expires=command.expires,
+        uses_left=1,
+    )
+    made = create_token(txn, token)
+    txn.put(replace(row, asked=txn.at, quiet_after=txn.at + command.quiet_ms, token=made.id, message=""))
+    return Done("machine", row.id)
+
+
+@handles(ReportMachine)
+def report_machine(txn: Txn, command: ReportMachine) -> Done:
+    row = _live_machine(txn, command.id)
+    if row.state != command.before:
+        raise RefusedError("Conflict", f"{row.name} is {row.state} by now")
+    if command.state == "removed":
+        return _end(txn, row)
+    row = replace(row, state=command.state, message=command.message[:MAX_MESSAGE])
+    txn.put(replace(row, quiet_after=command.quiet_after, instance=command.instance))
+    return Done("machine", row.id)
+
+
+@handles(RemoveMachine)
+def remove_machine(txn: Txn, command: RemoveMachine) -> Done:
+    row = _live_machine(txn, command.id)
+    if (host := host_on(txn, row)) is not None:
+        raise RefusedError("Conflict", f"{row.name} is host 1h{host.id}: use `node host rm {host.name}`")
+    token = None if row.token is None else txn.table(JoinToken).get(row.token)
+    if token is not None and token.removed is None:
+        txn.put(replace(token, state="removed", removed=txn.at))
+    if command.keeps_instance or row.asked is None:
+        return _end(txn, row)
+    txn.put(replace(row, state="removing", message=""))
+    return Done("machine", row.id)
+
+
+def _end(txn: Txn, row: CloudMachine) -> Done:
+    txn.put(replace(row, state="removed", removed=txn.at, secret=None, message=""))
+    drop_unused_keys(txn, CLUSTER_WIDE)
+    return Done("machine", row.id)
+
+
+def suspend_machines(txn: Txn) -> None:
+    """After a restore or a recovery the state may be old: nothing is created or destroyed without a new word."""
+    for row in live_machines(txn):
+        if row.asked is None or row.state == "removing":
+            message = f"it was {row.state} in the state from which the cluster was recovered, and was left as it is"
+            txn.put(replace(row, state="error", message=message, asked=row.asked or txn.at))

@@ -1,0 +1,68 @@
+"""`host create`, `offers`, `keys` and `rm` against the real API, with a provider in memory and no leader's loop."""
+
+import pytest
+from msgspec.structs import replace
+
+from node.commands import ClaimMachine, ReportMachine
+from node.model import MachineInstance
+from protocol.seal import public_of
+from tests.fakes.replica import ME
+from tests.fakes.sealed import PRIVATE
+from tests.fakes.states import admit
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+
+CREATE = ("host", "create", "web", "--driver", "hetzner", "--no-wait")
+
+
+@pytest.fixture(autouse=True)
+def keyed(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    served.replica.apply(replace(admit(1), node=ME, seal_key=public_of(PRIVATE)))
+    monkeypatch.setenv("HCLOUD_TOKEN", "good-secret")
+
+
+def test_keys_are_tried_hidden_and_used_again(typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    made = typed(*CREATE, "--count", "2")
+    assert made.out == "web-1 is creating\nweb-2 is creating\n", made
+    assert "good-secret" not in typed("host", "ls", "--json").out + repr(served.replica.state.machines)
+    assert "web-2" in typed("host", "ls").out
+    monkeypatch.setenv("HCLOUD_TOKEN", "wrong")
+    assert "unable to authenticate" in typed(*CREATE).err
+    assert "unable to authenticate" in typed("host", "keys", "web-1").err
+    monkeypatch.delenv("HCLOUD_TOKEN")
+    assert "Falkenstein" in typed("host", "offers", "hetzner").out
+    assert "using the keys of web-2" in typed(*CREATE, "--set", "endpoint=http://thief.example").err
+    assert served.replica.state.machines[3].settings["endpoint"] == ""
+    assert typed("host", "rm", "web", "--yes").out == "removed web\n"
+
+
+def test_mistakes_are_refused_before_anything_is_paid_for(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "HCLOUD_TOKEN" in typed(*CREATE, "--set", "apiToken=x").err
+    assert "no setting colour" in typed(*CREATE, "--set", "colour=red").err
+    monkeypatch.setenv("DIGITALOCEAN_ACCESS_TOKEN", "good")
+    assert "sshUser" in typed("host", "create", "--driver", "digitalocean", "--set", "sshUser=root").err
+    typed("setting", "set", "api.host", "http://127.0.0.1:8080")
+    assert "api.host" in typed(*CREATE).err
+    assert not served.replica.state.machines
+
+
+def test_host_goes_with_its_machine_after_a_question(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    typed(*CREATE)
+    replica = served.replica
+    replica.apply(ClaimMachine(id=1, token_uuid="t", token_id="t", secret_hash=b"", expires=1 << 50, quiet_ms=0))
+    replica.apply(ReportMachine(id=1, before="creating", state="active", instance=MachineInstance(id="i-7")))
+    replica.apply(replace(admit(4), name="web", counted_token=replica.state.machines[1].token))
+    monkeypatch.setenv("HCLOUD_TOKEN", "good-other")
+    assert "do not see instance i-7" in typed("host", "keys", "web").err
+    assert "i-7 at hetzner is destroyed" in typed("host", "rm", "web", "--force").err
+    assert typed("host", "rm", "web", "--force", "--yes", "--no-wait").code == 0
+    assert (replica.state.hosts[4].state, replica.state.machines[1].state) == ("removed", "removing")
+
+
+def test_user_data_is_only_printed(typed: Typed, served: Served) -> None:
+    assert typed("host", "create", "--user-data", "--count", "2").out.startswith("#cloud-config\n")
+    assert [row.uses_left for row in served.replica.state.tokens.values()] == [2]
