@@ -115,7 +115,7 @@ def path_of(route: str, node: LightNode) -> str:
         route += f"?instanceId={first('containers')}"
     lists = {"stackId": "environments", "serviceId": "services", "hostId": "hosts", "containerId": "containers"}
     lists["balancerId"] = "loadbalancerservices"
-    fixed = {"templateId": "builtin:wordpress"}
+    fixed = {"templateId": "builtin:wordpress", "provider": "openldap"}
     return re.sub(r":(\w+)", lambda at: first(lists[at[1]]) if at[1] in lists else fixed.get(at[1], "1a5"), route)
 
 

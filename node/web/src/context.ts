@@ -2,8 +2,9 @@
 import { computed, effect, signal } from "@preact/signals";
 import { ApiError, continueSignedIn, get, isSignedOut, request } from "./api/client.ts";
 import { clusterNow } from "./api/clock.ts";
+import { PROVIDERS } from "./api/providers.ts";
 import { Store } from "./api/store.ts";
-import type { Project, Schema } from "./api/types.ts";
+import type { Identity, Project, Schema } from "./api/types.ts";
 import { inBrowser, inTab } from "./memory.ts";
 import { leaving } from "./router.ts";
 
@@ -16,8 +17,13 @@ export interface Me {
   readonly accountId: string | null;
   readonly user: string | null;
   readonly userType: string | null;
+  readonly authProvider: string | null;
+  /** The account; if it is one of a provider, then its person and their groups. */
+  readonly identities: readonly Identity[] | null;
 }
 export const me = signal<Me | null>(null);
+/** The login provider that is on. */
+export const provider = computed(() => PROVIDERS.find((each) => each.type === me.value?.authProvider));
 
 export async function readMe(): Promise<Me | null> {
   const { data } = await get<{ data: Me[] }>("/v1/token");
@@ -26,10 +32,10 @@ export async function readMe(): Promise<Me | null> {
 }
 
 /** Start again for the next person: nothing that this tab knows may stay, not even the question about a form. */
-export function forgetAll(): void {
+export function forgetAll(page = "/"): void {
   inTab.clear();
   leaving.value = null;
-  location.assign("/");
+  location.assign(page);
 }
 
 /** Read again who uses this page; start again for another account, which must not see what the first one saw. */
@@ -142,9 +148,9 @@ setInterval(tick, 10_000);
 effect(tick);
 
 /** Begin a session, whose secret stays in a cookie that no script can read, and go on with what waited for it. */
-export async function signIn(login: string, password: string): Promise<void> {
+export async function signIn(login: string, password: string, more: object = {}): Promise<void> {
   const code = `${login}:${password}`;
-  await request("POST", "/v1/token", { code, authProvider: "localauthconfig", cookie: true }, true);
+  await request("POST", "/v1/token", { code, authProvider: "localauthconfig", cookie: true, ...more }, true);
   if (!(await checkMe())) return;
   continueSignedIn();
   store.value?.live.retry();

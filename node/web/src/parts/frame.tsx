@@ -26,6 +26,7 @@ const words = speak(
     dark: "Dark",
     account: "Account",
     changePassword: "Change password…",
+    secondFactor: "Second factor",
     logOut: "Log out",
     isOpen: "access control is off",
   },
@@ -42,6 +43,7 @@ const words = speak(
     dark: "深色",
     account: "账号",
     changePassword: "修改密码…",
+    secondFactor: "两步验证",
     logOut: "退出登录",
     isOpen: "访问控制已关闭",
   },
@@ -181,8 +183,12 @@ function Account() {
     await remove("/v1/token").catch(() => {});
     forgetAll();
   };
-  const items = [
+  const ofLocal = [
     { label: words.changePassword, act: () => setChanging(true) },
+    { label: words.secondFactor, isLocal: true, act: () => go("/account/second-factor") },
+  ];
+  const items = [
+    ...(known.identities?.[1] ? [] : ofLocal),
     { label: words.logOut, isLocal: true, act: () => void logOut() },
   ];
   return (

@@ -1,12 +1,15 @@
 /** The login.  It lies above the page, which goes on where it was: a form that was being filled in is still there. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
-import { checkMe, me, signIn } from "../context.ts";
+import { checkMe, me, provider, signIn } from "../context.ts";
+import { place } from "../router.ts";
 import { speak } from "../words/index.ts";
 import { Problem, useAction } from "./action.tsx";
+import { CodeField } from "./code-field.tsx";
 import { FirstLogin } from "./first-login.tsx";
 import { TextField } from "./form.tsx";
 import { Mark } from "./frame.tsx";
+import { Flag } from "./inputs.tsx";
 
 const words = speak(
   {
@@ -19,6 +22,14 @@ const words = speak(
     password: "Password",
     plain: "This page came without encryption: others on the network can read the password.",
     wait: (seconds: number) => `Wait ${seconds} s`,
+    either: (name: string) => `With your account in ${name}, or a local one.`,
+    namesake: (name: string) => `Ask ${name}, even if a local account has this name`,
+    through: (name: string) => `Log in with ${name}`,
+    local: "Use a local account",
+    expired: "The login took too long, or began in another browser. Try again.",
+    refused: "The provider has refused the login, or it was canceled.",
+    forbidden: "You may not use this site. Ask an administrator for access.",
+    unavailable: "The provider or the cluster gave no answer. Try again; administrators find why in the audit log.",
   },
   {
     title: "登录",
@@ -30,16 +41,21 @@ const words = speak(
     password: "密码",
     plain: "此页面未加密：网络上的其他人可以读取密码。",
     wait: (seconds: number) => `请等待 ${seconds} 秒`,
+    either: (name: string) => `使用 ${name} 账号或本地账号。`,
+    namesake: (name: string) => `即使有同名的本地账号，也通过 ${name} 登录`,
+    through: (name: string) => `使用 ${name} 登录`,
+    local: "使用本地账号",
+    expired: "登录超时，或是在其他浏览器中发起的。请重试。",
+    refused: "提供方拒绝了登录，或登录已取消。",
+    forbidden: "你无权使用本站点。请向管理员申请。",
+    unavailable: "提供方或集群没有响应。请重试；管理员可在审计日志中查看原因。",
   },
 );
 
 const LOOK_EVERY = 3000;
+const REASONS = ["expired", "refused", "forbidden", "unavailable"] as const;
 
 export function Login() {
-  const [login, setLogin] = useState("");
-  const [password, setPassword] = useState("");
-  const [isAsked, error, run] = useAction(() => signIn(login, password));
-  const wait = useCountdown(error instanceof ApiError ? error.retryAfter : null);
   const hasNoLogin = me.value?.security === true && !me.value.enabled;
   // The first login may be made on a host meanwhile.
   useEffect(() => {
@@ -50,42 +66,101 @@ export function Login() {
   const element = useRef<HTMLDialogElement>(null);
   // Above other dialogs, whose forms wait for the login.
   useEffect(() => element.current?.showModal(), []);
+  return (
+    <dialog ref={element} class="login" onCancel={(event) => event.preventDefault()}>
+      <div class="card stack">
+        <h1 class="line">
+          <Mark /> Corral
+        </h1>
+        {hasNoLogin ? (
+          <>
+            <p>{words.noLogin}</p>
+            <FirstLogin verb={words.first} needsKey />
+          </>
+        ) : (
+          <>
+            {me.value?.accountId && <p>{words.ended}</p>}
+            {provider.value?.isDirectory === false ? <Elsewhere name={provider.value.name} /> : <WithPassword />}
+          </>
+        )}
+      </div>
+    </dialog>
+  );
+}
+
+/** The browser goes to the provider, and comes back to this page, or to `/login` with the reason of a failure. */
+function Elsewhere({ name }: { name: string }) {
+  const [isLocal, setLocal] = useState(false);
+  const reason = REASONS.find((each) => each === place.value.query.get("failed"));
+  const next = encodeURIComponent(reason ? "/" : location.pathname + location.search);
+  return (
+    <>
+      <Problem error={reason && !isLocal ? new Error(words[reason]) : null} />
+      <a class={`button ${isLocal ? "" : "is-main"}`} href={`/v1/login?next=${next}`}>
+        {words.through(name)}
+      </a>
+      {isLocal ? (
+        <WithPassword />
+      ) : (
+        <button type="button" class="link" onClick={() => setLocal(true)}>
+          {words.local}
+        </button>
+      )}
+    </>
+  );
+}
+
+function WithPassword() {
+  const [login, setLogin] = useState("");
+  const [password, setPassword] = useState("");
+  /** Null until the cluster asks for one. */
+  const [code, setCode] = useState<string | null>(null);
+  /** Null until a login has failed. */
+  const [isNamesake, setNamesake] = useState<boolean | null>(null);
+  const directory = provider.value?.isDirectory ? provider.value : null;
+  const [isAsked, error, run] = useAction(async () => {
+    // Unless a provider is named, the password of a local account never reaches the directory.
+    const more = { authProvider: isNamesake ? directory?.type : null, secondFactor: code };
+    await signIn(login, password, more).catch((problem: ApiError) => {
+      if (problem.code === "SecondFactorRequired") return setCode("");
+      if (problem.status === 401 && code === null) setNamesake(isNamesake ?? false);
+      throw problem;
+    });
+  });
+  // While the codes of the app have to wait, a recovery code works.
+  const wait = useCountdown(error instanceof ApiError && code === null ? error.retryAfter : null);
+  const form = useRef<HTMLFormElement>(null);
+  useEffect(() => form.current?.querySelectorAll("input")[code === null ? 0 : 2]?.focus(), [code === null]);
   const submit = (event: Event) => {
     event.preventDefault();
     if (wait === 0) void run();
   };
+  const rename = (text: string) => {
+    setLogin(text);
+    setCode(null);
+  };
   return (
-    <dialog ref={element} class="login" onCancel={(event) => event.preventDefault()}>
-      {hasNoLogin && (
-        <div class="card stack">
-          <h1 class="line">
-            <Mark /> Corral
-          </h1>
-          <p>{words.noLogin}</p>
-          <FirstLogin verb={words.first} needsKey />
-        </div>
+    <form ref={form} class="stack" onSubmit={submit} aria-label={words.title}>
+      {directory && <p class="soft">{words.either(directory.name)}</p>}
+      <TextField label={words.login} value={login} onChange={rename} autocomplete="username" isRequired />
+      <TextField
+        label={words.password}
+        type="password"
+        value={password}
+        onChange={setPassword}
+        autocomplete="current-password"
+        isRequired
+      />
+      {code !== null && <CodeField value={code} onChange={setCode} />}
+      <Problem error={error} />
+      {directory && isNamesake !== null && (
+        <Flag label={words.namesake(directory.name)} value={isNamesake} onChange={setNamesake} />
       )}
-      <form class="card stack" hidden={hasNoLogin} onSubmit={submit} aria-label={words.title}>
-        <h1 class="line">
-          <Mark /> Corral
-        </h1>
-        {me.value?.accountId && <p>{words.ended}</p>}
-        <TextField label={words.login} value={login} onChange={setLogin} autocomplete="username" isRequired />
-        <TextField
-          label={words.password}
-          type="password"
-          value={password}
-          onChange={setPassword}
-          autocomplete="current-password"
-          isRequired
-        />
-        <Problem error={error} />
-        <button class="button is-main" disabled={isAsked || wait > 0}>
-          {wait > 0 ? words.wait(wait) : words.title}
-        </button>
-        {location.protocol === "http:" && location.hostname !== "localhost" && <p class="soft">{words.plain}</p>}
-      </form>
-    </dialog>
+      <button class="button is-main" disabled={isAsked || wait > 0}>
+        {wait > 0 ? words.wait(wait) : words.title}
+      </button>
+      {location.protocol === "http:" && location.hostname !== "localhost" && <p class="soft">{words.plain}</p>}
+    </form>
   );
 }
 

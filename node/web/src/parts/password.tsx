@@ -1,12 +1,14 @@
 /** Choose passwords, and change the own one.  That ends all sessions of the account, so that this page has to log in again. */
 import { useState } from "preact/hooks";
-import { ApiError, get, post } from "../api/client.ts";
-import type { Password } from "../api/types.ts";
+import { ApiError, get, isSignedOut, post } from "../api/client.ts";
+import type { Password, SecondFactor } from "../api/types.ts";
 import { me, signIn } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
+import { CodeField } from "./code-field.tsx";
 import { Ask } from "./dialog.tsx";
 import { TextField } from "./form.tsx";
+import { useLoaded } from "./loaded.ts";
 
 const words = speak(
   {
@@ -70,10 +72,18 @@ export function NewPassword({ error, onChange }: NewProps) {
 export function ChangePassword({ accountId, onClose }: { accountId: string; onClose: () => void }) {
   const [now, setNow] = useState("");
   const [next, setNext] = useState<string | null>(null);
+  const [code, setCode] = useState("");
+  const hasFactor = useLoaded<SecondFactor>(`/v1/secondfactors/${accountId}`).value?.enabled;
   const change = async () => {
     const { data } = await get<{ data: Password[] }>(`/v1/passwords?accountId=${accountId}`);
-    await post(data[0]?.actions["changesecret"] ?? "", { oldSecret: now, newSecret: next });
-    await signIn(me.value?.user ?? "", next ?? "");
+    await post(data[0]?.actions["changesecret"] ?? "", {
+      oldSecret: now,
+      newSecret: next,
+      ...(hasFactor && { secondFactor: code }),
+    });
+    // A code works only once: the login has to ask for the next one.
+    if (hasFactor) isSignedOut.value = true;
+    else await signIn(me.value?.user ?? "", next ?? "");
   };
   return (
     <Ask title={words.title} verb={common.save} onClose={onClose} act={change} why={next === null ? "" : null}>
@@ -90,6 +100,7 @@ export function ChangePassword({ accountId, onClose }: { accountId: string; onCl
             isRequired
           />
           <NewPassword error={error} onChange={setNext} />
+          {hasFactor && <CodeField value={code} onChange={setCode} />}
           <p class="soft">{words.ends}</p>
         </>
       )}

@@ -1,8 +1,9 @@
 /** Who may use the cluster: everybody, or those with a login. */
 import { useState } from "preact/hooks";
 import { get, post } from "../../api/client.ts";
+import { PROVIDERS } from "../../api/providers.ts";
 import type { LocalAuthConfig } from "../../api/types.ts";
-import { me, readMe } from "../../context.ts";
+import { me, provider, readMe } from "../../context.ts";
 import { Ask } from "../../parts/dialog.tsx";
 import { FirstLogin } from "../../parts/first-login.tsx";
 import { speak } from "../../words/index.ts";
@@ -11,8 +12,10 @@ const words = speak(
   {
     title: "Access control",
     local: "Local logins",
-    others: "Active Directory, GitHub, OpenLDAP",
-    notThere: "Corral has no connection to these yet.",
+    others: "Login providers",
+    oneOnly: "One can be on at a time. Local logins work beside it, also while it is down.",
+    inUse: "on",
+    notInUse: "off",
     isOff: "Off: every caller of a host's API is an administrator.",
     isOn: "On: people log in, and programs need an API key.",
     first: "The first login is that of an administrator. You are logged in with it at once.",
@@ -27,8 +30,10 @@ const words = speak(
   {
     title: "访问控制",
     local: "本地账号",
-    others: "Active Directory、GitHub、OpenLDAP",
-    notThere: "Corral 目前不支持这些方式。",
+    others: "登录提供方",
+    oneOnly: "同一时间只能开启一个。本地账号始终可用，即使提供方出现故障。",
+    inUse: "已开启",
+    notInUse: "未开启",
     isOff: "已关闭：任何能访问主机 8080 端口的人都可以管理集群。",
     isOn: "已开启：用户需要登录，程序需要 API key。",
     first: "第一个账号是管理员账号。开启后会立即用它登录。",
@@ -79,9 +84,19 @@ export default function Access() {
             </>
           )}
         </section>
-        <section class="card stack is-later" aria-label={words.others}>
+        <section class="card stack" aria-label={words.others}>
           <h2>{words.others}</h2>
-          <p>{words.notThere}</p>
+          <p class="soft">{words.oneOnly}</p>
+          <div class="providers">
+            {PROVIDERS.map((each) => (
+              <a key={each.type} class="card" href={`/admin/access/${each.page}`}>
+                <b>{each.name}</b>
+                <span class={`state ${each === provider.value ? "is-good" : "is-off"}`}>
+                  <i class="post" aria-hidden="true" /> {each === provider.value ? words.inUse : words.notInUse}
+                </span>
+              </a>
+            ))}
+          </div>
         </section>
       </div>
       {isAsking && (

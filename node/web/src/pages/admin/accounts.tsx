@@ -2,12 +2,13 @@
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
 import { changedFields } from "../../api/edits.ts";
-import type { Account, Password } from "../../api/types.ts";
+import type { Account, Password, SecondFactor } from "../../api/types.ts";
 import { mayCreate, me, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { Flag } from "../../parts/inputs.tsx";
+import { useLoaded } from "../../parts/loaded.ts";
 import { ChangePassword, NewPassword } from "../../parts/password.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
 import { State } from "../../parts/state.tsx";
@@ -27,12 +28,17 @@ const words = speak(
     user: "user",
     you: "you",
     noLogin: "no login yet",
+    external: "through a provider",
     isAdmin: "Administrator",
     isAdminSays: "May do everything in the whole cluster. Others see the environments whose members they are.",
     taken: "This login is taken",
     setPassword: "Set password…",
     setTitle: (name: string) => `Password of ${name}`,
     setSays: "This ends all sessions of the account.",
+    reset: "Reset second factor…",
+    resetVerb: "Reset",
+    resetSays: "For a lost phone: the password alone will then be enough to log in.",
+    noFactor: "This account has no second factor.",
     deleteTitle: (name: string) => `Delete the account ${name}?`,
     deleteSays: "Its password, keys and sessions go with it, and it leaves all environments.",
     none: "No accounts yet",
@@ -48,12 +54,17 @@ const words = speak(
     user: "普通用户",
     you: "你",
     noLogin: "还没有用户名",
+    external: "通过提供方登录",
     isAdmin: "管理员",
     isAdminSays: "可以管理整个集群。普通用户只能看到自己所属的环境。",
     taken: "此用户名已被使用",
     setPassword: "设置密码…",
     setTitle: (name: string) => `${name} 的密码`,
     setSays: "此操作会结束该账号的所有会话。",
+    reset: "重置两步验证…",
+    resetVerb: "重置",
+    resetSays: "用于手机丢失的情况：之后仅凭密码即可登录。",
+    noFactor: "此账号未开启两步验证。",
     deleteTitle: (name: string) => `删除账号 ${name}？`,
     deleteSays: "其密码、key 和会话将一并删除，并退出所有环境。",
     none: "还没有账号",
@@ -71,6 +82,8 @@ interface Person {
 /** The cluster's own administrator, which can be deactivated, but not deleted. */
 const FIRST = "1a1";
 
+const isExternal = (account: Account): boolean => account.externalIdType?.endsWith("_user") ?? false;
+
 function people(): readonly Person[] {
   const known = store.value;
   const passwords = new Map(known?.rows("passwords").map((row) => [row.accountId, row]));
@@ -85,7 +98,8 @@ function people(): readonly Person[] {
 /** The cluster tells nothing of changed accounts. */
 const readAgain = () => Promise.all([store.value?.refresh("accounts"), store.value?.refresh("passwords")]);
 
-type Question = { readonly verb: "add" } | { readonly verb: "edit" | "password" | "delete"; readonly person: Person };
+type Question =
+  { readonly verb: "add" } | { readonly verb: "edit" | "password" | "reset" | "delete"; readonly person: Person };
 
 export default function Accounts() {
   const [asked, setAsked] = useState<Question | null>(null);
@@ -121,6 +135,7 @@ export default function Accounts() {
       {asked?.verb === "add" && <AddAccount onClose={close} />}
       {asked?.verb === "edit" && <EditAccount person={asked.person} onClose={close} />}
       {asked?.verb === "password" && <SetPassword person={asked.person} onClose={close} />}
+      {asked?.verb === "reset" && <ResetFactor person={asked.person} onClose={close} />}
       {asked?.verb === "delete" && <DeleteAccount person={asked.person} onClose={close} />}
     </>
   );
@@ -134,7 +149,11 @@ const columns = (onAsk: (question: Question) => void): readonly Column<Person>[]
     by: (row) => row.name,
     cell: ({ account, password }) => (
       <div class="line">
-        {password ? <span>{password.publicValue}</span> : <span class="soft">{words.noLogin}</span>}
+        {password ? (
+          <span>{password.publicValue}</span>
+        ) : (
+          <span class="soft">{isExternal(account) ? words.external : words.noLogin}</span>
+        )}
         {account.id === me.value?.accountId && <span class="tag">{words.you}</span>}
       </div>
     ),
@@ -157,17 +176,36 @@ function Tools({ person, onAsk }: { person: Person; onAsk: (question: Question) 
   const isOwn = account.id === me.value?.accountId;
   const mayChange = "update" in account.actions;
   const mayGo = mayChange && !isOwn && account.id !== FIRST;
-  const maySet = mayChange && (!password || "changesecret" in password.actions);
+  const maySet = mayChange && !isExternal(account) && (!password || "changesecret" in password.actions);
   return (
     <RowMenu
       name={person.name}
       items={[
         mayChange && { label: `${common.edit}…`, act: () => onAsk({ verb: "edit", person }) },
         maySet && { label: words.setPassword, act: () => onAsk({ verb: "password", person }) },
+        mayChange && !isOwn && !!password && { label: words.reset, act: () => onAsk({ verb: "reset", person }) },
         ...(isOwn ? [] : activation(account, readAgain)),
         mayGo && { label: `${common.delete}…`, isBad: true, act: () => onAsk({ verb: "delete", person }) },
       ]}
     />
+  );
+}
+
+function ResetFactor({ person, onClose }: { person: Person; onClose: () => void }) {
+  const { value, error } = useLoaded<SecondFactor>(`/v1/secondfactors/${person.account.id}`);
+  const reset = value?.actions["reset"];
+  return (
+    <Ask
+      title={person.name}
+      verb={words.resetVerb}
+      isBad
+      onClose={onClose}
+      act={() => post(reset ?? "")}
+      why={reset ? null : ""}
+    >
+      {value && <p>{value.enabled ? words.resetSays : words.noFactor}</p>}
+      <Problem error={error} />
+    </Ask>
   );
 }
 

@@ -6,7 +6,8 @@ import { changedFields, withChanges } from "../../api/edits.ts";
 import type { Identity, Project, ProjectMember } from "../../api/types.ts";
 import { me, readProjects } from "../../context.ts";
 import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
-import { Field, TextField } from "../../parts/form.tsx";
+import { TextField } from "../../parts/form.tsx";
+import { Finder, keyOf, nameOf } from "../../parts/identities.tsx";
 import { Remove } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { useTitle } from "../../parts/title.ts";
@@ -22,8 +23,7 @@ const words = speak(
     others: "Kubernetes and Swarm: Corral runs its own scheduler only.",
     members: "Members",
     open: "Access control is off: everybody may do everything here. Members matter once it is on.",
-    find: "Add a member: login or name",
-    noMatch: (text: string) => `No account has “${text}” in its login or name.`,
+    find: "Add a member: a person or a group",
     role: (name: string) => `Role of ${name}`,
     owner: "owner: also manages the members",
     member: "member: changes everything else",
@@ -41,8 +41,7 @@ const words = speak(
     others: "Kubernetes 和 Swarm：Corral 只使用自带的调度器。",
     members: "成员",
     open: "访问控制已关闭：任何人都可以在此执行任何操作。开启后成员设置才会生效。",
-    find: "添加成员：用户名或姓名",
-    noMatch: (text: string) => `没有用户名或姓名包含“${text}”的账号。`,
+    find: "添加成员：人或组",
     role: (name: string) => `${name} 的角色`,
     owner: "所有者：还可以管理成员",
     member: "成员：可以更改其他所有内容",
@@ -69,7 +68,7 @@ const wanted = (who: Identity, role: Role): Wanted => ({
   externalId: who.externalId,
   externalIdType: who.externalIdType,
   role,
-  name: who.login && who.name && who.login !== who.name ? `${who.login} (${who.name})` : (who.login ?? who.id),
+  name: nameOf(who),
 });
 
 export default function Environment({ params }: PageProps) {
@@ -141,10 +140,11 @@ async function read(id: string): Promise<Whole> {
   ]);
   const members = data
     .filter((member) => member.state === "active")
-    .map(async ({ externalId, externalIdType, role }) => {
+    .map(async ({ externalId, externalIdType, role, name }) => {
       const known = { externalId: externalId ?? "", externalIdType: externalIdType ?? "", role: role ?? "member" };
-      const who = await get<Identity>(`/v1/identities/${externalIdType}:${externalId}`).catch(() => null);
-      return who ? wanted(who, known.role) : { ...known, name: known.externalId };
+      const path = `/v1/identities/${externalIdType}:${encodeURIComponent(known.externalId)}`;
+      const who = await get<Identity>(path).catch(() => null);
+      return who ? wanted(who, known.role) : { ...known, name: name || known.externalId };
     });
   return { project, members: await Promise.all(members) };
 }
@@ -203,7 +203,7 @@ function Membership({ whole: { project, members } }: { whole: Whole }) {
   const { setmembers } = project.actions;
   const save = async () => {
     const current = (await read(project.id)).members;
-    const merged = withChanges(saved, chosen, current, (each) => `${each.externalIdType}:${each.externalId}`);
+    const merged = withChanges(saved, chosen, current, keyOf);
     await post(setmembers ?? "", { members: merged });
     setChosen(merged);
     setSaved(merged);
@@ -239,7 +239,7 @@ function Members({ value, onChange, children }: MembersProps) {
       {value.length === 0 && <p class="soft">{words.noMembers}</p>}
       <ul class="members">
         {value.map((member, at) => (
-          <li key={member.externalId}>
+          <li key={keyOf(member)}>
             <b>{member.name}</b>
             <select
               aria-label={words.role(member.name)}
@@ -257,55 +257,10 @@ function Members({ value, onChange, children }: MembersProps) {
           </li>
         ))}
       </ul>
-      {onChange && <Finder known={value} onFound={(who) => onChange([...value, wanted(who, "member")])} />}
+      {onChange && (
+        <Finder label={words.find} known={value} onFound={(who) => onChange([...value, wanted(who, "member")])} />
+      )}
       {children}
     </section>
-  );
-}
-
-const FEW = 8;
-
-/** Find accounts by a part of their login or name. */
-function Finder({ known, onFound }: { known: readonly Wanted[]; onFound: (who: Identity) => void }) {
-  const [text, setText] = useState("");
-  const path = text.trim() ? `/v1/identities?name=${encodeURIComponent(text.trim())}` : undefined;
-  const { value, error } = useLoaded<{ data: Identity[] }>(path);
-  const found = value?.data.filter((who) => !known.some((member) => member.externalId === who.externalId));
-  const take = (who: Identity) => {
-    onFound(who);
-    setText("");
-  };
-  // Enter would send the form around it, without this member.
-  const takeOnly = (event: KeyboardEvent) => {
-    if (event.key !== "Enter") return;
-    event.preventDefault();
-    if (found?.length === 1 && found[0]) take(found[0]);
-  };
-  return (
-    <div class="stack">
-      <Field label={words.find}>
-        {(attributes) => (
-          <input
-            {...attributes}
-            type="search"
-            autocomplete="off"
-            value={text}
-            onKeyDown={takeOnly}
-            onInput={(event) => setText(event.currentTarget.value)}
-          />
-        )}
-      </Field>
-      <Problem error={error} />
-      {found && (
-        <div class="line found" role="status">
-          {found.slice(0, FEW).map((who) => (
-            <button key={who.id} type="button" class="button is-small" onClick={() => take(who)}>
-              + {wanted(who, "member").name}
-            </button>
-          ))}
-          {found.length === 0 && <span class="soft">{words.noMatch(text)}</span>}
-        </div>
-      )}
-    </div>
   );
 }
