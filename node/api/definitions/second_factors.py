@@ -64,13 +64,14 @@ async def _enable(call: Call, row: Account, data: Input) -> Values:
         raise wrong_code(403)
     assert call.node.cluster_secrets is not None
     codes, session = totp.new_recovery_codes(call.rng), call.caller.session
+    counter = row.sessions + 1 + times_ended(call.state)
     command = AddSecondFactor(
         uuid=call.draw_uuid(),
         account_id=row.id,
         secret=await call.node.cluster_secrets.seal(data["secret"], totp_purpose(row.id)),
         step=step,
         recovery_hashes=tuple(codes.values()),
-        spared_session=session and SparedSession(session.session_id, row.sessions + 1 + times_ended(call.state)),
+        spared_session=None if session is None else SparedSession(session.session_id, counter),
     )
     await call.node.replica.submit(command)
     return {"secret": None, "uri": None, "recoveryCodes": list(codes)}

@@ -110,7 +110,7 @@ async def test_nodes_with_an_old_state_cannot_repeat_codes_or_guess_for_free() -
     await alice.enable()
     (row,) = alice.replica.state.second_factors.values()
     for more in ({"step": row.step + 1}, {"recovery_hash": row.recovery_hashes[0]}, {}):
-        command = TrySecondFactor(id=row.id, failures=0, **more)  # type: ignore[arg-type]
+        command = TrySecondFactor(id=row.id, failures=0, **more)
         await alice.replica.submit(command)
         with pytest.raises(RefusedError):
             await alice.replica.submit(command)
