@@ -175,10 +175,7 @@ class Node:
             *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
             self._catalogs.part,
             Confirmations(self.me, self.consensus, self._providers, self._adapters.now_ms).part,
-            self._machines.part,
-            self._api_certificate.part,
-            self._feed.part,
-            self.upgrader.part,
+            *(each.part for each in (self._machines, self._api_certificate, self._feed, self.upgrader)),
             *self._list_metadata(context),
             # Last, so that a node whose API answers is usable.
             api_part(

@@ -58,7 +58,7 @@ class CloudMachines:
     now_ms: Callable[[], int]
     rng: Random
     connect: Callable[[str, CloudSettings], Cloud] = connect
-    offload: Offload = in_thread  # type: ignore[assignment]
+    offload: Offload = in_thread
     digests: Callable[[], tuple[str, str]] = digests
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _for_machines: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(CALLS_AT_ONCE))
@@ -109,12 +109,13 @@ class CloudMachines:
 
     async def _call(self, work: Callable[[], T]) -> T:
         try:
-            return await self.offload(work)
+            answer: T = await self.offload(work)
         except CloudError:
             raise
         except Exception as error:  # Its text may have a key, and it must not end the calls for other machines.
             log.error("a cloud driver has failed with %s", type(error).__name__)
             raise CloudError(f"the driver has failed with {type(error).__name__}") from None
+        return answer
 
     async def _tend(self, machine_id: int) -> None:
         state, now = self.replica.state, self.now_ms()

@@ -210,6 +210,7 @@ DIFFERENCES = (
         r"(amazonec2|azure|digitalocean)Config .*",
         "today's APIs of the providers; keys are never shown",
     ),
+    (r"type (amazonec2|azure|digitalocean)Config", "the captured schemas have them only inside an environment"),
     (r"machine .*", "for administrators only, and without docker-machine: see docs/clouds.md"),
     (r"registrationToken field extra userData", "the command as user data for cloud-init"),
     (r"processInstance field exitReason\.maxLength", "why something is not done yet is said in whole"),
