@@ -206,16 +206,11 @@ DIFFERENCES = (
     ),
     (r"machine field missing \w+Config", "providers for which Corral has no driver, and docker-machine's files"),
     (r"type (hetznerConfig|cloudProvider|cloudOffers|cloudOffersInput)", "another provider, and what providers offer"),
-    (
-        r"(amazonec2|azure|digitalocean)Config .*",
-        "today's APIs of the providers; keys are never shown",
-    ),
-    (r"type (amazonec2|azure|digitalocean)Config", "the captured schemas have them only inside an environment"),
+    (r"type (amazonec2|azure|digitalocean)Config", "for administrators, with the fields of today's providers"),
     (r"machine .*", "for administrators only, and without docker-machine: see docs/clouds.md"),
     (r"registrationToken field extra userData", "the command as user data for cloud-init"),
     (r"processInstance field exitReason\.maxLength", "why something is not done yet is said in whole"),
     (r"processInstance field \w+\.description", "what is never known here is said to be so"),
-    (r"machine field name\.minLength", "the two captured documents disagree"),
 )
 
 _MACHINES = "docker-machine and its other drivers: such hosts join with user data"

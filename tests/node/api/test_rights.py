@@ -24,7 +24,7 @@ CALLERS = (
 )  # fmt: skip
 WITHHELD = {
     "admin": {"githubconfig", "ldapconfig", "openldapconfig"},
-    "environment key": {"password", "registrationToken"},
+    "environment key": {"machine", "password", "registrationToken"},
 }
 """What Rancher lets these do and Corral does not: an environment's key is no person, and brings in no machines.
 Rancher's PUT of a provider's settings changes none of them."""

@@ -100,6 +100,10 @@ class World:
             await self._deploy(scope, number)
             await self._make_all(scope)
         await self._make(self.root, "/v1", CATALOG_SOURCE, self.maker(word="first"))
+        for scope in (OWN, FOREIGN):
+            machine = {"name": scope, "hetznerConfig": {"apiToken": "good"}}
+            await self.root.make(f"/v1/projects/{scope}/machines", machine)
+            )
         self.replica.apply(RecordAudit(node=ME, entries=tuple(self.root.audited)))
         sessions = {name: self._session(account) for name, account in {**people, "admin": 1}.items()}
         for name, client in sessions.items():
