@@ -65,9 +65,7 @@ def test_directory_is_turned_on_by_a_login_and_its_group_becomes_a_member(
         expect(page.get_by_text("Saved")).to_be_visible()
         assert not findings_of(page)
         allowed = admin.ask("GET", "/v1/openldapconfigs")["data"][0]["allowedIdentities"]
-        assert [who["login"] for who in allowed] == [
-            "devs"
-        ]
+        assert [who["login"] for who in allowed] == ["devs"]
         page.get_by_role("link", name="Access control").first.click()
         expect(page.get_by_role("link", name="OpenLDAP on")).to_be_visible()
         page.goto(address_of(admin.node, "/settings/env/1a5"))
@@ -175,9 +173,7 @@ def test_command_line_is_logged_in_by_an_approval(page: Page, admin: Admin, tmp_
     cli = [sys.executable, "-m", "node"]
     subprocess.run([*cli, "ctx", "add", "lab", "--url", admin.node.url], cwd=ROOT, env=variables, check=True)
     argv = [*cli, "login", "--browser", "--context", "lab"]
-    with subprocess.Popen(
-        argv, cwd=ROOT, env=variables, text=True, stdout=PIPE, stderr=STDOUT
-    ) as command:
+    with subprocess.Popen(argv, cwd=ROOT, env=variables, text=True, stdout=PIPE, stderr=STDOUT) as command:
         try:
             assert command.stdout is not None
             told = "".join(command.stdout.readline() for _ in range(3))
