@@ -103,7 +103,6 @@ class World:
         for scope in (OWN, FOREIGN):
             machine = {"name": scope, "hetznerConfig": {"apiToken": "good"}}
             await self.root.make(f"/v1/projects/{scope}/machines", machine)
-            )
         self.replica.apply(RecordAudit(node=ME, entries=tuple(self.root.audited)))
         sessions = {name: self._session(account) for name, account in {**people, "admin": 1}.items()}
         for name, client in sessions.items():
