@@ -140,10 +140,12 @@ def _create(call: Call, data: Input) -> Creation:
     return Creation(wish)
 
 
-def _update(call: Call, row: CloudMachine, data: Input) -> Deferred:
+def _update(call: Call, row: CloudMachine, data: Input) -> AnyCommand | Deferred:
     """Only the keys change.  Those of another account would report that nothing is left of the machine."""
     given = data.get(f"{row.driver}Config") or {}
     keys = {name: given[name] for name in DRIVERS[row.driver][0].KEYS if given.get(name)}
+    if not keys and row.secret is not None:
+        return SetMachineKeys(id=row.id, secret=row.secret)
     settings = _settings(row.driver, row.settings | keys)
 
     async def replace_keys(access: Access) -> AnyCommand:

@@ -17,7 +17,16 @@ from tests.node.api.world import OWN, World
 MADE = [one for one in DEFINITIONS if one.create is not None]
 CHANGED = [one for one in DEFINITIONS if one.update is not None]
 ACTING = [one for one in DEFINITIONS if one.actions and one.rows is not None and one.find is not None]
-UNIQUE = {"dnsService", "environment", "externalService", "loadBalancerService", "password", "project", "service"}
+UNIQUE = {
+    "dnsService",
+    "machine",
+    "environment",
+    "externalService",
+    "loadBalancerService",
+    "password",
+    "project",
+    "service",
+}
 """Types of which two cannot be called the same, besides those whose schema says so."""
 
 

@@ -10,6 +10,7 @@ from typing import Any
 from node.api.definitions import BY_ID
 from node.api.definitions.definition import Definition
 from node.api.resources.inputs import MAX_ITEMS, MAX_TEXT
+from node.clouds.cloud import DRIVERS
 from tests.node.api.client import Answer
 from tests.node.api.samples import BESIDE, Maker, Schema, unwrap
 from tests.node.api.world import FOREIGN, Caller, World
@@ -32,6 +33,7 @@ WRONG: Mapping[str, tuple[tuple[Any, str], ...]] = {
 
 
 UNSEEN = {
+    **{f"machine.{driver}Config": "needs its keys, which are never shown" for driver in DRIVERS},
     "certificate.key": "it is never shown, not even once",
     "container.name": "a container keeps its name for life: changing it is refused",
     "dnsService.launchConfig": "only its labels are kept",
