@@ -48,7 +48,7 @@ ENGLISH = """() => {
     return found.filter((text) => /^[A-Z][a-z]+$|[A-Za-z]+ [a-z]+/.test(text) && !/[\\u4e00-\\u9fff]/.test(text));
 }"""
 """Finds texts that look like English words or sentences."""
-NAMES = {"Corral", "Compose", "Default", "Docker"}
+NAMES = {"Corral", "Compose", "Default", "Docker", "Hetzner"}
 LONG = "a-name-that-is-as-long-as-people-really-make-them-in-the-end"
 
 

@@ -14,6 +14,7 @@ import { Ask } from "./dialog.tsx";
 import { TextField } from "./form.tsx";
 import { type Pairs, PairsField } from "./inputs.tsx";
 import { useLoaded } from "./loaded.ts";
+import { Fate, useMachines, verbOf } from "./machines.tsx";
 import type { MenuItem } from "./menu.tsx";
 
 const words = speak(
@@ -160,21 +161,27 @@ function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
   const others = containers.length - alone;
   const data = useLoaded<HostData>(host.links["localData"], [store.value?.rows("containers")]);
   const lost = data.value?.volumes ?? [];
+  const machines = useMachines();
+  const machine = machines.value?.find((each) => each.hostId === host.id);
+  const [isKept, setKept] = useState(false);
   const act = async () => {
     const { deactivate } = host.actions;
     if (!host.actions["remove"] && deactivate) await post(deactivate);
-    await remove(`${host.links["self"]}${lost.length > 0 ? "?loseData=true" : ""}`);
+    const query = [lost.length > 0 && "loseData=true", machine && `machine=${isKept ? "keep" : "destroy"}`];
+    await remove(`${host.links["self"]}?${query.filter(Boolean).join("&")}`);
   };
   return (
     <Ask
       title={words.deleteTitle(nameOf(host))}
-      verb={lost.length > 0 ? words.loseData : common.delete}
+      verb={machine ? verbOf(isKept) : lost.length > 0 ? words.loseData : common.delete}
+      why={machines.value || machines.error ? null : common.loading}
       isBad
-      {...((alone > 0 || lost.length > 0) && { name: nameOf(host) })}
+      {...((alone > 0 || lost.length > 0 || machine) && { name: nameOf(host) })}
       onClose={onClose}
       act={act}
     >
-      <Problem error={data.error} />
+      <Problem error={data.error ?? machines.error} />
+      {machine && <Fate machine={machine} isKept={isKept} onChange={setKept} />}
       {lost.length > 0 && (
         <>
           <p>{words.deleteData}</p>

@@ -71,6 +71,7 @@ const words = speak(
   {
     activating: "starting",
     active: "active",
+    bootstrapping: "waiting to join",
     "canceled-rollback": "rollback canceled",
     "canceled-upgrade": "upgrade canceled",
     "canceling-rollback": "canceling the rollback",
@@ -120,6 +121,7 @@ const words = speak(
   {
     activating: "启动中",
     active: "正常",
+    bootstrapping: "等待加入",
     "canceled-rollback": "回滚已取消",
     "canceled-upgrade": "升级已取消",
     "canceling-rollback": "正在取消回滚",

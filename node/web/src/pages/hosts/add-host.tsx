@@ -1,25 +1,30 @@
-/** One line to paste on a new host; the page says when it has joined. */
+/** One line to paste on a new host, or a machine in a cloud; the page says when it has joined. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, post } from "../../api/client.ts";
 import { clusterNow } from "../../api/clock.ts";
 import { nameOf } from "../../api/hosts.ts";
+import { PROVIDERS } from "../../api/machines.ts";
 import type { Cluster, Host, RegistrationToken } from "../../api/types.ts";
-import { inEnvironment, listUrl, store } from "../../context.ts";
+import { inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
 import { type Pairs, PairsField } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { State } from "../../parts/state.tsx";
 import { useTitle } from "../../parts/title.ts";
+import { queryOf } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { count, formatTime, speak } from "../../words/index.ts";
+import { AddMachine, UserData } from "./add-machine.tsx";
 
 const words = speak(
   {
     title: "Add host",
     custom: "Your own machine",
     customSays: "Any Linux machine with Docker",
-    cloudSays: "Start it there, then paste the line",
+    cloudSays: "Corral creates the machine",
+    other: "Any other cloud",
+    otherSays: "User data for cloud-init",
     choices: "Where the host is",
     needs: (url: string) => `The new host needs Docker, Python 3.11 or newer and nftables, and must reach ${url}.`,
     ports: (overlay: number) =>
@@ -54,7 +59,9 @@ const words = speak(
     title: "添加主机",
     custom: "自有机器",
     customSays: "任何装有 Docker 的 Linux 机器",
-    cloudSays: "先在那里创建，再粘贴命令",
+    cloudSays: "由 Corral 创建机器",
+    other: "其他云",
+    otherSays: "cloud-init 用户数据",
     choices: "主机在哪里",
     needs: (url: string) => `新主机需要 Docker、Python 3.11 或更高版本和 nftables，并且必须能访问 ${url}。`,
     ports: (overlay: number) =>
@@ -96,7 +103,6 @@ const LIMITS = [
   ["week", 7 * DAY, null],
   ["always", null, null],
 ] as const;
-const CLOUDS = ["Amazon EC2", "Microsoft Azure", "DigitalOcean"];
 /** By the overlay of the cluster.  A new host takes the default ports, whichever ones the others have. */
 const OVERLAY_PORTS: Readonly<Record<string, number>> = { wireguard: 51820, vxlan: 4789 };
 /** As `run_line` in node/installation/container.py; a test compares them. */
@@ -116,28 +122,50 @@ export default function AddHost() {
     setToken(null);
     void load();
   }, [projectId]);
+  const clouds = mayCreate("machine") ? [...PROVIDERS] : [];
+  const places = [
+    { id: "", name: words.custom, says: words.customSays },
+    ...clouds.map(([id, { name }]) => ({ id, name, says: words.cloudSays })),
+    { id: "other", name: words.other, says: words.otherSays },
+  ];
+  const driver = places.find(({ id }) => id === queryOf("driver"))?.id ?? "";
+  const provider = PROVIDERS.get(driver);
   return (
     <>
       <div class="page-head">
         <h1>{words.title}</h1>
       </div>
       <ul class="places" aria-label={words.choices}>
-        <li class="card" aria-current="true">
-          <b>{words.custom}</b>
-          <small>{words.customSays}</small>
-        </li>
-        {CLOUDS.map((name) => (
-          <li key={name} class="card is-greyed" aria-disabled="true">
-            <b>{name}</b>
-            <small>{words.cloudSays}</small>
+        {places.map(({ id, name, says }) => (
+          <li key={id}>
+            <a
+              class="card"
+              href={inEnvironment(`infra/hosts/add${id && `?driver=${id}`}`)}
+              aria-current={id === driver}
+            >
+              <b>{name}</b>
+              <small>{says}</small>
+            </a>
           </li>
         ))}
       </ul>
       <Problem error={error} />
-      {token ? <Line token={token} onToken={setToken} reload={load} /> : !error && <p>{common.loading}</p>}
+      {driver ? (
+        <div key={`${projectId} ${driver}`} class="in-cloud stack">
+          {token && <Reach url={urlOf(token)} onChange={load} />}
+          {provider ? <AddMachine driver={driver} provider={provider} /> : <UserData />}
+          {!provider && <Joined />}
+        </div>
+      ) : token ? (
+        <Line token={token} onToken={setToken} reload={load} />
+      ) : (
+        !error && <p>{common.loading}</p>
+      )}
     </>
   );
 }
+
+const urlOf = (token: RegistrationToken): string => (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
 
 const make = (span: number | null, usesLeft: number | null) =>
   post<RegistrationToken>(listUrl("registrationTokens"), { expires: span && clusterNow() + span, usesLeft });
@@ -162,7 +190,7 @@ function Line({ token, onToken, reload }: LineProps) {
   const [labels, setLabels] = useState<Pairs>([]);
   const [address, setAddress] = useState("");
   const chosen = labels.filter(([name]) => name).map(([name, value]) => `${name}=${value}`);
-  const url = (token.registrationUrl ?? "").replace(/\/v1\/scripts\/.*/, "");
+  const url = urlOf(token);
   const cluster = useLoaded<Cluster>(`${listUrl("clusters")}/cluster?fields=overlay`).value;
   const image = useLoaded<{ value: string }>("/v1/settings/host.image").value?.value;
   const hosts = token.usesLeft ? words.someHosts(token.usesLeft) : words.anyHosts;

@@ -18,6 +18,7 @@ import { Problem } from "../../parts/action.tsx";
 import { Fence } from "../../parts/fence.tsx";
 import { EndDrain, useHostActions } from "../../parts/host-actions.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { MachinesWithoutHost } from "../../parts/machines.tsx";
 import { Menu } from "../../parts/menu.tsx";
 import { Meter } from "../../parts/meter.tsx";
 import { Rebalance } from "../../parts/rebalance.tsx";
@@ -125,6 +126,7 @@ export default function Hosts() {
       <Problem error={known.problem("hosts")} />
       {dialog}
       {isBalancing && <Rebalance onClose={() => setBalancing(false)} />}
+      <MachinesWithoutHost />
       <div class="hosts">
         <Table
           label={words.title}
