@@ -31,7 +31,7 @@ from node.auth.browser_logins import (
     redirect_of,
     sign_login,
 )
-from node.auth.providers.kinds import DIRECTORIES, settings_of
+from node.auth.providers.kinds import DIRECTORIES, site_url_of
 from node.auth.providers.provider import LoginRefused, ProviderError
 from node.auth.sessions import SESSION_MS
 from node.model import AuditEntry, LoginProvider, RefusedError
@@ -82,7 +82,7 @@ class _Visit:
         row = await self._provider(self._read("ticket")) if "ticket" in query else active_provider(node.replica.state)
         if row is None or row.kind in DIRECTORIES:
             return _see_other("/login")
-        page, site = own_page(query.get("next", "/")), settings_of(row.kind, row.settings).site_url.rstrip("/")
+        page, site = own_page(query.get("next", "/")), site_url_of(row.kind, row.settings)
         if site and "there" not in query:
             # The cookie must be set at the callback's address.  Behind a proxy a host cannot tell whether it is there.
             ticket = {"ticket": query["ticket"]} if self._is_setup else {}

@@ -118,16 +118,11 @@ OTHERS_SAY = (
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
 """Made by the planners and agents of the scene, and by a confused leader: people do not ask for them."""
-ELSEWHERE = tuple(
-    kind
-    for kind in get_args(SingleCommand)
-    if kind.__module__.removeprefix("node.commands.")
-    in ("authority", "cluster_upgrades", "domain_certificates", "key_rotations", "volume_backups", "volume_moves")
-    or kind.__module__ == "node.commands.second_factors"
-    or kind.__module__ == "node.commands.login_providers"
-    or kind.__module__ == "node.commands.machines"
-    or kind.__module__ in ("node.commands.backups", "node.commands.catalogs", "node.commands.redeploys")
+_ELSEWHERE = (
+    *("authority", "backups", "catalogs", "cluster_upgrades", "domain_certificates", "key_rotations"),
+    *("login_providers", "machines", "redeploys", "second_factors", "volume_backups", "volume_moves"),
 )
+ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)
 """Played in the scenes `entry`, `self-upgrade`, `moves` and `cluster`, and in tests/node/host and tests/node/api."""
 
 
@@ -172,6 +167,8 @@ class Wisher:
         for name in (f"{kind.__name__}.{field.name}", field.name):
             if name in FIELDS:
                 return FIELDS[name](self)
+        if field.type is str:
+            return self._of_type(str)
         if field.name == "id":
             return self.row(_table_of(kind.__name__))
         if field.name.endswith("_id") and (table := _table_of(field.name.removesuffix("_id"))):

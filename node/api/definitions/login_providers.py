@@ -12,7 +12,7 @@ from node.api.definitions.identities import external_values
 from node.api.definitions.keys import url_for_hosts
 from node.api.http_server.errors import ApiError
 from node.auth.browser_logins import setup_url
-from node.auth.providers.kinds import DIRECTORIES, KINDS, settings_of
+from node.auth.providers.kinds import DIRECTORIES, KINDS, settings_of, site_url_of
 from node.auth.providers.provider import ProviderError
 from node.commands import AnyCommand, DisableProvider, DraftProvider, SetSiteAccess
 from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
@@ -45,7 +45,7 @@ def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
     row, fields = shown.row, msgspec.structs.fields(KINDS[kind].settings)
     defaults = {each.encode_name: None if each.required else each.default for each in fields}
     return {
-        **(defaults if row is None else msgspec.to_builtins(settings_of(kind, row.settings))),
+        **(msgspec.to_builtins(row and settings_of(kind, row.settings)) or defaults),
         KINDS[kind].secret_field: None,
         "name": kind,
         "enabled": row is not None and row.state == "active",
@@ -58,7 +58,7 @@ def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
 def _setup_url(call: Call, row: LoginProvider | None) -> str | None:
     if row is None or row.state != "draft":
         return None
-    site = settings_of(row.kind, row.settings).site_url
+    site = site_url_of(row.kind, row.settings)
     return setup_url(
         call.keys.signing, site or (url_for_hosts(call) if call.caller.is_local else call.urls.base), row.uuid, call.now
     )

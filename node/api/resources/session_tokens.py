@@ -38,9 +38,9 @@ _PATHS = ("/v1-catalog", "/v1")
 
 def _oauth_values(state: State, urls: Urls) -> Json:
     """Rancher's clients add `state` and `redirect_uri` to GitHub's URL; our pages always go to `/v1/login`."""
-    if (row := active_provider(state)) is None or row.kind in DIRECTORIES:
+    row = active_provider(state)
+    if row is None or row.kind in DIRECTORIES or (settings := settings_of(row.kind, row.settings)) is None:
         return {"clientId": None, "redirectUrl": None}
-    settings = settings_of(row.kind, row.settings)
     return {
         "clientId": settings.client_id,
         "redirectUrl": settings.plain_login_url if row.kind == GITHUB else urls.base + PATH,

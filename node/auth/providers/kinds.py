@@ -9,7 +9,7 @@ import msgspec
 from node.auth.providers.github import GitHub, GitHubSettings
 from node.auth.providers.ldap import ActiveDirectory, ActiveDirectorySettings, LdapSettings, OpenLdap, OpenLdapSettings
 from node.auth.providers.oidc import Oidc, OidcSettings
-from node.auth.providers.provider import Provider
+from node.auth.providers.provider import Provider, ProviderError
 from node.model import AccessMode, ProviderKind
 
 
@@ -47,9 +47,20 @@ DIRECTORIES = ("openldapconfig", "ldapconfig")
 
 
 def settings_of(kind: ProviderKind, settings: str) -> Any:
-    """Read the settings of a row."""
-    return msgspec.json.decode(settings, type=KINDS[kind].settings)
+    """Return the settings of a row; None if this release cannot read them, which must not stop local logins."""
+    try:
+        return msgspec.json.decode(settings, type=KINDS[kind].settings)
+    except (msgspec.MsgspecError, ProviderError, UnicodeError):
+        return None
+
+
+def site_url_of(kind: ProviderKind, settings: str) -> str:
+    """Return where an OAuth server sends the browser back, if the settings say so."""
+    return str(getattr(settings_of(kind, settings), "site_url", "")).rstrip("/")
 
 
 def make_provider(kind: ProviderKind, settings: str, secret: str) -> Provider:
-    return KINDS[kind].make(settings_of(kind, settings), secret)
+    """Raises ProviderError."""
+    if (read := settings_of(kind, settings)) is None:
+        raise ProviderError("connection", "this host cannot read the provider's settings: set it up again")
+    return KINDS[kind].make(read, secret)
