@@ -11,8 +11,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 import ldap3
+from ldap3.core.exceptions import LDAPCommunicationError
 
 from node.auth.providers.provider import LoginRefused, ProviderError
+from node.logs import describe_error
 
 Encryption = Literal["ldaps", "starttls", "plain"]
 ANSWER_SECONDS = 5
@@ -142,11 +144,15 @@ class LdapConnection:
             advice = "give its authority as certificateAuthority, and as server a name that it has"
             problem = f"the certificate of {self._where} is not trusted ({error.verify_message})"
             raise ProviderError("certificate", f"{problem}: {advice}") from None
-        except Exception as error:  # ldap3 raises all kinds of errors on bytes that are not LDAP.
-            advice = "check server and port; tls is for LDAPS (636), and must be off for StartTLS (389)"
-            reason = _printable(str(error)).replace("invalid server address", "the name does not resolve")
-            problem = f"no answer from {self._where} ({reason})"
-            raise ProviderError("connection", f"{problem}: {advice}") from None
+        except LDAPCommunicationError as error:
+            reason = str(error).replace("invalid server address", "the name does not resolve")
+            raise self._no_answer(reason) from None
+        except Exception as error:  # ldap3 raises all kinds on bytes that are not LDAP; they may quote a password.
+            raise self._no_answer(describe_error(error)) from None
+
+    def _no_answer(self, reason: str) -> ProviderError:
+        advice = "check server and port; tls is for LDAPS (636), and must be off for StartTLS (389)"
+        return ProviderError("connection", f"no answer from {self._where} ({_printable(reason)}): {advice}")
 
 
 @contextmanager
