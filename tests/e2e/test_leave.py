@@ -90,6 +90,8 @@ def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted:
     assert " 0% packet loss" in spare.inside(SPARE, "new", "ping", "-c", "1", NGINX_1).stdout
     spare.node(SPARE, "leave", "--yes")
     eventually(lambda: not lab.daemons(SPARE), "its daemon has ended")
+    # The last thread of wireguard-go closes its socket a moment after the process has lost its name.
+    eventually(lambda: traces(lab, SPARE) <= before, "nothing is left")
     assert traces(lab, SPARE) == before
 
 
