@@ -136,7 +136,7 @@ class Throttle:
         """Start an attempt; return 0, or the seconds to wait, in which case the attempt does not count."""
         if self.knows(attempt):
             return self._start_known(attempt, now)
-        address, line = _address_key(attempt.address), self._line(attempt.login)
+        address, line = address_key(attempt.address), self._line(attempt.login)
         if address in line.turns:
             return line.start(address, now)
         failures = self._addresses.get(address, _Failures())
@@ -148,7 +148,7 @@ class Throttle:
 
     def succeed(self, attempt: LoginAttempt) -> None:
         """Record a successful attempt: the client is now known, and the failure is removed from its address."""
-        address = _address_key(attempt.address)
+        address = address_key(attempt.address)
         if not self.knows(attempt) and (failures := self._addresses.get(address)) is not None:
             self._addresses[address] = _Failures(failures.count - 1, failures.latest)
         self._remember(attempt, _Failures())
@@ -158,7 +158,7 @@ class Throttle:
         if self.knows(attempt):
             self._remember(attempt, _Failures())
         else:
-            self._line(attempt.login).turns[_address_key(attempt.address)] = now
+            self._line(attempt.login).turns[address_key(attempt.address)] = now
 
     def __len__(self) -> int:
         turns = sum(len(line.turns) for line in self._lines.values())
@@ -191,10 +191,10 @@ def _keep(table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
 
 
 def _client(attempt: LoginAttempt) -> str:
-    return f"device {attempt.device}" if attempt.device is not None else _address_key(attempt.address)
+    return f"device {attempt.device}" if attempt.device is not None else address_key(attempt.address)
 
 
-def _address_key(address: str) -> str:
+def address_key(address: str) -> str:
     """Return the address, for IPv6 its /64 network, which usually belongs to one customer."""
     return _masked(address, v4=32, v6=64)
 

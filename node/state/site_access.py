@@ -1,11 +1,13 @@
 """Which provider is in use, who an account is there, and whether it may use the cluster (docs/access.md)."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import chain
 
 from node.model import Account, Environment, ExternalAccount, ExternalIdentity, LoginProvider, ProjectMember, State
 from node.state.txn import Txn
 
 ACCOUNT_TYPE = "rancher_id"
+RESTRICTED = "site access is restricted: ask to be made a member of an environment"
 
 
 def active_provider(tables: State | Txn) -> LoginProvider | None:
@@ -42,6 +44,17 @@ def memberships_of(tables: State | Txn, account_id: int, environment_id: int | N
         is_there = environment_id in (None, row.environment_id) and row.removed is None
         if is_there and (row.realm, row.external_id_type, row.external_id) in keys:
             yield row
+
+
+def is_stranger(state: State, provider: LoginProvider, identities: Sequence[ExternalIdentity]) -> bool:
+    """Whether site access is restricted, and nothing in the cluster names a person or one of their groups."""
+    keys = {*map(key_of, identities)}
+    named = chain(
+        map(key_of, provider.allowed),
+        (key_of(row.identity) for row in state.external_accounts.values()),
+        ((row.external_id_type, row.external_id) for row in state.members.values() if row.removed is None),
+    )
+    return provider.access_mode == "restricted" and keys.isdisjoint(named)
 
 
 def has_site_access(tables: State | Txn, account: Account, now_ms: int) -> bool:

@@ -204,8 +204,9 @@ def _entry_of_login(
     account_id = parse_id(str(body.get("accountId"))) if is_login else audited.caller.account_id
     login = str(_sent(audited).get("code")).partition(":")[0].lower()
     row = next((each for each in state.passwords.values() if each.login.lower() == login), None)
-    who = row.login if row and is_login else _name(state, account_id)
-    meant = row.account_id if row and is_login else account_id
+    row = row if is_login and account_id in (None, row and row.account_id) else None  # The name is only a claim.
+    who = row.login if row else _name(state, account_id)
+    meant = row.account_id if row else account_id
     return AuditEntry(
         created=now,
         event=LOGIN if is_login else LOGOUT,

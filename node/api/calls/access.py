@@ -28,6 +28,7 @@ from node.model import Account, LoginProvider, Password, RefusedError, SealedSec
 from node.ports import Replica, Unavailable
 from node.sealing import seal_secret
 from node.state.secrets import keys_of
+from node.state.site_access import RESTRICTED, is_stranger
 from node.state.tables.accounts import MAX_LOGIN, PROVIDER
 from node.state.tables.members import find_account, is_member
 
@@ -167,7 +168,7 @@ class Access:
             raise _too_many("too many wrong passwords", wait)
         try:
             person = await self.providers.call(
-                provider, "set-up" if sets_up else "login", lambda each: each.log_in(login, password)
+                provider, "set-up" if sets_up else "login", lambda each: each.log_in(login, password), address=address
             )
         except LoginRefused as refused:
             log.info("login refused for %r from %s: %s", login[:60], address or "this host", refused)
@@ -177,12 +178,12 @@ class Access:
         self._throttle.succeed(attempt)
         return await self.admit(provider, person, device)
 
-    async def log_in_by_code(self, provider: LoginProvider, code: str) -> NewSession:
+    async def log_in_by_code(self, provider: LoginProvider, code: str, address: str) -> NewSession:
         """Log in with a code that a client has fetched itself.  Those of `/v1/login` fail: they need a verifier."""
         sets_up, plain = provider.state == "draft", Redirect("", "", "", "")
         try:
             person = await self.providers.call(
-                provider, "set-up" if sets_up else "login", lambda each: each.finish(plain, code)
+                provider, "set-up" if sets_up else "login", lambda each: each.finish(plain, code), address=address
             )
         except LoginRefused:
             raise ApiError("Unauthorized", "the code is wrong or has expired: fetch a new one") from None
@@ -195,12 +196,16 @@ class Access:
 
         A draft becomes active, and the person an administrator: pass one only if an administrator has asked for that.
         """
+        identity, groups = stored(person.identity), stored_groups(person)
+        # Refused commands take room in the log too, and everybody has an account at GitHub.
+        if provider.state == "active" and is_stranger(self._replica.state, provider, (identity, *groups)):
+            raise RefusedError("Forbidden", RESTRICTED)
         done = await self._replica.submit(
             AdmitPerson(
                 uuid=str(UUID(int=self._rng.getrandbits(128), version=4)),
                 provider_id=provider.id,
-                identity=stored(person.identity),
-                groups=stored_groups(person),
+                identity=identity,
+                groups=groups,
                 secret=await self.providers.seal_token(provider.realm, person),
                 valid_ms=VALID_MS,
                 sets_up=provider.state == "draft",
@@ -211,8 +216,9 @@ class Access:
         return await self._start_session(account, person.identity.login or f"1a{account.id}", device)
 
     async def _start_session(self, account: Account, login: str, device: Device | None) -> NewSession:
+        """`account` is as it was when the login was checked: what has ended its sessions since then ends this one."""
         await self._greet(account, login)
-        return self._new_session(find_account(self._replica.state, account.id) or account, device)
+        return self._new_session(account, device)
 
     def _new_session(self, account: Account, device: Device | None = None) -> NewSession:
         token, _ = issue_session(

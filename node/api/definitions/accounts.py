@@ -32,8 +32,10 @@ from node.commands import (
     UpdatePassword,
 )
 from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password
+from node.state.site_access import active_provider
 from node.state.tables.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER
 from node.state.tables.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed
+from node.state.tables.second_factors import factor_of
 
 _STATE = Literal["active", "inactive", "removed", "purged"]
 _ACTIVE = frozenset({"active"})
@@ -167,11 +169,19 @@ def _may_see_password(call: Call, row: Password) -> bool:
     return call.caller.kind == "admin" or row.account_id == call.caller.account_id
 
 
+def _check_may_add_login(call: Call, account_id: int) -> None:
+    """A new login would take the name from a person of the provider, or set a password without the second factor."""
+    is_guarded = active_provider(call.state) is not None or factor_of(call.state, account_id) is not None
+    if is_guarded and call.caller.kind != "admin":
+        raise ApiError("Forbidden", "with a login provider or a second factor, only an administrator adds a login")
+
+
 def _create_password(call: Call, data: Input) -> Creation:
     wanted = data.get("accountId") if call.caller.kind == "admin" else None
     account_id = wanted or call.caller.account_id or ADMIN_ACCOUNT_ID
     if account_id in call.state.environments:
         raise ApiError("InvalidReference", "accountId: an environment has no password", field="accountId")
+    _check_may_add_login(call, account_id)
     for name in ("publicValue", "secretValue"):
         if not data.get(name):
             raise ApiError("MissingRequired", f"{name} is needed", field=name)

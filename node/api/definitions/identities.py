@@ -118,7 +118,8 @@ def _rows(call: Call) -> Sequence[ExternalIdentity]:
         for row in all_accounts(state)
         if _is_person(row) and row.id not in state.external_accounts
     ]
-    known = [row for row in (*local, *_known(call)) if text.lower() in f"{row.login}\0{row.name}".lower()]
+    people = _known(call) if call.caller.kind in ("admin", "user") else []
+    known = [row for row in (*local, *people) if text.lower() in f"{row.login}\0{row.name}".lower()]
     found = {key_of(row): row for row in (*known, *_answers(call, text))}.values()
     return sorted(found, key=lambda row: row.login.lower() != text.lower())[:MAX_FOUND]
 

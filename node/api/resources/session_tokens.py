@@ -114,7 +114,7 @@ async def _log_in(
         if caller.is_unproven:
             check_name(request, state)
         if provider.kind == GITHUB:
-            login = await access.log_in_by_code(provider, code_of(data))
+            login = await access.log_in_by_code(provider, code_of(data), request.client)
         else:
             login = await access.log_in_at(provider, code_of(data), request.client, device)
     else:

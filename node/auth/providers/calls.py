@@ -4,12 +4,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from threading import Semaphore
 from typing import Any, Literal, Protocol, TypeVar
+from weakref import WeakValueDictionary
 
 import trio
 
 from node.auth.providers.kinds import make_provider
 from node.auth.providers.provider import Person, Provider, ProviderError, ProviderIdentity
 from node.auth.sessions import SESSION_MS
+from node.auth.throttle import address_key
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind, SealedSecret
 from node.sealing import person_purpose, provider_purpose
 from node.state.tables.login_providers import MAX_IDENTITIES, MAX_TEXT
@@ -44,13 +46,21 @@ class ProviderCalls:
     found: dict[tuple[int | None, str], Sequence[ProviderIdentity]] = field(default_factory=dict)
     """The answers to the latest searches, by who has asked for what, until the API has shown them."""
     _lanes: dict[CallLane, tuple[trio.CapacityLimiter, Semaphore]] = field(default_factory=dict)
+    _shares: WeakValueDictionary[str, trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
 
     async def call(
-        self, config: ProviderConfig | LoginProvider, lane: CallLane, use: Callable[[Any], T], secret: str = ""
+        self,
+        config: ProviderConfig | LoginProvider,
+        lane: CallLane,
+        use: Callable[[Any], T],
+        secret: str = "",
+        *,
+        address: str = "",
     ) -> T:
         """Return what `use` does with the provider; raises ProviderError and LoginRefused.
 
-        `secret` is that of settings which are not saved yet.
+        `secret` is that of settings which are not saved yet.  A stranger's `address` gets only one round of places in
+        the queue, so that its flood delays others by no more.
         """
         secret = secret or self.secret_of(config)
         callers, threads = self._lanes.setdefault(lane, (trio.CapacityLimiter(AT_ONCE), Semaphore(AT_ONCE)))
@@ -63,8 +73,9 @@ class ProviderCalls:
             finally:
                 threads.release()
 
+        share = self._shares.setdefault(f"{lane} {address_key(address)}", trio.CapacityLimiter(AT_ONCE))
         with trio.move_on_after(self.timeout):
-            async with callers:
+            async with share, callers:
                 return await trio.to_thread.run_sync(run, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1))
         raise ProviderError("connection", f"the provider has not answered in {self.timeout:.0f} s: try again later")
 

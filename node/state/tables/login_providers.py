@@ -8,7 +8,15 @@ from node.commands import AdmitPerson, ConfirmPerson, DisableProvider, DraftProv
 from node.model import CLUSTER_WIDE, Account, Done, ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
 from node.state.handlers import handles
 from node.state.secrets import check_secret, drop_unused_keys
-from node.state.site_access import active_provider, draft_provider, find_external, has_site_access, is_type_of, key_of
+from node.state.site_access import (
+    RESTRICTED,
+    active_provider,
+    draft_provider,
+    find_external,
+    has_site_access,
+    is_type_of,
+    key_of,
+)
 from node.state.tables.accounts import LOCAL_AUTH, PROVIDER, end_sessions, give_ownerless, retire_provider
 from node.state.tables.members import live_account
 from node.state.txn import Txn
@@ -79,7 +87,7 @@ def admit_person(txn: Txn, command: AdmitPerson) -> Done:
     if command.sets_up:
         _activate(txn, provider, account, command.uuid)
     elif not has_site_access(txn, account, txn.at):
-        raise RefusedError("Forbidden", "site access is restricted: ask to be made a member of an environment")
+        raise RefusedError("Forbidden", RESTRICTED)
     return Done("account", account.id)
 
 

@@ -1,13 +1,16 @@
 """Logins through a provider: setting it up, accounts, groups, site access, and how access ends."""
 
-from threading import Event
+from functools import partial
+from threading import Event, Semaphore
 from typing import Any
 
 import msgspec
 import pytest
 import trio
+import trio.testing
 
 from node.auth.access import Credentials, decide, still
+from node.auth.approvals import request_of
 from node.auth.providers.calls import AT_ONCE, VALID_MS
 from node.auth.providers.provider import ProviderError, ProviderIdentity
 from node.commands import AdmitPerson, ConfirmPerson
@@ -201,7 +204,8 @@ async def test_who_is_disabled_loses_sessions_keys_and_sockets(office: Office) -
     bob, key = await office.log_in("bob")
     replica = office.replica
     caller = decide(Credentials(token=bob.token), replica.state, office.access.keys, replica.now)
-    assert (await bob.post("/v1/passwords", {"publicValue": "door", "secretValue": LOCAL_PASSWORD})).status == 409
+    door = {"accountId": f"1a{caller.account_id}", "publicValue": "door", "secretValue": LOCAL_PASSWORD}
+    assert [(await each.post("/v1/passwords", door)).status for each in (bob, office.root)] == [403, 409]
     del office.directory.people["bob"]
     await office.confirm()
     assert await statuses(bob, key) == [401, 401]
@@ -285,3 +289,56 @@ async def test_groups_ids_and_new_accounts_are_bounded(office: Office) -> None:
         identity = ExternalIdentity(type="openldap_user", id=who)
         login = AdmitPerson(uuid="u", provider_id=provider.id, identity=identity, valid_ms=1)
         assert (why_over(usage, state, login, quotas=full) is None) == has_room
+
+
+async def test_a_local_user_cannot_take_the_login_of_a_person_of_the_directory(office: Office) -> None:
+    await office.set_up()
+    eve = {"accountId": (await office.root.make("/v1/accounts", {}))["id"], "secretValue": LOCAL_PASSWORD}
+    await office.root.make("/v1/passwords", {**eve, "publicValue": "eve"})
+    session = office.client(token=(await office.stranger.make("/v1/token", {"code": f"eve:{LOCAL_PASSWORD}"}))["jwt"])
+    await session.post("/v1/passwords", {"publicValue": "ada", "secretValue": LOCAL_PASSWORD})
+    assert (await office.try_login("ada")).status == 201
+
+
+async def test_a_login_is_audited_as_who_has_logged_in_whatever_name_was_sent(office: Office) -> None:
+    await office.set_up()
+    await office.add_local_admin()
+    bob, _ = await office.log_in("bob")
+    await bob.make("/v1/loginapprovals", {"request": request_of("secret")})
+    token = await office.stranger.make("/v1/token", {"approvalSecret": "secret", "code": "root:"})
+    assert (office.stranger.audited[-1].who, office.stranger.audited[-1].resource_id) == ("bob", token["accountId"])
+
+
+async def test_an_environments_key_cannot_list_the_people_who_have_logged_in(office: Office) -> None:
+    key = await (await office.set_up()).make("/v1/projects/1a5/apikeys", {})
+    client = office.client(key=(key["publicValue"], key["secretValue"]))
+    assert (await client.get("/v1/identities?name=ada")).body["data"] == []
+
+
+async def test_a_stranger_whom_only_the_provider_knows_writes_nothing_to_the_log(office: Office) -> None:
+    await office.set_up(accessMode="restricted")
+    before = len(office.replica.submitted)
+    assert ((await office.try_login("bob")).status, len(office.replica.submitted)) == (403, before)
+    await office.add_member(GROUP, "readonly")
+    assert (await office.try_login("bob")).status == 201
+
+
+@pytest.mark.tier(2)
+async def test_a_flood_from_one_address_does_not_keep_others_from_the_provider(office: Office) -> None:
+    await office.set_up()
+    provider, calls, answers = active_provider(office.replica.state), office.access.providers, Semaphore(0)
+    assert provider is not None
+    async with trio.open_nursery() as nursery:
+        for _ in range(3 * AT_ONCE):
+            nursery.start_soon(
+                partial(calls.call, provider, "login", lambda each: answers.acquire(), address="192.0.2.1")
+            )
+        await trio.testing.wait_all_tasks_blocked()
+        try:
+            calls.timeout = 30
+            async with trio.open_nursery() as other:
+                other.start_soon(partial(calls.call, provider, "login", lambda each: None, address="198.51.100.1"))
+                await trio.testing.wait_all_tasks_blocked()
+                answers.release()
+        finally:
+            answers.release(3 * AT_ONCE)

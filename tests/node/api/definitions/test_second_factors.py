@@ -4,11 +4,12 @@ from base64 import b32encode
 from typing import Any
 
 import pytest
+import trio
 from msgspec.structs import replace
 
 from node.auth import totp
 from node.auth.approvals import APPROVAL_MS, request_of
-from node.commands import SetAccountState, TrySecondFactor
+from node.commands import SetAccountState, SetPassword, TrySecondFactor
 from node.host.secret_keys import purpose_of
 from node.model import RefusedError
 from node.sealing import totp_purpose
@@ -180,3 +181,25 @@ async def test_approval_gives_one_session_to_whoever_has_the_secret() -> None:
     await alice.client.make("/v1/loginapprovals", approval)
     await alice.client.delete("/v1/token?all=true")
     assert (await poll()).status == 400
+
+
+async def test_a_login_under_way_does_not_outlive_a_change_of_the_password() -> None:
+    alice = await Alice().arrive()
+    first, row = alice.replica.state.passwords.values()
+    access = alice.root.api._node.access
+
+    async def change() -> None:
+        while not len(access._throttle):
+            await trio.lowlevel.checkpoint()
+        alice.replica.apply(SetPassword(id=row.id, old_hash=row.secret_hash, secret_hash=first.secret_hash))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(change)
+        session = await access.log_in(f"alice:{PASSWORD}", "192.0.2.1")
+    assert (await Client(alice.replica, token=session.token).get("/v1/projects")).status == 401
+
+
+async def test_a_session_alone_gives_an_account_with_a_second_factor_no_other_password() -> None:
+    alice = await Alice().arrive()
+    await alice.enable()
+    assert (await alice.client.post("/v1/passwords", {"publicValue": "thief", "secretValue": PASSWORD})).status == 403
