@@ -19,6 +19,7 @@ from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import Request, Response
 from node.api.resources.parse import parse_params
 from node.api.resources.session_tokens import Headers, session_cookies
+from node.auth.access import ANONYMOUS, still
 from node.auth.browser_logins import (
     CALLBACK,
     LIFETIME_MS,
@@ -79,7 +80,8 @@ class _Visit:
 
     async def begin(self) -> Response:
         node, query = self._node, self._query
-        row = await self._provider(self._read("ticket")) if "ticket" in query else active_provider(node.replica.state)
+        setup = self._read("ticket") if "ticket" in query else None
+        row = active_provider(node.replica.state) if setup is None else await self._provider(setup)
         if row is None or row.kind in DIRECTORIES:
             return _see_other("/login")
         page, site = own_page(query.get("next", "/")), site_url_of(row.kind, row.settings)
@@ -90,7 +92,8 @@ class _Visit:
         site = site or self._urls.base
         cookie = cookie_of(self._request, COOKIE) or node.rng.randbytes(16).hex()  # Tabs share it.
         ends, salt = node.now_ms() + LIFETIME_MS, node.rng.randbytes(16).hex()
-        login = BrowserLogin(row.uuid, ends, page, self._is_setup, site + CALLBACK, digest_of(cookie), salt)
+        asker = None if setup is None else setup.asker
+        login = BrowserLogin(row.uuid, ends, page, self._is_setup, site + CALLBACK, digest_of(cookie), salt, asker)
         redirect = redirect_of(self._keys, login, sign_login(self._keys, "state", login))
         url = await self._ask(row, lambda provider: provider.login_url(redirect))
         scope = f"Path={PATH}; Max-Age={LIFETIME_MS // 1000}; HttpOnly"
@@ -137,11 +140,18 @@ class _Visit:
         row = next((row for row in rows if (row.uuid, row.state) == wanted), None)
         if row is None:
             raise _Outdated("the provider's settings have changed, or were turned on already")
+        if (
+            login.is_setup
+            and still(login.asker or ANONYMOUS, self._node.replica.state, self._node.now_ms()).kind != "admin"
+        ):
+            raise _Outdated("who asked for the set-up has logged out, or is no administrator any more")
         self._is_setup = login.is_setup
         return row
 
     async def _ask(self, row: LoginProvider, use: Callable[[Any], T]) -> T:
-        return await self._node.access.providers.call(row, "set-up" if self._is_setup else "login", use)
+        return await self._node.access.providers.call(
+            row, "set-up" if self._is_setup else "login", use, address=self._request.client
+        )
 
     def _audit(self, status: int, response: str, account_id: int | None = None) -> None:
         self._node.audit(

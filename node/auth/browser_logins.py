@@ -12,6 +12,7 @@ from typing import Literal
 
 import msgspec
 
+from node.auth.access import Caller
 from node.auth.providers.provider import Redirect
 
 PATH = "/v1/login"
@@ -35,6 +36,8 @@ class BrowserLogin(msgspec.Struct, frozen=True, array_like=True):
     browser: str = ""
     """The digest of the cookie."""
     salt: str = ""
+    asker: Caller | None = None
+    """Who got the ticket of a set-up; it counts only while that is an administrator."""
 
 
 def digest_of(cookie: str) -> str:
@@ -48,9 +51,9 @@ def sign_login(keys: Sequence[bytes], purpose: Purpose, login: BrowserLogin) -> 
     return f"{body}.{_mac(keys[0], purpose, body)}"
 
 
-def setup_url(keys: Sequence[bytes], site: str, draft_uuid: str, now_ms: int) -> str:
+def setup_url(keys: Sequence[bytes], site: str, draft_uuid: str, asker: Caller, now_ms: int) -> str:
     """Return the URL with which whoever has it turns a draft on, and becomes an administrator."""
-    ticket = sign_login(keys, "ticket", BrowserLogin(draft_uuid, now_ms + LIFETIME_MS, is_setup=True))
+    ticket = sign_login(keys, "ticket", BrowserLogin(draft_uuid, now_ms + LIFETIME_MS, is_setup=True, asker=asker))
     return f"{site.rstrip('/')}{PATH}?ticket={ticket}"
 
 

@@ -58,10 +58,8 @@ def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
 def _setup_url(call: Call, row: LoginProvider | None) -> str | None:
     if row is None or row.state != "draft":
         return None
-    site = site_url_of(row.kind, row.settings)
-    return setup_url(
-        call.keys.signing, site or (url_for_hosts(call) if call.caller.is_local else call.urls.base), row.uuid, call.now
-    )
+    here = url_for_hosts(call) if call.caller.is_local else call.urls.base
+    return setup_url(call.keys.signing, site_url_of(row.kind, row.settings) or here, row.uuid, call.caller, call.now)
 
 
 def _read_config(kind: ProviderKind, data: Input) -> ProviderConfig:

@@ -283,12 +283,12 @@ def disable_local_auth(txn: Txn, command: DisableLocalAuth) -> Done:
 
 
 def retire_provider(txn: Txn) -> None:
-    """Make the active provider, if there is one, the draft."""
+    """Make the active provider, if there is one, the draft; with another uuid, so that old tickets stay used."""
     if (row := active_provider(txn)) is None:
         return
     if (draft := draft_provider(txn)) is not None:
         txn.drop(LoginProvider, draft.id)
-    txn.put(msgspec.structs.replace(row, state="draft"))
+    txn.put(msgspec.structs.replace(row, state="draft", uuid=str(uuid.uuid5(uuid.NAMESPACE_URL, row.uuid))))
 
 
 @handles(EndSession)

@@ -79,3 +79,22 @@ async def test_tickets_and_logins_expire_and_end_with_their_draft(lobby: Lobby) 
     callback = await lobby.callback(url)
     lobby.replica.now += LIFETIME_MS
     assert await lobby.get(url) == await lobby.get(callback) == "/login?failed=expired"
+
+
+async def test_a_ticket_ends_with_the_rights_of_who_got_it(lobby: Lobby) -> None:
+    await lobby.root.make("/v1/localauthconfigs", {"enabled": True, "username": "root", "password": "correct horse"})
+    await lobby.draft()
+    account = await lobby.root.make("/v1/accounts", {"name": "eve", "kind": "admin"})
+    await lobby.root.make("/v1/passwords", {"accountId": account["id"], "publicValue": "eve", "secretValue": "x y" * 5})
+    eve = Client(lobby.replica, token=(await lobby.root.make("/v1/token", {"code": "eve:" + "x y" * 5}))["jwt"])
+    url = (await eve.get("/v1/githubconfigs/draft")).body["setUpUrl"]
+    callback = await lobby.callback(url)
+    await lobby.root.post(f"/v1/accounts/{account['id']}?action=deactivate")
+    assert await lobby.get(callback) == await lobby.get(url) == "/login?failed=expired"
+
+
+async def test_a_used_ticket_stays_used_when_the_provider_is_turned_off(lobby: Lobby) -> None:
+    url = await lobby.draft()
+    await lobby.get(await lobby.callback(url))
+    assert (await lobby.root.post("/v1/githubconfigs/githubconfig?action=disable")).status == 200
+    assert await lobby.get(url) == "/login?failed=expired"
