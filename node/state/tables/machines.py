@@ -37,6 +37,13 @@ def machine_under(tables: Txn | State, host: Host) -> CloudMachine | None:
     return next((row for row in tables.table(CloudMachine).values() if is_on(host, row)), None)
 
 
+def _stranger_on(txn: Txn, row: CloudMachine) -> Host | None:
+    """Return a host at the machine's public address that is not known as its own: joined by hand, or renamed since."""
+    address = row.instance and row.instance.public_address
+    hosts = (host for host in txn.table(Host).values() if host.removed is None and host.address == address)
+    return next((host for host in hosts if machine_under(txn, host) is None), None)
+
+
 def _live_machine(txn: Txn, machine_id: int) -> CloudMachine:
     row = txn.table(CloudMachine).get(machine_id)
     if row is None or row.removed is not None:
@@ -103,6 +110,9 @@ def remove_machine(txn: Txn, command: RemoveMachine) -> Done:
     row = _live_machine(txn, command.id)
     if (host := host_on(txn, row)) is not None:
         raise RefusedError("Conflict", f"{row.name} is host 1h{host.id}: use `node host rm {host.name}`")
+    if not command.keeps_instance and (host := _stranger_on(txn, row)) is not None:
+        advice = f"use `node host rm {host.name}` first, or --keep-machine"
+        raise RefusedError("Conflict", f"host {host.name} has the address of {row.name}, and may run on it: {advice}")
     token = None if row.token is None else txn.table(JoinToken).get(row.token)
     if token is not None and token.removed is None:
         txn.put(replace(token, state="removed", removed=txn.at))

@@ -183,6 +183,16 @@ async def test_machine_that_never_joins_or_loses_its_host_is_reported_and_not_de
     assert not site.cloud.made[0].is_ended
 
 
+async def test_machine_is_not_destroyed_under_a_host_that_has_joined_by_hand(autojump_clock: MockClock) -> None:
+    site = CloudSite()
+    await site.wish()
+    await site.lead(20)
+    site.apply(replace(admit(4), name="renamed", address="203.0.113.9"))
+    with pytest.raises(RefusedError, match="renamed has the address"):
+        site.apply(RemoveMachine(id=1))
+    site.apply(RemoveMachine(id=1, keeps_instance=True))
+
+
 async def test_environment_stays_while_it_has_a_machine(autojump_clock: MockClock) -> None:
     site = CloudSite()
     other = site.apply(CreateEnvironment(uuid="other", name="other")).id
