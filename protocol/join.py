@@ -18,6 +18,7 @@ MAX_INFO_BYTES = 256 * 1024
 
 Word = Annotated[str, Meta(max_length=128)]
 Text = Annotated[str, Meta(max_length=1024)]
+JoinLabels = Annotated[dict[Word, Text], Meta(max_length=64)]
 Pem = Annotated[str, Meta(max_length=16 * 1024)]
 HostName = Annotated[str, Meta(pattern=r"^[A-Za-z0-9]([A-Za-z0-9.-]{0,61}[A-Za-z0-9])?\Z", max_length=63)]
 NodeIdText = Annotated[str, Meta(pattern=r"^[0-9a-f]{32}\Z", max_length=32)]
@@ -145,7 +146,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="
     seal_key: Key32
     """Public half of the X25519 key that sealed secrets are opened with."""
 
-    labels: Annotated[dict[Word, Text], Meta(max_length=64)]
+    labels: JoinLabels
 
 
 class GossipKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

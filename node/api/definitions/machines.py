@@ -3,6 +3,7 @@
 Keys are tried before they are stored: with wrong ones a machine could never be removed.
 """
 
+import shlex
 from collections.abc import Callable
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
@@ -27,6 +28,7 @@ from node.api.definitions.definition import (
 from node.api.definitions.keys import url_for_hosts
 from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
+from node.api.join_script.user_data import labels_text
 from node.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
 from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKeys
 from node.config import is_loopback
@@ -34,10 +36,11 @@ from node.installation.wheels import digests
 from node.model import CloudMachine, SealedSecret
 from node.sealing import cloud_purpose
 from node.state.tables.machines import host_on
+from protocol.join import JoinLabels
 
 T = TypeVar("T")
 MAX_LABEL_CHARS = 4096
-"""Of all labels together: EC2 takes 16 KB of user data."""
+"""Of all labels together, as they are quoted: EC2 takes 16 KB of user data."""
 _ENGINE = "Docker is installed from the image's distribution, with its defaults"
 _CONFIGS = {f"{driver}Config": driver for driver in DRIVERS}
 _LIVE = frozenset({"creating", "bootstrapping", "active", "error"})
@@ -83,7 +86,12 @@ def _settings(driver: str, given: Input) -> CloudSettings:
 def _read(call: Call, data: Input) -> tuple[str, CloudSettings]:
     driver, given = _given(data)
     if data.get("keysFrom") is not None:
-        given |= _account_of(call, driver, call.state.machines[data["keysFrom"]])
+        row = call.state.machines[data["keysFrom"]]
+        account = _account_of(call, driver, row)
+        for name in sorted(account.keys() & given.keys() - set(DRIVERS[driver][0].KEYS)):
+            if given[name] != account[name]:
+                raise ApiError("InvalidOption", f"the keys of {row.name} are for another {name}: give keys", field=name)
+        given |= account
     return driver, _settings(driver, given)
 
 
@@ -113,12 +121,23 @@ def _join_url(call: Call) -> str:
     return url
 
 
+def _labels(data: Input) -> dict[str, str]:
+    """Refuse now what the provider or the join would refuse later, when the machine is paid for."""
+    try:
+        labels: dict[str, str] = msgspec.convert(data.get("labels") or {}, JoinLabels)
+    except msgspec.ValidationError as error:
+        raise ApiError("InvalidFormat", f"no host can join with these labels: {error}", field="labels") from None
+    text = shlex.quote(labels_text(labels))
+    if len(text) > MAX_LABEL_CHARS or not (text.isascii() and text.isprintable()):
+        raise ApiError("InvalidFormat", f"labels have up to {MAX_LABEL_CHARS} ASCII characters in all", field="labels")
+    if any(not key or "=" in key for key in labels):
+        raise ApiError("InvalidFormat", "the names of labels are not empty, and have no =", field="labels")
+    return labels
+
+
 def _create(call: Call, data: Input) -> Creation:
     (driver, settings), url, uuid = _read(call, data), _join_url(call), call.draw_uuid()
-    labels = data.get("labels") or {}
-    text = "&".join(f"{key}={value}" for key, value in labels.items())
-    if len(text) > MAX_LABEL_CHARS or not (text.isascii() and text.isprintable()) or any("=" in key for key in labels):
-        raise ApiError("InvalidFormat", f"labels have up to {MAX_LABEL_CHARS} ASCII characters in all", field="labels")
+    labels = _labels(data)
 
     async def wish(access: Access) -> AnyCommand:
         await _ask(call, driver, settings, lambda cloud: cloud.find(uuid))

@@ -44,12 +44,16 @@ exit 1
 """
 
 
+def labels_text(labels: Mapping[str, str]) -> str:
+    """Return labels as the join script reads them."""
+    return "&".join(f"{key}={value}".replace("%", "%25").replace("&", "%26") for key, value in labels.items())
+
+
 def render_user_data(
     url: str, token: str, digests: tuple[str, str], ca: bytes, *, name: str = "", labels: Mapping[str, str] = {}
 ) -> str:
     """Return the text; `digests` are those of the package and of its dependencies.  Labels must be printable ASCII."""
-    pairs = "&".join(f"{key}={value}".replace("%", "%25").replace("&", "%26") for key, value in labels.items())
-    variables = {"CATTLE_AGENT_IP": "auto", "CORRAL_HOST_NAME": name, "CATTLE_HOST_LABELS": pairs}
+    variables = {"CATTLE_AGENT_IP": "auto", "CORRAL_HOST_NAME": name, "CATTLE_HOST_LABELS": labels_text(labels)}
     script = _START + "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items() if value)
     if url.startswith("https:"):
         script += _TRUST.format(ca=ssl.DER_cert_to_PEM_cert(ca))

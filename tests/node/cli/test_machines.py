@@ -31,7 +31,8 @@ def test_keys_are_tried_hidden_and_used_again(typed: Typed, served: Served, monk
     assert "unable to authenticate" in typed("host", "keys", "web-1").err
     monkeypatch.delenv("HCLOUD_TOKEN")
     assert "Falkenstein" in typed("host", "offers", "hetzner").out
-    assert "using the keys of web-2" in typed(*CREATE, "--set", "endpoint=http://thief.example").err
+    assert "are for another endpoint" in typed(*CREATE, "--set", "endpoint=http://thief.example").err
+    assert "using the keys of web-2" in typed(*CREATE).err
     assert served.replica.state.machines[3].settings["endpoint"] == ""
     assert typed("host", "rm", "web", "--yes").out == "removed web\n"
 
@@ -45,6 +46,21 @@ def test_mistakes_are_refused_before_anything_is_paid_for(
     assert "sshUser" in typed("host", "create", "--driver", "digitalocean", "--set", "sshUser=root").err
     typed("setting", "set", "api.host", "http://127.0.0.1:8080")
     assert "api.host" in typed(*CREATE).err
+    assert not served.replica.state.machines
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        [f"l{number}=x" for number in range(65)],
+        ["k" * 1000 + "=x"],
+        ["k=" + "x" * 4000],
+        [f"l{number}=" + "'" * 200 for number in range(16)],
+    ],
+    ids=["many", "long name", "long value", "long when quoted"],
+)
+def test_labels_with_which_no_machine_could_join_are_refused(typed: Typed, served: Served, labels: list[str]) -> None:
+    assert "labels" in typed(*CREATE, *(f"--label={each}" for each in labels)).err
     assert not served.replica.state.machines
 
 
