@@ -243,13 +243,13 @@ def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFail
         )
         if target.access_key is not None:
             what = f"{target.place} does not accept this key"
-            try_ = "create another one with `node apikey create NAME` on a host of the cluster"
+            try_ = "check that its account still has access, or run `node apikey create NAME` on a host of the cluster"
         return ApiFailure(status, code, detail, what, try_)
     if status == 503 and _MAY_HAPPEN in str(detail):
         try_ = "check whether it happened before you try again: `node status`, then list what you changed"
         return ApiFailure(status, code, detail, "the cluster did not confirm the change in time", try_)
     if status == 503 and str(detail).startswith("the login provider"):
-        try_ = "an administrator finds the reason in `node status`"
+        try_ = "an administrator finds the reason in the log of that host"
         return ApiFailure(status, code, detail, "the login provider cannot be asked", try_)
     if status == 503:
         try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"

@@ -27,7 +27,9 @@ def look_up(session: ApiSession, kind: str, external_id: str) -> Json:
 
 
 def find_identity(session: ApiSession, text: str, first: Sequence[Json] = ()) -> Json:
-    """Return who is meant by a whole login, an account's id or `TYPE:ID`; logins are looked for in `first` first."""
+    """Return who is meant by a whole login, an account's id or `TYPE:ID`; the logins and ids of `first` go first."""
+    if row := next((row for row in first if row.get("id") == text), None):
+        return {**row, "login": row["login"] or text}
     if _ACCOUNT_ID.match(text):
         return session.client.get(f"/v1/identities/rancher_id:{text}")
     if text.startswith(_TYPES) and ":" in text:
@@ -35,7 +37,9 @@ def find_identity(session: ApiSession, text: str, first: Sequence[Json] = ()) ->
         return {**found, "login": found["login"] or text}
     named = _named(first, text) or _named(session.client.list("/v1/identities", name=text), text)
     if not named:
-        raise CliError(f"no account or group has the name {clean(text[:100])!r}", None, "see `node account ls`")
+        why = "the name is mistyped, or it is of a login provider that is off or does not answer"
+        try_ = "see `node account ls` and `node status`, or give the ID that `node env members` shows"
+        raise CliError(f"no account or group with the name {clean(text[:100])!r} is found", why, try_)
     if len(named) > 1:
         raise CliError(f"{clean(text[:100])!r} means several", None, f"name one of {clean(', '.join(named))}")
     return next(iter(named.values()))

@@ -153,7 +153,9 @@ class ApiSession:
             return rows[0]
         if default := [row for row in rows if row["id"] == "1a5"]:
             return default[0]
-        names = ", ".join(str(row.get("name")) for row in rows) or "none that you may see"
+        if not rows:
+            raise CliError("there is no environment that you may see", None, "ask an owner of one to make you a member")
+        names = ", ".join(str(row.get("name")) for row in rows)
         raise CliError("no environment was named", f"there are: {names}", "name one with --environment")
 
     def _own_environment(self) -> str | None:

@@ -53,6 +53,8 @@ def test_directory_is_turned_on_gives_roles_ends_access_and_locks_no_one_out(
         )
         erin = log_in(f"erin:{PASSWORD}")
         eventually(lambda: hosts_status(erin) == 200 or None, "a member through her group")
+        assert node("account", "inspect", "erin", "--format", "{{.name}}").strip() == "Erin"
+        assert "not among the allowed" in node("access-control", "site-access", "--revoke", "erin", code=1)
         server.delete(server.person("erin"))
         # Each change of the provider's row begins a round of confirmations.
         assert "devs" in node("access-control", "site-access", "restricted", "--allow", "devs")
@@ -61,6 +63,9 @@ def test_directory_is_turned_on_gives_roles_ends_access_and_locks_no_one_out(
 
     assert ask(second, "POST", "/v1/token", {"code": f"alice:{PASSWORD}"}).status == 503
     assert (hosts_status(alice), hosts_status(log_in("root:secret of root"))) == (200, 200)
+    assert "does not answer" in node("env", "add-member", "1a5", "bob", code=1)
+    node("env", "rm-member", "1a5", node("env", "members", "1a5").splitlines()[-1].split()[0])
+    assert "openldap_group" not in node("env", "members", "1a5")
     node("access-control", "disable", "--provider", "--yes")
     eventually(lambda: hosts_status(alice) == 401 or None, "the provider's people are out")
     for each in light.nodes:

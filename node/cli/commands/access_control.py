@@ -134,13 +134,21 @@ def site_access(session: ApiSession, mode: str | None, allow: tuple[str, ...], r
     path, row = _active(session)
     allowed = row["allowedIdentities"]
     if mode or allow or revoke:
-        gone = [find_identity(session, name, allowed)["externalId"] for name in revoke]
+        gone = [_allowed_id(session, name, allowed) for name in revoke]
         allowed = [who for who in allowed if who["externalId"] not in gone]
         allowed += [find_identity(session, name, allowed) for name in allow]
         row = session.client.post(path, {**row, "accessMode": mode or row["accessMode"], "allowedIdentities": allowed})
     lines = [f"allowed: {who['login'] or ''} ({who['id']})" for who in row["allowedIdentities"]]
     shown = {name: row[name] for name in ("accessMode", "allowedIdentities")}
     session.printer.one(shown, "\n".join([f"site access is {row['accessMode']}", *map(clean, lines)]))
+
+
+def _allowed_id(session: ApiSession, name: str, allowed: list[Json]) -> str:
+    found = str(find_identity(session, name, allowed)["externalId"])
+    if all(who["externalId"] != found for who in allowed):
+        try_ = "to shut one person out, use `node account deactivate`"
+        raise CliError(f"{clean(name[:100])} is not among the allowed ones", "nothing has changed", try_)
+    return found
 
 
 @command.command("disable", examples=("node access-control disable", "node access-control disable --provider --yes"))

@@ -6,6 +6,7 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
+from node.cli.identities import look_up
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -32,6 +33,7 @@ def _rows(session: ApiSession) -> list[Json]:
     """Return the accounts of people with their logins, without internal accounts."""
     logins = {row["accountId"]: row["publicValue"] for row in _passwords(session)}
     rows = [row for row in session.client.list(ACCOUNTS) if row.get("state") not in _GONE and row["kind"] in _PEOPLE]
+    logins |= {row["id"]: look_up(session, "rancher_id", row["id"])["login"] for row in rows if row.get("externalId")}
     return [{**row, "login": logins.get(row["id"])} for row in rows]
 
 

@@ -22,7 +22,7 @@ def command() -> None:
 
 @command.command("create", examples=("node apikey create ci --env dev", "node apikey create root --admin --json"))
 @click.argument("name")
-@click.option("--admin", is_flag=True, help="Key for the whole cluster, not for one environment.")
+@click.option("--admin", is_flag=True, help="Key of your account, with all its rights; not of one environment.")
 @click.option("--description", help="Description.")
 @one_options()
 @reach_options()
