@@ -24,6 +24,7 @@ from node.sealing import git_purpose
 from node.state.tables.catalog_sources import MAX_TEXT, check_new_name, check_remote, sources_of
 
 URL_SETTING = "catalog.url"
+READ_TIMEOUT = 5.0
 _ACTIVE = frozenset({"active"})
 
 
@@ -102,7 +103,13 @@ def _remove(call: Call, row: CatalogSource, data: Input | None = None) -> AnyCom
 
 
 def _refresh(call: Call, row: CatalogSource, data: Input) -> Deferred:
-    return lambda access: _catalogs(call).check(row)
+    async def check(access: Access) -> AnyCommand:
+        # The state drops the report of a host that has not seen the latest copy.
+        if call.node.linearizable_read is not None:
+            await call.node.linearizable_read(READ_TIMEOUT)
+        return await _catalogs(call).check(access.state.catalog_sources.get(row.id, row))
+
+    return check
 
 
 def read_url_setting(state: State) -> str:
