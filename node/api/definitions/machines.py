@@ -267,9 +267,9 @@ MACHINE = Definition(
         ),
         *refused("physicalHost", "the leader takes these steps", "bootstrap", "create", "error"),
     ),
-    acl={"admin": "crud"},
+    # Rancher's command line and pages list machines for everybody.  Only administrators find any.
+    acl={"admin": "crud", "project": "r"},
     is_admins=True,
-    whom_to_ask="only administrators see and make machines, since root on any host administers the cluster",
     rows=rows_of("machines"),
     find=find_in("machines"),
     may_see=lambda call, row: call.caller.kind == "admin" and call.owns(row.joins),

@@ -45,7 +45,7 @@ _set = click.option(
 
 
 def machines_in(session: ApiSession) -> list[Json]:
-    """Return the environment's machines; none for those who may not see them."""
+    """Return the environment's machines; a node of an earlier release may not know the type."""
     from node.cli.client import ApiFailure
 
     try:

@@ -211,7 +211,10 @@ DIFFERENCES = (
     (r"machine field extra (hostId|joinUrl|p(ublic|rivate)Address)", "what has become of a machine"),
     (r"machine field extra (keysFrom|openPorts)", "keys are never shown again, and Corral makes the firewall"),
     (r"machine field (externalId|labels)\.description", "says whose they are"),
-    (r"machine field (name\.(maxLength|validChars)|description\.update)", "it names the host; only keys change"),
+    (
+        r"machine field (name\.(m..Length|validChars)|(description|\w+Config)\.update)",
+        "it names the host; only keys change",
+    ),
     (r"machine actions extra forget", "the way out when the keys are gone"),
     (r"machine actions (remove|update) input or output", "they answer with the machine, not with a physicalHost"),
     (r"registrationToken field extra userData", "the command as user data for cloud-init"),
