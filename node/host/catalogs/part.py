@@ -41,6 +41,7 @@ RETRY = 30.0
 FETCH_TIMEOUT = FetchLimits().timeout + 10
 FETCHES_AT_ONCE = 2
 MAX_ASKED = 8
+NO_GIT = "no host that answers has git: `apt-get install git` on one"
 
 log = logging.getLogger("corral.catalogs")
 
@@ -198,12 +199,13 @@ class Catalogs:
                 answer = await self.store.link.request(host.node, Kind.CATALOG_FETCH, payload, timeout=FETCH_TIMEOUT)
                 if not (reply := msgspec.msgpack.decode(answer, type=FetchReply)).is_unable:
                     return reply
+                own = own if reply.error == NO_GIT else reply
         return own
 
     async def _fetch_here(self, request: FetchRequest) -> FetchReply:
         remote, host, login = request.remote, host_of_node(self.replica.state, self.me), ""
         if host is None or shutil.which("git") is None:
-            return FetchReply(error="no host that answers has git: `apt-get install git` on one", is_unable=True)
+            return FetchReply(error=NO_GIT, is_unable=True)
         if remote.username:
             if remote.secret is None:
                 return FetchReply(error="the password is lost with the last host that could read it: give it again")
