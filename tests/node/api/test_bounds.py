@@ -108,7 +108,7 @@ class Subject(NamedTuple):
                 body[name] = first + keys
             else:
                 body[name] = dict.fromkeys(keys, 0 if inner == "json" else entry) | ({key: first[0]} if first else {})
-                body[name] |= RULE if name == "labels" else {}
+                body[name] |= RULE if name == "labels" and self.type != "machine" else {}  # Those are of a host.
         return body
 
     async def create(self, sizes: Sizes) -> Any:
