@@ -64,7 +64,7 @@ def let_people_in(stage: Stage) -> None:
         create = f"echo 'pw of {login}' | node account create {login} --password-stdin"
         stage.run("h1", f"{create} && node env add-member dev {login} --role {role}")
     rows = stage.run("h1", "node env members dev")
-    roles = dict(re.findall(r"^\S+ +\S+ +(\S+) +(\S+)", rows, re.MULTILINE)[1:])
+    roles = dict(re.findall(r"^\S+ +\S+ +account +(\S+) +(\S+)", rows, re.MULTILINE))
     stage.expect("owner, member, restricted and readonly", roles == {ADMIN: "owner", **TEAM})
 
 
