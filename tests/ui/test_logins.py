@@ -155,6 +155,7 @@ def test_second_factor_is_set_up_asked_for_and_reset(page: Page, admin: Admin) -
     code.fill(recovery[0])
     code.press("Enter")
     try_login(page, PASSWORD * 2, "dora")
+    code = page.locator("dialog.login").get_by_label("Code", exact=True)  # The form behind it has such a field, too.
     code.fill(recovery[1])
     code.press("Enter")
     choose(page, "Log out")
