@@ -56,6 +56,7 @@ from node.host.machines import CloudMachines
 from node.host.metadata import MetadataServer
 from node.host.names import Names
 from node.host.names_check import ask_names
+from node.host.orchestrator import Orchestrator
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Readmission, Rejoiner
 from node.host.recovery import Recoverer
@@ -117,6 +118,7 @@ class Node:
         self._make_base(identity, folder)
         self._make_host(identity, folder)
         self._recoverer = self._make_recoverer()
+        self._orchestrator = self._make_orchestrator(identity, folder)
         self._make_streams(identity)
         self._make_for_api(identity, folder)
         self._make_backups(identity, folder)
@@ -158,6 +160,7 @@ class Node:
             self._names.part,
             self._balancers.part,
             self.host_reporter.part,
+            self._orchestrator.part,
             Part("host certificate", self._renewal.run),
             CaRotator(consensus, self.link, self._admission, self._renewal, self._is_api_renewed).part,
             Readmission(consensus, self.link, self._admission).part,
@@ -363,6 +366,11 @@ class Node:
         takes_part, met = lambda: self.claims.takes_part, lambda: bool(self._rejoiner and self._rejoiner.has_met_leader)
         return Recoverer(self.me, self.consensus, self.link, takes_part, now_ms, rng, offload, met)
 
+    def _make_orchestrator(self, identity: Identity, folder: DataFolder) -> Orchestrator:
+        adapters = self._adapters
+        outside = (folder.path / "orchestrator", identity.seal_private, adapters.now_ms, adapters.rng, adapters.offload)
+        return Orchestrator(self.me, self.consensus, adapters.engine, self.link, *outside)
+
     def _make_overlay_loop(self, identity: Identity) -> OverlayLoop | None:
         if self._adapters.overlay is None:
             return None
@@ -515,7 +523,11 @@ class Node:
             api_certificate=self._api_certificate.shown,
             copies=lambda: self.claims.findings,
             recoverer=self._recoverer,
-            cleanups=(self._agent.remove_all, self._balancers.remove_all, *remove_overlay, self._names.stop_server),
+            cleanups=(
+                *(each.remove_all for each in (self._orchestrator, self._agent, self._balancers)),
+                *remove_overlay,
+                self._names.stop_server,
+            ),
             join_gossip=self._join_gossip,
             wake_leader=self._leader_loop.wakeup.set,
             now_ms=adapters.now_ms,
@@ -596,6 +608,7 @@ class Node:
             catalogs=self._catalogs,
             cluster_secrets=self._catalogs.secrets,
             clouds=self._machines,
+            orchestrator=self._orchestrator,
             balancers=self._counters,
             wheels=self._wheels,
             rejoin=self._rejoiner.rejoin if self._rejoiner else None,

@@ -88,6 +88,8 @@ class Kind(IntEnum):
     """Ask a host for its local images: node.host.local_images."""
     SEEN_FROM = 77
     """Also from strangers: no payload, and the reply is the address that the request came from: node.joining.nat."""
+    ORCHESTRATOR = 78
+    """Ask the keeper of Kubernetes or Swarm on a host: node.host.orchestrator."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -108,6 +110,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.CATALOG_FETCH: 4,
     Kind.IMAGES: 4,
     Kind.SEEN_FROM: 4,
+    Kind.ORCHESTRATOR: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})

@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from node.commands.command import Command
-from node.model import JoinTokenConfig, MemberRole
+from node.model import JoinTokenConfig, MemberRole, Orchestration
 from node.model.features import Since
 
 
@@ -29,6 +29,7 @@ class CreateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     description: str | None = None
     members: tuple[Member, ...] = ()
     creator: Annotated[int | None, Since(4)] = None
+    orchestration: Annotated[Orchestration, Since(4)] = "cattle"
 
 
 class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -43,7 +44,7 @@ class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Rename or describe an environment; None leaves a field as it is."""
+    """Rename or describe an environment, or choose its orchestration; None leaves a field as it is."""
 
     BY = "people"
     CHANGES = "environments"
@@ -51,6 +52,8 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     id: int
     name: str | None = None
     description: str | None = None
+    orchestration: Annotated[Orchestration | None, Since(4)] = None
+    """Changes only while the environment is empty."""
 
 
 class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

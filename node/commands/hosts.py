@@ -3,7 +3,7 @@
 from typing import Annotated, Literal
 
 from node.commands.command import Command
-from node.model import EngineProblem, HostFacts
+from node.model import EngineProblem, HostFacts, OrchestratorStatus
 from node.model.features import Since
 from protocol.ids import NodeId
 
@@ -47,6 +47,16 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     engine_trouble: EngineProblem | None = None
     disk_is_full: Annotated[bool | None, Since(4)] = None
     is_tunnel_down: Annotated[bool | None, Since(4)] = None
+
+
+class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host reports how Kubernetes or Swarm stands on it; None: it has neither."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    status: OrchestratorStatus | None = None
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

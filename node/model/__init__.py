@@ -19,6 +19,7 @@ from node.model.key_rotations import *
 from node.model.launch import *
 from node.model.login_providers import *
 from node.model.machines import *
+from node.model.orchestration import *
 from node.model.pull_tasks import *
 from node.model.redeploys import *
 from node.model.results import *

@@ -5,6 +5,7 @@ from typing import Annotated, ClassVar, Literal
 import msgspec
 
 from node.model.features import Since
+from node.model.orchestration import Orchestration
 from node.model.row import Row
 from node.model.secrets import SealedSecret
 
@@ -24,6 +25,9 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Inactive: containers keep running, nothing inside can be changed, and members do not see it."""
     creator: Annotated[int | None, Since(4)] = None
     """The account whose quota it uses while it has no hosts: unlike an owner, it cannot be changed."""
+    orchestration: Annotated[Orchestration, Since(4)] = "cattle"
+    chosen_at: Annotated[int, Since(4)] = 0
+    """When `orchestration` last changed: a host that was away tells by this that its Swarm or Kubernetes has ended."""
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):

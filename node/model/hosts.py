@@ -6,6 +6,7 @@ import msgspec
 
 from node.model.drain import Drain
 from node.model.features import Since
+from node.model.orchestration import OrchestratorStatus
 from node.model.row import StatefulRow
 from node.model.volume_moves import Hold, VolumeMove
 from protocol.ids import NodeId
@@ -116,6 +117,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     holds: Annotated[tuple[Hold, ...], Since(4)] = ()
     outdated_volumes: Annotated[tuple[str, ...], Since(4)] = ()
     """Copies that moves have left here: no container runs with one."""
+    orchestrator: Annotated[OrchestratorStatus | None, Since(4)] = None
+    """None: neither Kubernetes nor Swarm is set up on it."""
 
     @property
     def all_labels(self) -> dict[str, str]:

@@ -103,6 +103,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.RecordAudit: _of_itself,
     c.RecordBackup: _of_itself,
     c.ReportHost: _of_itself,
+    c.ReportOrchestrator: _of_itself,
     c.ReportContainers: _of_its_containers,
     c.ReportHealth: _of_itself,
     c.ReportHostUpgrade: _of_itself,

@@ -150,6 +150,12 @@ class KeepsCatalogs(Protocol):
         """Raise RefusedError with git's reason."""
 
 
+class AsksKeepers(Protocol):
+    """Asks the keeper of Kubernetes or Swarm on any host: node.host.orchestrator."""
+
+    async def ask(self, host: Host, payload: bytes) -> bytes: ...
+
+
 class CallsClouds(Protocol):
     """Cloud providers: node.host.machines.  Both methods raise CloudError."""
 
@@ -252,6 +258,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     catalogs: KeepsCatalogs | None = None
     cluster_secrets: SealsForCluster | None = None
     clouds: CallsClouds | None = None
+    orchestrator: AsksKeepers | None = None
     backups: MakesBackups | None = None
     restored: PlansResuming | None = None
     wheels: KeepsWheels | None = None

@@ -107,7 +107,7 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
 def create_environment(txn: Txn, command: CreateEnvironment) -> Done:
     _check_unique_name(txn, command.name)
     check_members(txn, command.members)
-    row = txn.new_row(Environment, command)
+    row = txn.new_row(Environment, command, chosen_at=0 if command.orchestration == "cattle" else txn.at)
     txn.put(row)
     put_members(txn, row.id, command.members)
     return Done("environment", row.id)
@@ -138,6 +138,9 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
     row = _existing(txn, command.id)
     if command.name is not None:
         _check_unique_name(txn, command.name, besides=row.id)
+    if command.orchestration not in (None, row.orchestration):
+        _check_empty(txn, row)
+        row = msgspec.structs.replace(row, orchestration=command.orchestration, chosen_at=txn.at)
     txn.put(
         msgspec.structs.replace(
             row,
@@ -146,6 +149,13 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         )
     )
     return Done("environment", row.id)
+
+
+def _check_empty(txn: Txn, row: Environment) -> None:
+    inside: list[Service | Container] = [*txn.table(Service).values(), *txn.table(Container).values()]
+    if any(each.environment_id == row.id and each.removed is None for each in inside):
+        message = f"{row.name} has services or containers: remove them first, or create another environment"
+        raise RefusedError("Conflict", message, "orchestration")
 
 
 @handles(RemoveEnvironment)

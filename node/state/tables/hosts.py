@@ -14,10 +14,11 @@ from node.commands import (
     RemoveHost,
     RemoveMachine,
     ReportHost,
+    ReportOrchestrator,
     SetHostState,
     UpdateHost,
 )
-from node.model import SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
+from node.model import MAX_STATUS_MESSAGE, SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
 from node.state.handlers import handles
 from node.state.host_removal import LOSE_DATA_SINCE, check_has_no_data
 from node.state.jobs import outlives_host, without_host
@@ -188,6 +189,15 @@ def report_host(txn: Txn, command: ReportHost) -> Done:
     is_silent = changed.engine_trouble in SILENT_ENGINE
     since = (row.engine_silent_since or txn.at) if is_silent else None
     txn.put(msgspec.structs.replace(changed, engine_silent_since=since))
+    return Done("host", row.id)
+
+
+@handles(ReportOrchestrator)
+def report_orchestrator(txn: Txn, command: ReportOrchestrator) -> Done:
+    row = host_by_node(txn, command.node)
+    if command.status is not None and len(command.status.message) > MAX_STATUS_MESSAGE:
+        raise RefusedError("MaxLengthExceeded", f"a status has at most {MAX_STATUS_MESSAGE} characters", "message")
+    txn.put(msgspec.structs.replace(row, orchestrator=command.status))
     return Done("host", row.id)
 
 

@@ -1,0 +1,180 @@
+"""Runs the keeper of the orchestrator that this host's environment has chosen, and reports how it stands.
+
+Level-triggered.  A file says for which choice the host was set up; after another choice that is taken away first.
+"""
+
+import importlib
+import logging
+import shutil
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from random import Random
+
+import trio
+from msgspec.structs import replace
+
+from node.commands import ReportOrchestrator
+from node.consensus.driver import Consensus
+from node.error_groups import first_error
+from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedError, State, host_of_node
+from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
+from node.parts import Part
+from node.peers.link import Link, LinkDownError, PeerCaller, RequestFailedError
+from node.ports import Connection, EngineError, Offload, StreamingEngine, Unavailable
+from node.store.files import write_private
+from node.tasks.wakeup import Wakeup
+from protocol.errors import ProtocolError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+EVERY = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
+"""Seconds between steps, by phase."""
+IDLE = 600.0
+ASK_TIMEOUT = 60.0
+
+log = logging.getLogger("corral.orchestrator")
+
+
+@dataclass(slots=True, eq=False)
+class Orchestrator:
+    """Kubernetes or Swarm on this host, if its environment has chosen one."""
+
+    me: NodeId
+    consensus: Consensus
+    engine: StreamingEngine
+    link: Link
+    folder: Path
+    seal_private: bytes = field(repr=False)
+    now_ms: Callable[[], int]
+    rng: Random
+    offload: Offload
+    _keeper: Keeper | None = None
+    _choice: str | None = None
+    """What this host is set up for; None until the file is read."""
+    _has_left: bool = False
+    _lock: trio.Lock = field(default_factory=trio.Lock)
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "orchestrator",
+            self.run,
+            wakes_on=("environments", "hosts"),
+            wake=self._wakeup.set,
+            handlers={Kind.ORCHESTRATOR: self._answer},
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Keep until cancelled."""
+        task_status.started()
+        while True:
+            async with self._lock:
+                state = self.consensus.state
+                host = None if self._has_left else host_of_node(state, self.me)
+                status = None if host is None else await self._step(state, host)
+            wait = IDLE if status is None else EVERY[status.phase]
+            if host is not None and status != host.orchestrator:
+                wait = min(wait, EVERY["problem"])
+                with suppress(RefusedError, Unavailable):
+                    await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
+            await self._wakeup.wait(at_most=wait, apart=0.1)
+
+    async def remove_all(self) -> None:
+        """Take the orchestrator off this host, which leaves the cluster; raises EngineError."""
+        self._has_left = True
+        async with self._lock:
+            try:
+                await self._remove()
+            except OrchestratorError as error:
+                raise EngineError("failed", str(error)) from None
+
+    async def ask(self, host: Host, payload: bytes) -> bytes:
+        """Return the answer of a host's keeper; raises OrchestratorError."""
+        try:
+            if host.node == self.me:
+                return await self._running().answer(host, payload)
+            return await self.link.request(host.node, Kind.ORCHESTRATOR, payload, timeout=ASK_TIMEOUT)
+        except (EngineError, LinkDownError, RequestFailedError) as error:
+            raise OrchestratorError(f"host {host.name}: {error}") from None
+
+    def connect(self) -> AbstractAsyncContextManager[Connection]:
+        """Connect to the orchestrator's API; raises OrchestratorError or EngineError."""
+        return self._running().connect()
+
+    async def _answer(self, caller: PeerCaller, payload: bytes) -> bytes:
+        if caller.node is None or (asker := host_of_node(self.consensus.state, caller.node)) is None:
+            raise ProtocolError("only hosts of the cluster may ask")
+        try:
+            return await self._running().answer(asker, payload)
+        except (OrchestratorError, EngineError) as error:
+            raise ProtocolError(str(error)) from None
+
+    def _running(self) -> Keeper:
+        if self._keeper is None:
+            raise OrchestratorError("neither Kubernetes nor Swarm is set up on this host yet")
+        return self._keeper
+
+    async def _step(self, state: State, host: Host) -> OrchestratorStatus | None:
+        before = host.orchestrator or OrchestratorStatus(phase="starting")
+        status: OrchestratorStatus | None = before
+        try:
+            status = await self._follow(state, host)
+        except* (OrchestratorError, EngineError) as errors:
+            message = str(first_error(errors))[:MAX_STATUS_MESSAGE]
+            if message != before.message:
+                log.warning("%s", message)
+            status = replace(before, phase="problem", message=message)
+        except* (RefusedError, Unavailable) as errors:
+            log.debug("the step is repeated: %s", first_error(errors))
+        return status
+
+    async def _follow(self, state: State, host: Host) -> OrchestratorStatus | None:
+        environment = state.environments[host.environment_id]
+        wanted = "" if environment.orchestration == "cattle" else f"{environment.orchestration} {environment.chosen_at}"
+        if self._read_choice() != wanted:
+            # An old state, or that of a backup, may not know the choice that runs here.
+            if not self.consensus.is_current or state.cluster.is_paused:
+                return OrchestratorStatus(phase="starting", message="waits for the cluster's current state")
+            await self._remove()
+            if wanted:
+                await self.offload(partial(_write_choice, self.folder, wanted))
+                self._choice = wanted
+        return await self._load(wanted).step(state, host) if wanted else None
+
+    def _read_choice(self) -> str:
+        if self._choice is None:
+            file = self.folder / "choice"
+            self._choice = file.read_text() if file.exists() else ""
+        return self._choice
+
+    async def _remove(self) -> None:
+        if choice := self._read_choice():
+            await self._load(choice).remove()
+            self._keeper = None
+            await self.offload(partial(shutil.rmtree, self.folder))
+            self._choice = ""
+
+    def _load(self, choice: str) -> Keeper:
+        if self._keeper is None:
+            outside = KeeperOutside(
+                replica=self.consensus,
+                engine=self.engine,
+                folder=self.folder,
+                ask=self.ask,
+                seal_private=self.seal_private,
+                now_ms=self.now_ms,
+                rng=self.rng,
+                offload=self.offload,
+            )
+            name = choice.partition(" ")[0]
+            self._keeper = importlib.import_module(f"node.orchestrators.{name}.keeper").make_keeper(outside)
+        return self._keeper
+
+
+def _write_choice(folder: Path, choice: str) -> None:
+    folder.mkdir(mode=0o700, exist_ok=True)
+    write_private(folder / "choice", choice.encode())

@@ -1,0 +1,53 @@
+"""What node.host.orchestrator needs of an orchestrator on one host, and what it gives it.
+
+Each orchestrator has a module `keeper` with a function `make_keeper(outside: KeeperOutside) -> Keeper`.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Protocol
+
+from node.model import Host, OrchestratorStatus, State
+from node.ports import Connection, Offload, Replica, StreamingEngine
+
+
+class OrchestratorError(Exception):
+    """Work on an orchestrator has failed, and is tried again.  The text is for people, and says what to try."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeeperOutside:
+    """All that a keeper takes from its node."""
+
+    replica: Replica
+    engine: StreamingEngine
+    folder: Path
+    """The keeper's own, readable by root only; it is deleted after `remove`."""
+    ask: Callable[[Host, bytes], Awaitable[bytes]]
+    """Returns what `answer` says on a host of the environment; raises OrchestratorError."""
+    seal_private: bytes = field(repr=False)
+    now_ms: Callable[[], int]
+    rng: Random
+    offload: Offload
+
+
+class Keeper(Protocol):
+    """Keeps one orchestrator alive on this host.  Each call may raise OrchestratorError or EngineError."""
+
+    async def step(self, state: State, host: Host) -> OrchestratorStatus:
+        """Look at everything, and act on the difference.
+
+        Called after changes of environments and hosts, and on a timer; also with a stale or a paused state.
+        """
+
+    async def remove(self) -> None:
+        """Take the orchestrator off this host, but leave the volumes of users; it may never have been set up."""
+
+    async def answer(self, asker: Host, payload: bytes) -> bytes:
+        """Answer `KeeperOutside.ask` or the API of any host of the cluster; `payload` is untrusted."""
+
+    def connect(self) -> AbstractAsyncContextManager[Connection]:
+        """Connect to the orchestrator's API, for plain HTTP/1.1: as root to Docker, as front proxy to Kubernetes."""

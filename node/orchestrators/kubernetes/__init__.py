@@ -1,0 +1,1 @@
+"""Kubernetes on the hosts of an environment."""
