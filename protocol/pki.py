@@ -193,7 +193,7 @@ def _sign(
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(content.usages), critical=False)
-        .add_extension(x509.SubjectAlternativeName(list(map(_general_name, content.names))), critical=False)
+        .add_extension(x509.SubjectAlternativeName(list(map(general_name, content.names))), critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
         .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(ca_identifier),
@@ -203,7 +203,8 @@ def _sign(
     )
 
 
-def _general_name(name: str) -> x509.GeneralName:
+def general_name(name: str) -> x509.GeneralName:
+    """Return an address or a DNS name as a certificate has it."""
     try:
         return x509.IPAddress(ip_address(name))
     except ValueError:

@@ -59,6 +59,7 @@ PURE_NODE = (
     "node/catalog",
     "node/state",
     "node/plan",
+    "node/orchestrators/kubernetes/layout.py",
 )
 PURE_DNS = ("dns/zone.py", "dns/answer.py", "dns/search.py", "dns/messages.py", "dns/wire.py")
 
@@ -100,6 +101,7 @@ HOMES = {
         "node/certificates.py",
         "node/acme/keys.py",
         "node/auth/totp.py",
+        "node/orchestrators/kubernetes/pki.py",
     ),
     "acme": ("node/acme/client.py",),
     "josepy": ("node/acme/client.py",),

@@ -1,0 +1,99 @@
+"""Where things of Kubernetes are: ports, addresses, and the files in the keeper's folder.  Pure.
+
+Each component has a folder of its own, `component_folder`, which its container mounts read-only at MOUNT.  A `.pem`
+file has a certificate and its key, so that both are replaced at once; the programs read it again by themselves.
+"""
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+API_PORT = 6443
+ETCD_PORT = 2379
+"""For clients, on 127.0.0.1."""
+ETCD_PEER_PORT = 2380
+KUBELET_PORT = 10250
+
+SERVICE_NETWORK = "10.43.0.0/16"
+API_ADDRESS = "10.43.0.1"
+"""Leads to a living apiserver on port 443, also on a host where kube-proxy does not run yet."""
+DNS_ADDRESS = "10.43.0.10"
+DOMAIN = "cluster.local"
+
+Component = Literal[
+    "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "corral"
+]
+"""`corral` is the daemon itself."""
+Signer = Literal["cluster", "etcd", "front-proxy"]
+
+MOUNT = "/etc/kubernetes"
+CA = "ca.crt"
+ETCD_CA = "etcd-ca.crt"
+FRONT_PROXY_CA = "front-proxy-ca.crt"
+CA_FILES: dict[Signer, str] = {"cluster": CA, "etcd": ETCD_CA, "front-proxy": FRONT_PROXY_CA}
+"""In every component's folder."""
+OWN = "own.pem"
+"""What a component serves with, and what its KUBECONFIG names; etcd's is also for its peers."""
+KUBECONFIG = "kubeconfig"
+ETCD_CLIENT = "etcd-client.pem"
+"""Of the apiserver and of the daemon."""
+KUBELET_CLIENT = "kubelet-client.pem"
+"""Of the apiserver."""
+FRONT_PROXY_CLIENT = "front-proxy-client.pem"
+"""Of the daemon, and of the apiserver towards extensions of the API."""
+FRONT_PROXY_NAME = "front-proxy-client"
+ACCOUNTS_KEY = "service-accounts.key"
+"""Of the apiserver and the controller-manager."""
+ACCOUNTS_PUBLIC_KEY = "service-accounts.pub"
+"""Of the apiserver."""
+
+_LOCAL_API = f"https://127.0.0.1:{API_PORT}"
+SERVERS: dict[Component, str] = {
+    "kube-controller-manager": _LOCAL_API,
+    "kube-scheduler": _LOCAL_API,
+    "kube-proxy": f"https://{API_ADDRESS}",
+    "kubelet": f"https://{API_ADDRESS}",
+}
+"""The components that have a KUBECONFIG, and where it leads."""
+
+
+@dataclass(frozen=True, slots=True)
+class Leaf:
+    """A certificate that a host signs for itself."""
+
+    component: Component
+    file: str
+    signer: Signer
+    user: str
+    group: str = ""
+    names: tuple[str, ...] = ()
+    """The names and addresses under which it serves; without any it is only a client's."""
+
+
+def component_folder(folder: Path, component: Component) -> Path:
+    """Return where a component's files are on the host; `folder` is the keeper's."""
+    return folder / "pki" / component
+
+
+def inside(file: str) -> str:
+    """Return where a container finds one of its files."""
+    return f"{MOUNT}/{file}"
+
+
+def leaves_of(node_name: str, address: str) -> tuple[Leaf, ...]:
+    """Return a host's certificates; any host may be asked to run the control plane."""
+    here = (address, "127.0.0.1", "localhost")
+    service = ("kubernetes", "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{DOMAIN}")
+    return (
+        Leaf("etcd", OWN, "etcd", f"etcd-{node_name}"[:64], names=here),
+        Leaf("kube-apiserver", OWN, "cluster", "kube-apiserver", names=(*here, API_ADDRESS, *service)),
+        Leaf("kube-apiserver", ETCD_CLIENT, "etcd", "kube-apiserver"),
+        Leaf("kube-apiserver", KUBELET_CLIENT, "cluster", "kube-apiserver-kubelet-client", "system:masters"),
+        Leaf("kube-apiserver", FRONT_PROXY_CLIENT, "front-proxy", FRONT_PROXY_NAME),
+        Leaf("kube-controller-manager", OWN, "cluster", "system:kube-controller-manager"),
+        Leaf("kube-scheduler", OWN, "cluster", "system:kube-scheduler"),
+        Leaf("kube-proxy", OWN, "cluster", "system:kube-proxy"),
+        Leaf("kubelet", OWN, "cluster", f"system:node:{node_name}", "system:nodes", (address,)),
+        Leaf("corral", ETCD_CLIENT, "etcd", "corral"),
+        Leaf("corral", FRONT_PROXY_CLIENT, "front-proxy", FRONT_PROXY_NAME),
+    )
