@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
+import msgspec
 import trio
 from msgspec.structs import replace
 
@@ -34,6 +35,10 @@ EVERY = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
 """Seconds between steps, by phase."""
 IDLE = 600.0
 ASK_TIMEOUT = 60.0
+CONTENTS = b"contents"
+"""The one question that is not for `Keeper.answer`."""
+CONTENTS_TIMEOUT = 20.0
+MAX_CONTENTS = 20
 
 log = logging.getLogger("corral.orchestrator")
 
@@ -96,10 +101,26 @@ class Orchestrator:
         """Return the answer of a host's keeper; raises OrchestratorError."""
         try:
             if host.node == self.me:
-                return await self._running().answer(host, payload)
+                return await self._reply(host, payload)
             return await self.link.request(host.node, Kind.ORCHESTRATOR, payload, timeout=ASK_TIMEOUT)
         except (EngineError, LinkDownError, RequestFailedError) as error:
             raise OrchestratorError(f"host {host.name}: {error}") from None
+
+    async def contents(self, environment_id: int) -> list[str]:
+        """Name some of what users have in an environment's orchestrator; raises OrchestratorError if nobody knows."""
+        hosts = [each for each in self.consensus.state.hosts.values() if each.environment_id == environment_id]
+        statuses = [(each, each.orchestrator) for each in hosts if each.removed is None and each.orchestrator]
+        if not any(status.is_control for _, status in statuses):
+            return []
+        why = "no host serves its API"
+        with trio.move_on_after(CONTENTS_TIMEOUT):
+            for host in (each for each, status in statuses if each.up and status.serves_api):
+                try:
+                    why = f"host {host.name} does not answer"
+                    return msgspec.json.decode(await self.ask(host, CONTENTS), type=list[str])
+                except (OrchestratorError, msgspec.DecodeError) as error:
+                    why = str(error)
+        raise OrchestratorError(why)
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         """Connect to the orchestrator's API; raises OrchestratorError or EngineError."""
@@ -109,9 +130,14 @@ class Orchestrator:
         if caller.node is None or (asker := host_of_node(self.consensus.state, caller.node)) is None:
             raise ProtocolError("only hosts of the cluster may ask")
         try:
-            return await self._running().answer(asker, payload)
+            return await self._reply(asker, payload)
         except (OrchestratorError, EngineError) as error:
             raise ProtocolError(str(error)) from None
+
+    async def _reply(self, asker: Host, payload: bytes) -> bytes:
+        if payload == CONTENTS:
+            return msgspec.json.encode((await self._running().contents())[:MAX_CONTENTS])
+        return await self._running().answer(asker, payload)
 
     def _running(self) -> Keeper:
         if self._keeper is None:

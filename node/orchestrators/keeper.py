@@ -49,5 +49,12 @@ class Keeper(Protocol):
     async def answer(self, asker: Host, payload: bytes) -> bytes:
         """Answer `KeeperOutside.ask` or the API of any host of the cluster; `payload` is untrusted."""
 
+    async def contents(self) -> list[str]:
+        """Name what users have in the orchestrator, and would lose with it: `service web`, `secret shop/db`.
+
+        Called where `serves_api` is true.  Workloads and data count, what Corral or the orchestrator has made does
+        not.  The first few names are enough.
+        """
+
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         """Connect to the orchestrator's API, for plain HTTP/1.1: as root to Docker, as front proxy to Kubernetes."""

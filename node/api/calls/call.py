@@ -155,6 +155,8 @@ class AsksKeepers(Protocol):
 
     async def ask(self, host: Host, payload: bytes) -> bytes: ...
 
+    async def contents(self, environment_id: int) -> list[str]: ...
+
 
 class CallsClouds(Protocol):
     """Cloud providers: node.host.machines.  Both methods raise CloudError."""

@@ -22,6 +22,7 @@ from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.hardware import info_of
 from node.api.definitions.local_images import IMAGE_ACTIONS
 from node.api.definitions.networking import labels_named, machine_of
+from node.api.definitions.orchestration import status_values
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
@@ -73,7 +74,8 @@ def _message(call: Call, row: Host) -> str | None:
     if row.removed is not None:
         return None
     absence = describe_isolation(call) if row.node == call.consensus.node else describe_absence(call, row)
-    told = (absence, describe_engine(row), describe_tunnel(row), problem_text(call.members.get(row.node)))
+    keeper = row.orchestrator.message if row.orchestrator and row.orchestrator.phase == "problem" else None
+    told = (absence, describe_engine(row), describe_tunnel(row), problem_text(call.members.get(row.node)), keeper)
     return "; ".join(each for each in told if each) or None
 
 
@@ -96,6 +98,7 @@ def _values(call: Call, row: Host) -> Values:
         "milliCpu": has.milli_cpu or None,
         "milliCpuReserved": reserved.milli_cpu,
         "nodeId": row.node,
+        "orchestration": status_values(row),
         "physicalHostId": format_id("physicalHost", row.id),
         "overlaySubnet": row.subnet or None,
         "publicEndpoints": endpoints_of(call, _containers(call, row)),
@@ -165,6 +168,7 @@ HOST = Definition(
         "milliCpu": define("int", "N", description="thousandths of a processor that containers can reserve"),
         "milliCpuReserved": define("int", description="by the milliCpuReservation of its containers"),
         "nodeId": define("string"),
+        "orchestration": define("json", "N", description="Kubernetes or Swarm: `phase`, `message`, `control`, `api`"),
         "overlaySubnet": define("string", "N"),
         "physicalHostId": define("reference[physicalHost]", "N", max_length=255),
         "publicEndpoints": define("array[publicEndpoint]", "N"),

@@ -15,13 +15,14 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.expose_maps import maps_of_environment
 from node.api.definitions.links import maps_of
 from node.api.definitions.local_images import LIST_IMAGES
 from node.api.definitions.logs import PROJECT_LOG_ACTION
 from node.api.definitions.members import members_of
 from node.api.definitions.networking import all_labels, machine_of
+from node.api.definitions.orchestration import CHOICE_FIELDS, check_no_contents, choice_values, read_choice
 from node.api.definitions.storage import all_images, pool_of
 from node.api.definitions.streams import PROJECT_LINKS
 from node.api.definitions.volumes import volumes_of
@@ -47,8 +48,6 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Tab
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 Follow = Callable[[Call, Environment], Iterable[Any]]
-
-_CATTLE_ONLY = "Corral runs its own scheduler only"
 
 
 def owned(table: Table) -> Any:
@@ -118,7 +117,7 @@ def _may_change(call: Call, row: Environment) -> bool:
 def _values(call: Call, row: Environment) -> Values:
     values = common_values(row, kind="project", owner=row.id, state=row.state)
     values["accountId"] = None
-    return values
+    return values | choice_values(row)
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -131,13 +130,21 @@ def _create(call: Call, data: Input) -> Creation:
         name=data.get("name") or "",
         description=data.get("description"),
         members=members_of(call, members),
+        orchestration=read_choice(data, "cattle") or "cattle",
         creator=call.caller.account_id if call.caller.kind == "user" and call.state.feature_level >= 4 else None,
     )
     return Creation(command)
 
 
-def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment:
-    return UpdateEnvironment(id=row.id, name=data.get("name"), description=text_or_keep(data, "description"))
+def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | Deferred:
+    choice, description = read_choice(data, row.orchestration), text_or_keep(data, "description")
+    command = UpdateEnvironment(id=row.id, name=data.get("name"), description=description, orchestration=choice)
+
+    async def if_empty(access: object) -> UpdateEnvironment:
+        await check_no_contents(call, row)
+        return command
+
+    return command if choice is None or row.orchestration == "cattle" else if_empty
 
 
 def _remove(call: Call, row: Environment, data: Input | None = None) -> RemoveEnvironment:
@@ -165,11 +172,10 @@ def _set_state(state: Literal["active", "inactive"]) -> Any:
 _FIELDS = {
     **common_fields(DEFAULT_STATES),
     "allowSystemRole": define("boolean", "cu", default=False, admin_only=True, later="there are no system roles"),
-    "kubernetes": define("boolean", "cu", default=False, later=_CATTLE_ONLY),
+    **CHOICE_FIELDS,
     "members": define("array[projectMember]", "cN", is_filter=False),
     "publicDns": define("boolean", "cu", default=False, later="names are served inside the cluster only"),
     "servicesPortRange": define("servicesPortRange", "cuN", later="ports are chosen from 49153 to 65535"),
-    "swarm": define("boolean", "cu", default=False, later=_CATTLE_ONLY),
 }
 del _FIELDS["accountId"]
 

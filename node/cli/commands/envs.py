@@ -17,6 +17,7 @@ from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 ROLES = ("owner", "member", "restricted", "readonly")
+ORCHESTRATIONS = click.Choice(("cattle", "kubernetes", "swarm"), case_sensitive=False)
 
 
 @click.group("env", cls=CliGroup, examples=("node env ls", "node env use test"))
@@ -40,23 +41,28 @@ def ls(session: ApiSession) -> None:
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: f"{row.get('name') or row['id']}{' *' if row['id'] == current else ''}"),
         Column("STATE", lambda row: row["state"], is_state=True),
+        Column("ORCHESTRATION", lambda row: row.get("orchestration")),
         age_column(),
     ]
     session.printer.rows(columns, rows)
 
 
-@command.command("create", examples=("node env create test", 'node env create test --description "try things here"'))
+@command.command(
+    "create",
+    examples=("node env create test", "node env create k8s --orchestration kubernetes"),
+)
 @click.argument("name")
 @click.option("--description", help="Description.")
+@click.option("--orchestration", type=ORCHESTRATIONS, help="What its hosts are set up for; default: cattle.")
 @wait_options()
 @reach_options()
 @pass_session
-def create(session: ApiSession, name: str, description: str | None) -> None:
+def create(session: ApiSession, name: str, description: str | None, orchestration: str | None) -> None:
     """Create an environment; hosts join it with its own tokens."""
     if not name.strip() or len(name) > 255:
         raise click.UsageError("an environment needs a name, of 255 characters at most")
-    body = {"name": name} | ({"description": description} if description else {})
-    made = session.client.post("/v1/projects", body)
+    body = {"name": name, "description": description, "orchestration": orchestration}
+    made = session.client.post("/v1/projects", {key: value for key, value in body.items() if value})
     session.printer.one(made, f"{made['id']}  {name}")
 
 
@@ -81,6 +87,22 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
     found = _find(session, environment_name)
     changed = session.client.put(f"/v1/projects/{found.id}", {"name": new_name})
     session.printer.one(changed, f"{found.id}  {new_name}")
+
+
+@command.command("update", examples=("node env update ci --orchestration swarm", "node env update ci --description x"))
+@click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
+@click.option("--description", help="Description.")
+@click.option("--orchestration", type=ORCHESTRATIONS, help="What its hosts are set up for, while it is empty.")
+@one_options()
+@reach_options()
+@pass_session
+def update(session: ApiSession, /, environment_name: str, **fields: str | None) -> None:
+    """Change the description or the orchestration of an environment."""
+    if not (body := {key: value for key, value in fields.items() if value is not None}):
+        raise click.UsageError("say what to change: --orchestration or --description")
+    found = _find(session, environment_name)
+    changed = session.client.put(f"/v1/projects/{found.id}", body)
+    session.printer.one(changed, f"{found.id}  {clean(found.names[0])}  {changed.get('orchestration')}")
 
 
 @command.command("use", examples=("node env use test", "node env use dev --context lab"))

@@ -113,6 +113,10 @@ DIFFERENCES = (
         r"|host field extra volumeMoves|volume field extra copy",
         "volumes move to other hosts",
     ),
+    (
+        r"(host|project) field extra orchestration",
+        "the choice by name, and how Kubernetes or Swarm stands on a host",
+    ),
     (r"host field extra drain", "which containers of a drained host still move, and which stay"),
     (r"type balance|(project|service) link extra moves", "the moves that would even out the containers"),
     (

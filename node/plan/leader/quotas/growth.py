@@ -384,6 +384,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.AdmitHost: _reserved(_new("hosts")),
     c.ReportHost: _reserved(_host_report),
     c.ClaimHost: _reserved(_host_report),
+    c.ReportOrchestrator: _reserved(_whole),
     c.CreateService: _service,
     c.AddBuiltInBalancer: _reserved(_built_in_balancer),
     c.UpdateService: _service_change,

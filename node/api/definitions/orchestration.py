@@ -1,0 +1,51 @@
+"""An environment's choice of Cattle, Kubernetes or Swarm, and how the last two stand on a host."""
+
+from node.api.calls.call import Call
+from node.api.definitions.definition import Input, Values, define
+from node.api.http_server.errors import ApiError
+from node.model import Environment, Host, Orchestration, RefusedError
+from node.orchestrators.keeper import OrchestratorError
+
+MAX_NAMED = 5
+_FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
+
+CHOICE_FIELDS = {
+    **dict.fromkeys(_FLAGS, define("boolean", "cu", default=False)),
+    "orchestration": define("enum", "cu", options=("cattle", *_FLAGS), description="changes only while it is empty"),
+}
+
+
+def choice_values(row: Environment) -> Values:
+    """Return the choice as Rancher's two flags, and by its name."""
+    return {"orchestration": row.orchestration, **{name: row.orchestration == name for name in _FLAGS}}
+
+
+def read_choice(data: Input, current: Orchestration) -> Orchestration | None:
+    """Return the new choice, if there is one.  Clients send back all that they were shown, so what differs counts."""
+    flagged = [name for name in _FLAGS if data.get(name)]
+    wanted: set[Orchestration] = {data.get("orchestration") or current, *flagged} - {current}
+    if len(flagged) > 1 or len(wanted) > 1:
+        raise ApiError("InvalidOption", "an environment has one orchestration: choose one", field="orchestration")
+    return wanted.pop() if wanted else "cattle" if data.get(current) is False else None
+
+
+async def check_no_contents(call: Call, row: Environment) -> None:
+    """Raise RefusedError unless the environment's Kubernetes or Swarm is known to hold nothing of users."""
+    if call.node.orchestrator is None:
+        return
+    name = row.orchestration.capitalize()
+    try:
+        found = await call.node.orchestrator.contents(row.id)
+    except OrchestratorError as error:
+        try_ = f"see `node {row.orchestration} status`, or remove the hosts first"
+        raise RefusedError("Conflict", f"cannot tell whether {name} is empty ({error}): {try_}") from None
+    if found:
+        named = ", ".join(found[:MAX_NAMED]) + (" and more" if len(found) > MAX_NAMED else "")
+        raise RefusedError("Conflict", f"{name} has {named}: remove them first, or create another environment")
+
+
+def status_values(row: Host) -> Values | None:
+    """Return how Kubernetes or Swarm stands on a host."""
+    if (status := row.orchestrator) is None or row.removed is not None:
+        return None
+    return {"phase": status.phase, "message": status.message, "control": status.is_control, "api": status.serves_api}

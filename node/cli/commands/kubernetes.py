@@ -1,0 +1,14 @@
+"""`kubernetes`: the Kubernetes of an environment that has chosen it."""
+
+import click
+
+from node.cli.lazy import CliGroup
+from node.cli.orchestration import status_command
+
+
+@click.group("kubernetes", cls=CliGroup, examples=("node kubernetes status", "node kubernetes status --wait"))
+def command() -> None:
+    """Show and reach the Kubernetes of an environment."""
+
+
+command.add_command(status_command("kubernetes"))

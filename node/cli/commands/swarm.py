@@ -1,0 +1,14 @@
+"""`swarm`: the Swarm of an environment that has chosen it."""
+
+import click
+
+from node.cli.lazy import CliGroup
+from node.cli.orchestration import status_command
+
+
+@click.group("swarm", cls=CliGroup, examples=("node swarm status", "node swarm status --wait"))
+def command() -> None:
+    """Show and reach the Swarm of an environment."""
+
+
+command.add_command(status_command("swarm"))

@@ -1,0 +1,89 @@
+"""What `swarm` and `kubernetes` share: the check of the environment's choice, and `status`."""
+
+import time
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.lazy import CliCommand
+from node.cli.names import AWAY, GONE
+from node.cli.options import list_options, reach_options
+from node.cli.output import Column, clean
+from node.cli.session import ApiSession, pass_session
+from node.cli.waiting import display_for
+
+Json = dict[str, Any]
+POLL_SECONDS = 0.5
+COLUMNS = (
+    Column("ID", lambda row: row["id"]),
+    Column("HOST", lambda row: row["host"]),
+    Column("ROLE", lambda row: row["role"]),
+    Column("PHASE", lambda row: row["phase"], is_state=True),
+    Column("MESSAGE", lambda row: row["message"], is_whole=True),
+)
+
+
+def require_choice(session: ApiSession, name: str) -> None:
+    """Raise CliError unless the environment that commands work in has chosen `name`."""
+    row = session.environment
+    if (chosen := row.get("orchestration", "cattle")) != name:
+        try_ = f"name another one with --env, or `node env update {clean(row['name'])} --orchestration {name}`"
+        raise CliError(f"environment {clean(row['name'])} does not use {name}", f"it uses {chosen}", try_)
+
+
+def host_status(host: Json, name: str) -> Json:
+    """Return a host's row of `status`; what a host that is down has said last is no longer true."""
+    status = host.get("orchestration") or {"phase": "starting", "message": "", "control": False, "api": False}
+    if host.get("agentState") in AWAY:
+        status = {**status, "phase": "down", "message": host.get("transitioningMessage") or "", "api": False}
+    role = ("manager" if name == "swarm" else "control") if status["control"] else "worker"
+    return {"id": host["id"], "host": host.get("name") or host["hostname"], "role": role, **status}
+
+
+def lacking(rows: Sequence[Json]) -> str:
+    """Return why the orchestrator is not ready; empty if it is."""
+    if not rows:
+        return "the environment has no hosts"
+    waiting = [f"{clean(row['host'])}: {row['phase']}" for row in rows if row["phase"] != "ready"]
+    return ", ".join(waiting) or ("" if any(row["api"] for row in rows) else "no host serves its API")
+
+
+def _look(session: ApiSession, name: str) -> list[Json]:
+    return [host_status(host, name) for host in session.list("host") if host["state"] not in GONE]
+
+
+def _wait(session: ApiSession, name: str, seconds: float) -> list[Json]:
+    display, end = display_for(session), time.monotonic() + seconds
+    try:
+        while lacking(rows := _look(session, name)) and time.monotonic() < end:
+            lines = [clean(f"host {row['host']}: {row['message'] or row['phase']}") for row in rows]
+            display.show(lines or ["waits for a host to join"])
+            time.sleep(POLL_SECONDS)
+    except KeyboardInterrupt:
+        raise Interrupted("stopped waiting; the hosts go on", try_=f"`node {name} status`") from None
+    finally:
+        display.end()
+    return rows
+
+
+def status_command(name: str) -> click.Command:
+    """Return `status` for the group `name`."""
+
+    @click.command("status", cls=CliCommand, examples=(f"node {name} status", f"node {name} status --wait"))
+    @click.option("--wait", "waits", is_flag=True, help="Wait until all hosts are ready, and the API is served.")
+    @click.option("--wait-timeout", "seconds", type=float, default=600, metavar="SECONDS", help="Default: 600.")
+    @list_options()
+    @reach_options()
+    @pass_session
+    def status(session: ApiSession, waits: bool, seconds: float) -> None:
+        """Show each host's role, and what it waits for or lacks.  Exits with 1 unless all is ready; --wait with 3."""
+        require_choice(session, name)
+        rows = _wait(session, name, seconds) if waits else _look(session, name)
+        session.printer.rows(COLUMNS, rows)
+        if why := lacking(rows):
+            try_ = f"do what the messages say, or `node {name} status --wait`" if rows else "`node token create`"
+            raise (NotConverged if waits else CliError)(f"{name} is not ready", why, try_)
+
+    return status
