@@ -5,7 +5,9 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from scripts.lablib import Lab, Layout, procs
+import pytest
+
+from scripts.lablib import Lab, Layout, kubernetes, procs
 
 
 def lab_name(purpose: str) -> str:
@@ -14,13 +16,15 @@ def lab_name(purpose: str) -> str:
 
 
 @contextmanager
-def own_lab(purpose: str, hosts: int) -> Iterator[Lab]:
+def own_lab(purpose: str, hosts: int, *, with_kubernetes: bool = False) -> Iterator[Lab]:
     """Bring up a lab, after those that ended runs have left; labs of runs that go on are not touched."""
+    if with_kubernetes and (reason := kubernetes.obstacle()):
+        pytest.skip(reason)
     for name in abandoned(purpose):
         Lab(name).down()
     made = Lab(lab_name(purpose))
     try:
-        made.up(hosts)
+        made.up(hosts, with_kubernetes=with_kubernetes)
         yield made
     finally:
         made.down()

@@ -22,6 +22,7 @@ examples:
   scripts/lab check                        checks whether this machine can run a lab
   scripts/lab up 3                         three hosts h1 h2 h3, each with a real Docker engine
   scripts/lab up 3 --engine-bin ~/docker   the same with the release of Docker whose programs are in that folder
+  scripts/lab up 3 --kubernetes            the same with kubelet, kubectl, helm and the images of Kubernetes
   scripts/lab exec h1 docker ps            a command on a host; its exit code is passed on
   scripts/lab exec -d h1 node start        the same in the background; then: scripts/lab logs h1 node
   scripts/lab exec h1 bash                 a shell on a host
@@ -94,6 +95,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="FOLDER",
         help="with another release of Docker, from this folder",
     )
+    command.add_argument("--kubernetes", action="store_true", help="with what Kubernetes needs; takes micromamba")
     add("down", _down, "remove the lab completely")
     add("open", _open, "let this machine reach the hosts, for example with a browser")
     add("status", _status, "show what every host is doing").add_argument("--json", action="store_true")
@@ -130,7 +132,7 @@ def _check(lab: Lab, arguments: argparse.Namespace) -> int:
 
 def _up(lab: Lab, arguments: argparse.Namespace) -> int:
     started_at = time.monotonic()
-    lab.up(arguments.count, engine_bin=arguments.engine_bin)
+    lab.up(arguments.count, engine_bin=arguments.engine_bin, with_kubernetes=arguments.kubernetes)
     _say(f"lab {lab.layout.name} is up after {time.monotonic() - started_at:.1f} s")
     _say("images are stand-ins made from Debian packages, loaded under the public names")
     return _print_table(lab.status())

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from scripts.lablib import cgroups, engine, ground, images, layout as names, procs, switch
+from scripts.lablib import cgroups, engine, ground, images, kubernetes, layout as names, procs, switch
 from scripts.lablib.errors import LabError
 from scripts.lablib.layout import Layout
 from scripts.lablib.space import Space, find_space, mount_private, open_space
@@ -95,10 +95,11 @@ class Lab:
 
     # Bringing up and taking down
 
-    def up(self, count: int, *, engine_bin: Path | None = None) -> None:
+    def up(self, count: int, *, engine_bin: Path | None = None, with_kubernetes: bool = False) -> None:
         """Make sure that hosts h1 … hN run, each with an engine and the stand-in images.
 
         `engine_bin` is a folder with another release of dockerd and what it starts; the lab keeps to it.
+        `with_kubernetes` gives the hosts what Kubernetes needs (see kubernetes.py), from now on.
         """
         wanted = names.host_names(count)
         engine_bin = engine_bin or _engine_bin_given()
@@ -111,6 +112,9 @@ class Lab:
                 self._use_engine(engine_bin.resolve())
             hosts = sorted({*wanted, *self.hosts()}, key=names.host_number)
             self._open_switch()
+            if with_kubernetes:
+                kubernetes.serve_images(self._switch(), archive.path, self._say)
+                self.layout.kubernetes_mark.touch()
             for host in hosts:
                 self._write_files(host, hosts)
             _together(lambda host: self._boot(host, archive), wanted)
@@ -387,6 +391,8 @@ class Lab:
         etc = self.layout.host_folder(host) / "etc" if space is None else space.path("/etc")
         etc.mkdir(parents=True, exist_ok=True)
         lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost", *(f"{names.address(h)} {h}" for h in hosts)]
+        if self.layout.kubernetes_mark.exists():
+            lines.append(kubernetes.hosts_line())
         (etc / "hosts").write_text("\n".join(lines) + "\n")
         (etc / "resolv.conf").write_text(f"nameserver {names.SWITCH_ADDRESS}\n")
         (etc / "hostname").write_text(f"{host}\n")
@@ -399,6 +405,8 @@ class Lab:
             mount_private(space)
             switch.plug_in(self._switch(), space)
             space.mark_ready()
+        if self.layout.kubernetes_mark.exists():
+            kubernetes.equip(space)
         engine.start_engine(space, self.environment(host))
         engine.load_images(space, archive.path, archive.tags)
 

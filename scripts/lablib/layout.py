@@ -59,6 +59,11 @@ class Layout:
         """Link to the folder of the engine's programs, if the lab uses others than the machine's."""
         return self.folder / "engine-bin"
 
+    @property
+    def kubernetes_mark(self) -> Path:
+        """File that is there if the hosts have what Kubernetes needs."""
+        return self.folder / "with-kubernetes"
+
     def host_folder(self, host: str) -> Path:
         """Folder that holds a host's disks."""
         return self.folder / host
