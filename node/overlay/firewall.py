@@ -91,12 +91,15 @@ def check_nftables() -> str | None:
 
 def read_iptables() -> dict[str, tuple[str, ...]]:
     """Return our rules in each of our chains that iptables has."""
-    found = {}
-    for chain in CHAINS:
-        if (lines := _read_chain(chain)) is not None:
-            rules = (line.removeprefix(f"-A {chain} ") for line in lines if line.startswith("-A "))
-            found[chain] = tuple(rule for rule in rules if COMMENT in rule.split())
-    return found
+    return {chain: rules for chain in CHAINS if (rules := read_own_rules(chain, COMMENT)) is not None}
+
+
+def read_own_rules(chain: str, comment: str) -> tuple[str, ...] | None:
+    """Return the rules with a comment in a chain of iptables, or None without the chain."""
+    if (lines := _read_chain(chain)) is None:
+        return None
+    rules = (line.removeprefix(f"-A {chain} ") for line in lines if line.startswith("-A "))
+    return tuple(rule for rule in rules if comment in rule.split())
 
 
 def put_iptables_rule(chain: str, rule: str) -> None:

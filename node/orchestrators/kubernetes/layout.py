@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from node.model import Host
+
 API_PORT = 6443
 ETCD_PORT = 2379
 """For clients, on 127.0.0.1."""
@@ -19,6 +21,14 @@ API_ADDRESS = "10.43.0.1"
 """Leads to a living apiserver on port 443, also on a host where kube-proxy does not run yet."""
 DNS_ADDRESS = "10.43.0.10"
 DOMAIN = "cluster.local"
+
+RUNTIME = Path("/run/corral-containerd")
+"""What the second containerd must not keep over a boot."""
+CONTAINERD_SOCKET = RUNTIME / "containerd.sock"
+CNI_FOLDERS = (Path("/opt/cni/bin"), Path("/usr/lib/cni"), Path("/usr/libexec/cni"))
+"""The first that has the plugins is used."""
+KUBELET_DROP_INS = Path("/etc/corral/kubelet.conf.d")
+"""An operator's `*.conf`, each a part of a KubeletConfiguration that overrides Corral's."""
 
 Component = Literal[
     "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "corral"
@@ -80,12 +90,12 @@ def inside(file: str) -> str:
     return f"{MOUNT}/{file}"
 
 
-def leaves_of(node_name: str, address: str) -> tuple[Leaf, ...]:
+def leaves_of(name: str, address: str) -> tuple[Leaf, ...]:
     """Return a host's certificates; any host may be asked to run the control plane."""
     here = (address, "127.0.0.1", "localhost")
     service = ("kubernetes", "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{DOMAIN}")
     return (
-        Leaf("etcd", OWN, "etcd", f"etcd-{node_name}"[:64], names=here),
+        Leaf("etcd", OWN, "etcd", f"etcd-{name}"[:64], names=here),
         Leaf("kube-apiserver", OWN, "cluster", "kube-apiserver", names=(*here, API_ADDRESS, *service)),
         Leaf("kube-apiserver", ETCD_CLIENT, "etcd", "kube-apiserver"),
         Leaf("kube-apiserver", KUBELET_CLIENT, "cluster", "kube-apiserver-kubelet-client", "system:masters"),
@@ -93,7 +103,12 @@ def leaves_of(node_name: str, address: str) -> tuple[Leaf, ...]:
         Leaf("kube-controller-manager", OWN, "cluster", "system:kube-controller-manager"),
         Leaf("kube-scheduler", OWN, "cluster", "system:kube-scheduler"),
         Leaf("kube-proxy", OWN, "cluster", "system:kube-proxy"),
-        Leaf("kubelet", OWN, "cluster", f"system:node:{node_name}", "system:nodes", (address,)),
+        Leaf("kubelet", OWN, "cluster", f"system:node:{name}", "system:nodes", (address,)),
         Leaf("corral", ETCD_CLIENT, "etcd", "corral"),
         Leaf("corral", FRONT_PROXY_CLIENT, "front-proxy", FRONT_PROXY_NAME),
     )
+
+
+def node_name(host: Host) -> str:
+    """Return the name of a host's Node: made of its id, since a host can be renamed and a Node cannot."""
+    return f"host-1h{host.id}"
