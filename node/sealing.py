@@ -34,6 +34,11 @@ def issuer_purpose(uuid: str) -> str:
     return f"keys of issuer {uuid}"
 
 
+def control_plane_purpose(uuid: str) -> str:
+    """Return the purpose of the authorities of an environment's Kubernetes."""
+    return f"authorities of control plane {uuid}"
+
+
 def provider_purpose(kind: str, settings: str) -> str:
     """Return the purpose of a login provider's secret; it can be opened only for these settings."""
     return f"secret of {kind} {settings}"

@@ -19,6 +19,7 @@ from node.commands.cluster import *
 from node.commands.cluster_upgrades import *
 from node.commands.command import Command as Command
 from node.commands.containers import *
+from node.commands.control_plane import *
 from node.commands.domain_certificates import *
 from node.commands.environments import *
 from node.commands.hosts import *

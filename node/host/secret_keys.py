@@ -18,6 +18,7 @@ from node.model import (
     CatalogSource,
     Certificate,
     CloudMachine,
+    ControlPlane,
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
@@ -39,6 +40,7 @@ from node.ports import Unavailable
 from node.sealing import (
     certificate_purpose,
     cloud_purpose,
+    control_plane_purpose,
     copy_key,
     domain_purpose,
     draw_key,
@@ -194,6 +196,7 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     BackupRepository: "backup_repositories",
     CatalogSource: "catalog_sources",
     SecondFactor: "second_factors",
+    ControlPlane: "control_planes",
 }
 
 
@@ -209,6 +212,7 @@ _PURPOSES: Mapping[type[SecretRow], Callable[[Any], str]] = {
     CatalogSource: lambda row: git_purpose(row.url),
     Certificate: lambda row: certificate_purpose(row.uuid),
     CloudMachine: lambda row: cloud_purpose(row.driver, row.settings),
+    ControlPlane: lambda row: control_plane_purpose(row.uuid),
     DomainCertificate: lambda row: domain_purpose(row.name),
     DomainIssuer: lambda row: issuer_purpose(row.uuid),
     ExternalAccount: lambda row: person_purpose(row.realm, row.identity.id),

@@ -9,6 +9,7 @@ from node.model.catalogs import *
 from node.model.cluster import *
 from node.model.cluster_upgrades import *
 from node.model.containers import *
+from node.model.control_plane import *
 from node.model.domain_certificates import *
 from node.model.drain import *
 from node.model.environments import *

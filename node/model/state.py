@@ -15,6 +15,7 @@ from node.model.audit import AuditRow
 from node.model.catalogs import CatalogSource
 from node.model.cluster import Cluster
 from node.model.containers import Container
+from node.model.control_plane import ControlPlane
 from node.model.domain_certificates import DomainCertificate, DomainIssuer
 from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
 from node.model.features import Since
@@ -70,6 +71,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     volume_tasks: Annotated[dict[int, VolumeTask], Since(4)] = {}
     catalog_sources: Annotated[dict[int, CatalogSource], Since(4)] = {}
     second_factors: Annotated[dict[int, SecondFactor], Since(4)] = {}
+    control_planes: Annotated[dict[int, ControlPlane], Since(4)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -123,6 +125,7 @@ Table = Literal[
     "volume_tasks",
     "catalog_sources",
     "second_factors",
+    "control_planes",
 ]
 
 
@@ -150,3 +153,8 @@ class Change(msgspec.Struct, frozen=True, gc=False):
 def host_of_node(state: State, node: NodeId) -> Host | None:
     """Return the host row of a node, unless it was removed."""
     return next((host for host in state.hosts.values() if host.node == node and host.state != "removed"), None)
+
+
+def control_plane_of(state: State, environment_id: int) -> ControlPlane | None:
+    """Return the control plane of an environment, once a host has made its authorities."""
+    return next((row for row in state.control_planes.values() if row.environment_id == environment_id), None)

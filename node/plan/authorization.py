@@ -97,6 +97,13 @@ def _of_its_domains(command: Any, sender: Host, state: State) -> str | None:
     return None
 
 
+def _of_its_control_plane(command: c.AddControlPlane | c.SetControlHosts, sender: Host, state: State) -> str | None:
+    about = command if isinstance(command, c.AddControlPlane) else state.control_planes.get(command.id)
+    if about is None or about.environment_id != sender.environment_id:
+        return f"{sender.name} keeps only the control plane of its own environment"
+    return None
+
+
 HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.SealCaKey: _holder_gives,
     c.ReportCaStep: _of_itself,
@@ -115,6 +122,8 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.AddEnvironmentKey: _key_holder_makes,
     c.ShareEnvironmentKey: _key_holder_shares,
     c.ResealSecrets: _key_holder_reseals,
+    c.AddControlPlane: _of_its_control_plane,
+    c.SetControlHosts: _of_its_control_plane,
     c.AddDomainIssuer: _of_its_domains,
     c.StoreDomainCertificate: _of_its_domains,
     c.ClaimDomainOrder: _of_its_domains,

@@ -30,6 +30,7 @@ from node.state.tables import (  # Each registers its handlers.
     catalog_sources as catalog_sources,
     cluster_upgrades as cluster_upgrades,
     containers as containers,
+    control_planes as control_planes,
     domain_certificates as domain_certificates,
     domains as domains,
     drains as drains,

@@ -8,6 +8,7 @@ from typing import get_type_hints
 from node.model import (
     TABLES,
     AuditRow,
+    ControlPlane,
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
@@ -20,7 +21,10 @@ from node.model import (
 )
 from node.state.txn import Txn
 
-_KEPT = (AuditRow, DomainCertificate, DomainIssuer, EnvironmentKey, ExternalAccount, History, LoginProvider, VolumeTask)
+_KEPT = (
+    AuditRow, ControlPlane, DomainCertificate, DomainIssuer, EnvironmentKey, ExternalAccount, History, LoginProvider,
+    VolumeTask,
+)  # fmt: skip
 """Rows that are never `removed`: the modules for audit, secrets, logins and history drop them directly."""
 
 

@@ -13,6 +13,7 @@ from node.model import (
     CatalogSource,
     Certificate,
     CloudMachine,
+    ControlPlane,
     DomainCertificate,
     DomainIssuer,
     EnvironmentKey,
@@ -36,7 +37,7 @@ MAX_VALUE_BYTES = 500 * 1024
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
 SecretRow = (
     RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
-    | CatalogSource | CloudMachine | SecondFactor | LoginProvider | ExternalAccount
+    | CatalogSource | CloudMachine | SecondFactor | LoginProvider | ExternalAccount | ControlPlane
 )  # fmt: skip
 
 
@@ -55,6 +56,7 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(BackupRepository).values(),
         *tables.table(CatalogSource).values(),
         *tables.table(SecondFactor).values(),
+        *tables.table(ControlPlane).values(),
     )
 
 
@@ -119,7 +121,7 @@ def remove_secrets(txn: Txn, environment_id: int) -> None:
     for row in secret_rows(txn):
         if row.environment_id != environment_id or row.removed is not None:
             continue
-        if isinstance(row, DomainIssuer | DomainCertificate | LoginProvider | ExternalAccount):
+        if isinstance(row, DomainIssuer | DomainCertificate | LoginProvider | ExternalAccount | ControlPlane):
             txn.drop(type(row), row.id)
         else:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))

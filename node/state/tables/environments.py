@@ -18,6 +18,7 @@ from node.model import (
     CloudMachine,
     Cluster,
     Container,
+    ControlPlane,
     Done,
     Environment,
     Host,
@@ -27,6 +28,7 @@ from node.model import (
     Stack,
     State,
     VolumeTask,
+    control_plane_of,
 )
 from node.state.handlers import handles
 from node.state.resources.addresses import parse_subnet
@@ -140,6 +142,9 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         _check_unique_name(txn, command.name, besides=row.id)
     if command.orchestration not in (None, row.orchestration):
         _check_empty(txn, row)
+        if (plane := control_plane_of(txn.view(), row.id)) is not None:
+            txn.drop(ControlPlane, plane.id)
+            drop_unused_keys(txn, row.id)
         row = msgspec.structs.replace(row, orchestration=command.orchestration, chosen_at=txn.at)
     txn.put(
         msgspec.structs.replace(

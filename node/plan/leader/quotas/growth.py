@@ -419,6 +419,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.AddEnvironmentKey: _reserved(_new("environment_keys")),
     c.ShareEnvironmentKey: _reserved(_key_copies),
     c.ResealSecrets: _reserved(_resealed),
+    c.AddControlPlane: _reserved(_new("control_planes")),
+    c.SetControlHosts: _reserved(_whole),
     c.AddDomainIssuer: _reserved(_new("domain_issuers")),
     c.StoreDomainCertificate: _reserved(_new("domain_certificates")),
     **dict.fromkeys((c.ClaimDomainOrder, c.ReportDomainProblem, c.RenewDomainCertificate), _reserved(_domain_step)),

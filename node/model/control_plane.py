@@ -1,0 +1,49 @@
+"""The control plane of an environment that has chosen Kubernetes: its authorities, and the hosts that run it."""
+
+from typing import Literal
+
+import msgspec
+
+from node.model.row import Row
+from node.model.secrets import SealedSecret
+
+SYSTEM_STACK = "kubernetes"
+"""In an environment that has chosen Kubernetes, the stack that runs its control plane."""
+ControlStep = Literal["founding", "chosen", "prepared", "learning", "started", "member", "upgrading", "gone"]
+"""`founding`: it starts the first etcd.  A later host is `chosen`, has `prepared` its images and files, is `learning`
+once etcd expects it, has `started` when it has data, and is a `member` once it votes.  `gone`: etcd has removed it."""
+
+
+class KubernetesRelease(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Which images a control host runs."""
+
+    version: str
+    """Such as `1.34.3`."""
+    image_prefix: str
+    etcd_tag: str
+
+
+class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A host that runs etcd and the programs of the control plane, or is on its way in or out."""
+
+    host_id: int
+    token: str
+    """Tells this membership from earlier and later ones of the host; its folder has it too."""
+    address: str
+    """At which the other members of etcd reach it."""
+    step: ControlStep
+    since: int
+    """When the step began."""
+    release: KubernetesRelease
+
+
+class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """At most one for an environment; it ends with the choice.  The API does not show it."""
+
+    environment_id: int
+    secret: SealedSecret | None = None
+    """The authorities and keys; None: the last host that could read them has left."""
+    hosts: tuple[ControlHost, ...] = ()
+    """Empty only while there has never been an etcd with data."""
+    revision: int = 0
+    """Counts the changes of `hosts`."""
