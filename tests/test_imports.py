@@ -59,6 +59,10 @@ PURE_NODE = (
     "node/catalog",
     "node/state",
     "node/plan",
+    "node/orchestrators/swarm/model.py",
+    "node/orchestrators/swarm/membership.py",
+    "node/orchestrators/swarm/nodes.py",
+    "node/orchestrators/swarm/recovery.py",
     "node/orchestrators/kubernetes/layout.py",
 )
 PURE_DNS = ("dns/zone.py", "dns/answer.py", "dns/search.py", "dns/messages.py", "dns/wire.py")

@@ -31,6 +31,7 @@ from node.commands.redeploys import *
 from node.commands.second_factors import *
 from node.commands.secrets import *
 from node.commands.services import *
+from node.commands.swarm import *
 from node.commands.upgrades import *
 from node.commands.volume_backups import *
 from node.commands.volume_moves import *

@@ -195,6 +195,7 @@ class Orchestrator:
                 now_ms=self.now_ms,
                 rng=self.rng,
                 offload=self.offload,
+                is_current=lambda: self.consensus.is_current,
             )
             name = choice.partition(" ")[0]
             self._keeper = importlib.import_module(f"node.orchestrators.{name}.keeper").make_keeper(outside)

@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar, Literal
 import msgspec
 
 from node.model.features import Since
-from node.model.orchestration import Orchestration
+from node.model.orchestration import Orchestration, SwarmRecord
 from node.model.row import Row
 from node.model.secrets import SealedSecret
 
@@ -28,6 +28,7 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     orchestration: Annotated[Orchestration, Since(4)] = "cattle"
     chosen_at: Annotated[int, Since(4)] = 0
     """When `orchestration` last changed: a host that was away tells by this that its Swarm or Kubernetes has ended."""
+    swarm: Annotated[SwarmRecord | None, Since(4)] = None
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):

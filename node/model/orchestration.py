@@ -4,6 +4,8 @@ from typing import Literal
 
 import msgspec
 
+from protocol.ids import NodeId
+
 Orchestration = Literal["cattle", "kubernetes", "swarm"]
 """`cattle` is Rancher's name for Corral's own scheduler alone; it also runs beside the other two."""
 MAX_STATUS_MESSAGE = 1000
@@ -20,3 +22,19 @@ class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """Whether it holds the orchestrator's data: as a manager of Swarm, or as a member of etcd."""
     serves_api: bool = False
     """Whether it can connect clients to the orchestrator's API."""
+    swarm_node: str = ""
+    """Docker's id of it in the environment's swarm."""
+    swarm_epoch: int = 0
+    """The epoch of the SwarmRecord that it follows."""
+
+
+class SwarmRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The one swarm of an environment."""
+
+    epoch: int
+    """Counts the times that a founder was named: at first, and in each recovery."""
+    founder: NodeId
+    id: str = ""
+    """Docker's.  Empty until the founder has made the swarm: till then nobody joins or uses it."""
+    is_formed: bool = False
+    """Whether the founder of this epoch has done its work."""

@@ -32,6 +32,8 @@ class KeeperOutside:
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
+    is_current: Callable[[], bool] = lambda: True
+    """Whether the replica has caught up since the node started."""
 
 
 class Keeper(Protocol):

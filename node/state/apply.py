@@ -52,6 +52,7 @@ from node.state.tables import (  # Each registers its handlers.
     service_links as service_links,
     services as services,
     stacks as stacks,
+    swarm as swarm,
     upgrades as upgrades,
     volume_moves as volume_moves,
     volume_tasks as volume_tasks,

@@ -145,7 +145,7 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         if (plane := control_plane_of(txn.view(), row.id)) is not None:
             txn.drop(ControlPlane, plane.id)
             drop_unused_keys(txn, row.id)
-        row = msgspec.structs.replace(row, orchestration=command.orchestration, chosen_at=txn.at)
+        row = msgspec.structs.replace(row, orchestration=command.orchestration, chosen_at=txn.at, swarm=None)
     txn.put(
         msgspec.structs.replace(
             row,

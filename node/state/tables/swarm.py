@@ -1,0 +1,51 @@
+"""What commands mean for the record of an environment's swarm: only a person gives up one that was recorded."""
+
+from msgspec.structs import replace
+
+from node.commands import ClaimSwarm, RecordSwarm, RecoverSwarm
+from node.model import Done, Environment, Host, RefusedError, SwarmRecord
+from node.state.handlers import handles
+from node.state.tables.environments import live_environment
+from node.state.tables.hosts import host_by_node, live_host
+from node.state.txn import Txn
+
+MAX_SWARM_ID = 64
+
+
+@handles(ClaimSwarm)
+def claim_swarm(txn: Txn, command: ClaimSwarm) -> Done:
+    row = _as_seen(txn, host_by_node(txn, command.node), command)
+    if row.swarm is not None and row.swarm.id:
+        raise RefusedError("Conflict", f"{row.name} has a swarm already")
+    return _put(txn, row, SwarmRecord(epoch=command.epoch + 1, founder=command.node))
+
+
+@handles(RecordSwarm)
+def record_swarm(txn: Txn, command: RecordSwarm) -> Done:
+    row = _as_seen(txn, host_by_node(txn, command.node), command)
+    if not 0 < len(command.swarm_id) <= MAX_SWARM_ID:
+        raise RefusedError("InvalidFormat", f"the id of a swarm has 1 to {MAX_SWARM_ID} characters", "swarmId")
+    if row.swarm is None or row.swarm.founder != command.node or row.swarm.id not in ("", command.swarm_id):
+        raise RefusedError("Conflict", f"{row.name} has another swarm, or another founder")
+    return _put(txn, row, replace(row.swarm, id=command.swarm_id, is_formed=True))
+
+
+@handles(RecoverSwarm)
+def recover_swarm(txn: Txn, command: RecoverSwarm) -> Done:
+    host = live_host(txn, command.host_id)
+    row = _as_seen(txn, host, command)
+    kept = "" if command.is_empty or row.swarm is None else row.swarm.id
+    return _put(txn, row, SwarmRecord(epoch=command.epoch + 1, founder=host.node, id=kept))
+
+
+def _as_seen(txn: Txn, host: Host, command: ClaimSwarm | RecordSwarm | RecoverSwarm) -> Environment:
+    row = live_environment(txn, host.environment_id)
+    epoch = 0 if row.swarm is None else row.swarm.epoch
+    if (row.orchestration, row.chosen_at, epoch) != ("swarm", command.chosen_at, command.epoch):
+        raise RefusedError("Conflict", f"the swarm of {row.name} has changed meanwhile: see `node swarm status`")
+    return row
+
+
+def _put(txn: Txn, row: Environment, record: SwarmRecord) -> Done:
+    txn.put(replace(row, swarm=record))
+    return Done("environment", row.id)
