@@ -23,6 +23,11 @@ class Subnet(msgspec.Struct, frozen=True):
         """How many containers fit: all addresses except network, gateway and broadcast."""
         return max(0, self.size - 3)
 
+    @property
+    def pod_offsets(self) -> range:
+        """The upper half, for the pods of Kubernetes; the last address stays free for the doctor's probe."""
+        return range(self.size // 2, self.size - 2)
+
     def address(self, offset: int) -> str:
         return str(IPv4Address(self.base + offset))
 
@@ -39,6 +44,12 @@ def parse_subnet(text: str) -> Subnet:
     return Subnet(int(network.network_address), network.num_addresses)
 
 
+def container_subnet(text: str, *, has_pods: bool) -> Subnet:
+    """Return the part of a host's subnet from which Corral gives out addresses."""
+    whole = parse_subnet(text)
+    return Subnet(whole.base, whole.pod_offsets.start + 1) if has_pods else whole
+
+
 @lru_cache(maxsize=65536)
 def address_number(address: str) -> int:
     """The address as a number; -1 for anything that is not an IPv4 address in plain form."""
@@ -49,9 +60,9 @@ def address_number(address: str) -> int:
     return int(parsed)
 
 
-def next_address(subnet: str, after: str, used: Collection[str]) -> str | None:
+def next_address(subnet: str, after: str, used: Collection[str], *, has_pods: bool = False) -> str | None:
     """The next free address after `after`, from the beginning again at the end; None if all are used."""
-    parsed = parse_subnet(subnet)
+    parsed = container_subnet(subnet, has_pods=has_pods)
     start = (parsed.offset_of(after) or FIRST_CONTAINER_OFFSET) - FIRST_CONTAINER_OFFSET
     offsets = (FIRST_CONTAINER_OFFSET + (start + step) % parsed.places for step in range(1, parsed.places))
     return next((address for address in map(parsed.address, offsets) if address not in used), None)

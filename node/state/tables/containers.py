@@ -24,6 +24,7 @@ from node.model import (
     Container,
     ContainerStatus,
     Done,
+    Environment,
     Host,
     JobStop,
     LaunchConfig,
@@ -35,7 +36,7 @@ from node.model import (
 from node.state.builds import build_for, pin_build
 from node.state.handlers import handles
 from node.state.jobs import is_used_up, kind_of_stop
-from node.state.resources.addresses import next_address, parse_subnet
+from node.state.resources.addresses import container_subnet, next_address
 from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import NOTHING, amounts_of, reserved_by, reserved_on
 from node.state.resources.slot_volumes import bounded, handed_on, left_by, slot_number
@@ -282,6 +283,10 @@ def _check_reservation(txn: Txn, host: Host, launch: LaunchConfig, predecessors:
         raise RefusedError("Conflict", message, "hostId")
 
 
+def _has_pods(txn: Txn, host: Host) -> bool:
+    return txn.feature_level >= 4 and txn.table(Environment)[host.environment_id].orchestration == "kubernetes"
+
+
 def _check_address(txn: Txn, host: Host, address: str | None, *, managed: bool) -> None:
     if not managed:
         if address is not None:
@@ -291,7 +296,7 @@ def _check_address(txn: Txn, host: Host, address: str | None, *, managed: bool) 
         return
     if address is None:
         raise RefusedError("MissingRequired", "a container on the managed network needs an overlay address", "address")
-    if parse_subnet(host.subnet).offset_of(address) is None:
+    if container_subnet(host.subnet, has_pods=_has_pods(txn, host)).offset_of(address) is None:
         raise RefusedError("InvalidOption", f"{address} is no container's address in {host.subnet}", "address")
     holder = txn.allocations.addresses.get(host.id, {}).get(address)
     if holder is not None:
@@ -501,7 +506,8 @@ def _readdressed(txn: Txn, row: Container, host: Host, seen: ContainerStatus) ->
     During an upgrade that retains addresses, the one that has it may be ours and will give it back.
     """
     if seen.taken_address == row.address and row.address is not None and not txn.allocations.shares_address(row):
-        address = next_address(host.subnet, row.address, txn.allocations.addresses.get(host.id, {}))
+        used = txn.allocations.addresses.get(host.id, {})
+        address = next_address(host.subnet, row.address, used, has_pods=_has_pods(txn, host))
         row = msgspec.structs.replace(row, address=address or row.address)
     return row, msgspec.structs.replace(seen, taken_address=None)
 

@@ -13,7 +13,7 @@ from typing import ClassVar
 from node.model import Host, LaunchConfig, PortBinding
 from node.plan.engine_health import answers
 from node.state import Allocations
-from node.state.resources.addresses import parse_subnet
+from node.state.resources.addresses import Subnet, container_subnet
 from node.state.resources.ports import (
     ANY_ADDRESS,
     FIRST_CHOSEN_PORT,
@@ -316,19 +316,25 @@ class FreeAddress(Filter):
 
     remedy = "remove stopped containers or add a host"
     count: int = 1
+    has_pods: bool = False
+
+    def subnet_of(self, host: Host) -> Subnet:
+        return container_subnet(host.subnet, has_pods=self.has_pods)
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         used = len(allocations.addresses.get(host.id, ()))
-        return "full" if used + self.count > parse_subnet(host.subnet).places else None
+        return "full" if used + self.count > self.subnet_of(host).places else None
 
     def detail(self, allocations: Allocations, host: Host) -> str:
         holders = allocations.addresses.get(host.id, {}).values()
         stopped = sum(holder.desired == "stopped" for holder in holders)
-        places = parse_subnet(host.subnet).places
+        places = self.subnet_of(host).places
         return f"subnet of {brief(host.name)}: {len(holders)} of {places} used, {stopped} by stopped containers"
 
 
-def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostPorts]) -> tuple[Filter, ...]:
+def filters_of(
+    launches: Sequence[LaunchConfig], named_ports: Callable[[], HostPorts], *, has_pods: bool = False
+) -> tuple[Filter, ...]:
     """Return what a container and its sidekicks need, in the order in which a refusal names it.
 
     `named_ports` returns the public ports of the environment's services, which are not chosen for anything else.
@@ -345,5 +351,5 @@ def filters_of(launches: Sequence[LaunchConfig], named_ports: Callable[[], HostP
         must_choose = any(spec.public is None for spec in specs)
         filters.append(FreePorts(joined.ports, specs, named_ports() if must_choose else _NO_PORTS))
     if managed := sum(each.network_mode == "managed" for each in launches):
-        filters.append(FreeAddress(managed))
+        filters.append(FreeAddress(managed, has_pods))
     return tuple(filters)

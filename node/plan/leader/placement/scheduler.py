@@ -28,7 +28,7 @@ from node.plan.leader.placement.rules import Neighbours, OnePerHost, affinity_ru
 from node.plan.leader.placement.volume_homes import VolumeHomes
 from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
-from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
+from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, Subnet, parse_subnet
 from node.state.resources.ports import HostPorts
 from node.state.resources.service_ports import ServicePorts
 from node.state.service_kinds import NO_LAUNCH
@@ -72,7 +72,9 @@ class Scheduler:
         rules = [affinity_rules(self._state, each.labels, service_id) for each in launches]
         hard, soft = (tuple(dict.fromkeys(chain.from_iterable(each))) for each in zip(*rules, strict=True))
         hard += () if only_host is None else (RequestedHost(only_host),)
-        filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id)))
+        environment = self._state.environments.get(environment_id)
+        has_pods = environment is not None and environment.orchestration == "kubernetes"
+        filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id), has_pods=has_pods))
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         filters += self.volumes(environment_id).without_old_copies(launches)
         soft += self.volumes(environment_id).preferences(launches)
@@ -251,7 +253,7 @@ class Search:
         ports: tuple[PortBinding, ...] = ()
         for each in self._filters:
             if isinstance(each, FreeAddress):
-                free = _free_addresses(self._allocations, host)
+                free = _free_addresses(self._allocations, host, each.subnet_of(host))
                 if self._launches[0].network_mode != "managed":
                     retained = None  # A sidekick must not get it.
                 addresses = free if retained is None else chain((retained,), (one for one in free if one != retained))
@@ -307,12 +309,11 @@ def _story(excluded: dict[str, list[str]]) -> str:
     return ", ".join(parts)
 
 
-def _free_addresses(allocations: Allocations, host: Host) -> Iterator[str]:
+def _free_addresses(allocations: Allocations, host: Host, subnet: Subnet) -> Iterator[str]:
     """Yield the free addresses, first the next one after the newest container's.
 
     So an address that was just released is used last: caches and neighbour tables have time to forget it.
     """
-    subnet = parse_subnet(host.subnet)
     used = allocations.addresses.get(host.id, {})
     newest = allocations.newest_address.get(host.id)
     start = max(0, newest[1] - subnet.base - FIRST_CONTAINER_OFFSET + 1) if newest else 0
