@@ -63,6 +63,7 @@ PURE_NODE = (
     "node/orchestrators/swarm/membership.py",
     "node/orchestrators/swarm/nodes.py",
     "node/orchestrators/swarm/recovery.py",
+    "node/orchestrators/kubernetes/files.py",
     "node/orchestrators/kubernetes/layout.py",
 )
 PURE_DNS = ("dns/zone.py", "dns/answer.py", "dns/search.py", "dns/messages.py", "dns/wire.py")

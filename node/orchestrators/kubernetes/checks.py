@@ -31,7 +31,11 @@ def check_kubernetes(version: str, overlay_network: str, *, is_set_up: bool = Fa
     if IS_IMAGE:
         detail = "a node that runs from the container image cannot run a kubelet"
         return (Finding("Kubernetes", "fail", detail, "install Corral on the host itself, with the join script"),)
-    ports = () if is_set_up else (layout.API_PORT, layout.ETCD_PORT, layout.ETCD_PEER_PORT, layout.KUBELET_PORT)
+    ports = (
+        ()
+        if is_set_up or layout.MADE_BY_CORRAL.exists()
+        else (layout.API_PORT, layout.ETCD_PORT, layout.ETCD_PEER_PORT, layout.KUBELET_PORT)
+    )
     return (
         check_kubelet(version),
         *_check_programs(),
@@ -77,7 +81,8 @@ def _check_programs() -> Iterator[Finding]:
 
 def _check_alone() -> Finding:
     check = "no other Kubernetes"
-    if other := next((each for each in OTHERS if Path(each).is_file() or any(Path(each).glob("*"))), None):
+    others = () if layout.MADE_BY_CORRAL.exists() else OTHERS
+    if other := next((each for each in others if Path(each).is_file() or any(Path(each).glob("*"))), None):
         advice = "take it off this host with its own tool, such as `kubeadm reset`, or use another host"
         return Finding(check, "fail", f"{other} is of a Kubernetes that Corral has not made", advice)
     if SYSTEMD.exists() and _output("systemctl", "is-enabled", "kubelet.service") == "enabled":

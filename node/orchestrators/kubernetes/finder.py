@@ -1,0 +1,100 @@
+"""Finds a living apiserver by asking, so also while Corral has no leader, and connects to it as the front proxy."""
+
+import ssl
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from node.orchestrators.keeper import OrchestratorError
+from node.orchestrators.kubernetes import layout
+from node.orchestrators.kubernetes.client import AS_CORRAL, JsonClient
+from node.ports import Connection, EngineError
+
+PROBE_TIMEOUT = 3.0
+CONNECT_TIMEOUT = 10.0
+_BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError)
+
+
+@dataclass(frozen=True, slots=True)
+class TlsConnection:
+    """A Connection over TLS."""
+
+    stream: trio.SSLStream[trio.SocketStream]
+
+    async def send(self, data: bytes) -> None:
+        try:
+            await self.stream.send_all(data)
+        except _BROKEN:
+            raise EngineError("failed", "the connection to Kubernetes has broken") from None
+
+    async def end_input(self) -> None:
+        """Do nothing: Go's servers take the end of the input for the end of the client."""
+
+    async def receive(self) -> bytes:
+        try:
+            return bytes(await self.stream.receive_some(65536))
+        except _BROKEN:
+            raise EngineError("failed", "the connection to Kubernetes has broken") from None
+
+
+class ApiFinder:
+    """Keeps to one apiserver for as long as it is ready, or no other is."""
+
+    def __init__(self, folder: Path) -> None:
+        self.target = ""
+        """Its address."""
+        self.is_ready = False
+        self._own = layout.component_folder(folder, "corral")
+        self._context: tuple[int, ssl.SSLContext] | None = None
+
+    async def look(self, addresses: Sequence[str]) -> None:
+        """Ask the target, and if it is not ready the others in their order."""
+        for address in dict.fromkeys(filter(None, (self.target, *addresses))):
+            if await self._is_ready(address):
+                self.target, self.is_ready = address, True
+                return
+        self.is_ready = False
+
+    def connect(self) -> AbstractAsyncContextManager[Connection]:
+        """Connect to the target; raises OrchestratorError."""
+        if not self.target:
+            raise OrchestratorError("no apiserver is ready yet: see `node kubernetes status`")
+        return self._connect(self.target)
+
+    async def _is_ready(self, address: str) -> bool:
+        with trio.move_on_after(PROBE_TIMEOUT):
+            try:
+                async with JsonClient("", partial(self._connect, address), AS_CORRAL).open("GET", "/readyz"):
+                    return True
+            except (OrchestratorError, EngineError):
+                pass
+        return False
+
+    @asynccontextmanager
+    async def _connect(self, address: str) -> AsyncIterator[Connection]:
+        with trio.socket.socket() as sock:
+            try:
+                with trio.fail_after(CONNECT_TIMEOUT):
+                    await sock.connect((address, layout.API_PORT))
+                    plain = trio.SocketStream(sock)
+                    stream = trio.SSLStream(
+                        plain, self._tls(), server_hostname=layout.API_ADDRESS, https_compatible=True
+                    )
+                    await stream.do_handshake()
+            except (OSError, trio.TooSlowError, *_BROKEN) as error:
+                why = str(error.__cause__ or error) or "it does not answer"
+                raise OrchestratorError(f"the apiserver at {address}:{layout.API_PORT}: {why}") from None
+            yield TlsConnection(stream)
+
+    def _tls(self) -> ssl.SSLContext:
+        own = self._own / layout.FRONT_PROXY_CLIENT
+        written = own.stat().st_mtime_ns
+        if self._context is None or self._context[0] != written:
+            context = ssl.create_default_context(cafile=self._own / layout.CA)
+            context.load_cert_chain(own)
+            self._context = written, context
+        return self._context[1]

@@ -1,0 +1,89 @@
+"""Keeps Kubernetes on this host: first the host's own files and programs, then its part of the control plane."""
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import TypeVar
+
+from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, State, control_plane_of
+from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
+from node.orchestrators.kubernetes.authorities import open_authorities
+from node.orchestrators.kubernetes.control import Control
+from node.orchestrators.kubernetes.finder import ApiFinder
+from node.orchestrators.kubernetes.release import release_of
+from node.orchestrators.kubernetes.worker import KubeWorker
+from node.overlay import pods
+from node.overlay.overlay import FAILURES
+from node.ports import Connection, EngineError
+
+PAUSE_IMAGE = "pause:3.10.1"
+
+_T = TypeVar("_T")
+
+
+class KubernetesKeeper:
+    """The Keeper of node.orchestrators.keeper."""
+
+    def __init__(self, outside: KeeperOutside) -> None:
+        self._outside = outside
+        self._worker, self._finder = KubeWorker(outside.folder), ApiFinder(outside.folder)
+        self._control = Control(outside)
+
+    async def step(self, state: State, host: Host) -> OrchestratorStatus:
+        if not self._worker.is_set_up and (await self._outside.engine.version()).version == "memory":
+            raise OrchestratorError("a node with `--engine memory` runs no Kubernetes: start it with Docker")
+        version, overlay = release_of(state, host.environment_id).version, state.cluster.overlay_network
+        lacks = await self._work(partial(self._worker.find_lacks, version, overlay))
+        problems, waits = [lacks], []
+        # Once it is set up, no failure of one part keeps the others from their work.
+        for part in (self._keep_files, self._keep_running, self._control.step) if self._worker.is_set_up else ():
+            try:
+                waits.append(await part(state, host))
+            except (OrchestratorError, EngineError) as error:
+                problems.append(str(error))
+        problem, waiting = next(filter(None, problems), ""), next(filter(None, waits), "")
+        return OrchestratorStatus(
+            phase="problem" if problem else "starting" if waiting else "ready",
+            message=(problem or waiting)[:MAX_STATUS_MESSAGE],
+            is_control=self._control.is_control(state, host),
+            serves_api=self._finder.is_ready,
+        )
+
+    async def remove(self) -> None:
+        if self._worker.is_set_up:
+            await self._work(self._worker.remove)
+
+    async def answer(self, asker: Host, payload: bytes) -> bytes:
+        raise OrchestratorError("this host's Kubernetes knows no such question")
+
+    async def contents(self) -> list[str]:
+        raise OrchestratorError("this host cannot tell what is in Kubernetes")
+
+    def connect(self) -> AbstractAsyncContextManager[Connection]:
+        return self._finder.connect()
+
+    async def _keep_files(self, state: State, host: Host) -> str:
+        if (authorities := await open_authorities(self._outside, state, host)) is None:
+            return "waits for the environment's certificate authorities"
+        await self._work(partial(self._worker.write_certificates, authorities, host, self._outside.now_ms()))
+        return ""
+
+    async def _keep_running(self, state: State, host: Host) -> str:
+        plane, finder = control_plane_of(state, host.environment_id), self._finder
+        finder.target = finder.target or await self._work(pods.read_target)
+        await finder.look(sorted((each.address for each in plane.hosts), key=host.address.__ne__) if plane else ())
+        image = f"{release_of(state, host.environment_id).image_prefix}/{PAUSE_IMAGE}"
+        keep = partial(self._worker.keep_running, host, state.cluster.overlay_network, image, finder.target)
+        return await self._work(keep) or ("" if finder.is_ready else "waits for an apiserver")
+
+    async def _work(self, work: Callable[[], _T]) -> _T:
+        try:
+            done: _T = await self._outside.offload(work)
+        except FAILURES as error:
+            raise OrchestratorError(f"this host cannot be set up for Kubernetes: {error}") from None
+        return done
+
+
+def make_keeper(outside: KeeperOutside) -> Keeper:
+    """Return the keeper of Kubernetes."""
+    return KubernetesKeeper(outside)

@@ -1,0 +1,180 @@
+"""Starts, finds and stops containerd and the kubelet, which outlive the daemon.  Blocks.
+
+Where systemd runs they are transient units: a child would inherit the sandbox of Corral's own unit, and its mounts
+would stay in there.  A program is found again by a word of its command line.
+"""
+
+import hashlib
+import os
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+from pathlib import Path
+
+from node.installation.unit import SYSTEMD
+from node.orchestrators.keeper import OrchestratorError
+from node.store.files import write_private
+
+MAX_LOG_BYTES = 8 * 2**20
+TAIL_BYTES = 4096
+STOP_TIMEOUT = 10.0
+CALL_TIMEOUT = 120.0
+STEADY_AFTER = 20.0
+"""Seconds that a program must run before its failure is forgotten."""
+AGAIN_AFTER = 5.0
+
+_UNIT = ("Delegate=yes", "KillMode=process", "LimitNOFILE=1048576", "TasksMax=infinity", "OOMPolicy=continue")
+
+
+@dataclass(slots=True, eq=False)
+class HostProgram:
+    """One of the two."""
+
+    name: str
+    folder: Path
+    failure: str = ""
+    """Why it has ended soon after its last start."""
+    _pid: int | None = None
+    _started_at: float = -inf
+
+    @property
+    def settings(self) -> Path:
+        return self.folder / f"{self.name}.conf"
+
+    @property
+    def log(self) -> Path:
+        return self.folder / f"{self.name}.log"
+
+    def find(self) -> int | None:
+        """Return its process."""
+        mark = f"--config={self.settings}"
+        if self._pid is None or mark not in words_of(self._pid):
+            self._pid = min(find_processes(mark), default=None)
+        return self._pid
+
+    def keep(self, options: Sequence[str], inputs: Sequence[bytes]) -> None:
+        """Have it run; it is started again if its program, options or `inputs` differ from those of its start."""
+        program, stamp_file = shutil.which(self.name) or self.name, self.folder / f"{self.name}.started"
+        words = [program, f"--config={self.settings}", *options]
+        stamp = hashlib.sha256(repr((words, inputs, os.stat(program).st_mtime_ns)).encode()).digest()
+        age = time.monotonic() - self._started_at
+        self._bound_log()
+        if self.find() is None:
+            if age < STEADY_AFTER:
+                self.failure = f"{self.name} has ended: {last_words(self.log)} (see {self.log})"
+            if age < AGAIN_AFTER:
+                return
+        elif stamp_file.exists() and stamp_file.read_bytes() == stamp:
+            self.failure = self.failure if age < STEADY_AFTER else ""
+            return
+        self.stop()
+        self._started_at = time.monotonic()
+        self._start(words)
+        write_private(stamp_file, stamp)
+
+    def stop(self) -> None:
+        """End it; pods go on."""
+        if (pid := self.find()) is not None:
+            end_processes([pid])
+
+    def _start(self, words: Sequence[str]) -> None:
+        if not SYSTEMD.exists():
+            with self.log.open("ab") as log:
+                quiet, variables = subprocess.DEVNULL, {"PATH": os.environ.get("PATH", os.defpath)}
+                subprocess.run(
+                    ["setsid", "--fork", *words],
+                    stdin=quiet,
+                    stdout=log,
+                    stderr=log,
+                    env=variables,
+                    cwd="/",
+                    check=False,
+                )
+            return
+        unit, properties = f"corral-{self.name}", (f"--property={each}" for each in _UNIT)
+        output = f"--property=StandardOutput=append:{self.log}"
+        try:
+            call([*_systemd_run(), f"--unit={unit}", "--service-type=exec", *properties, output, *words])
+        except OrchestratorError as error:
+            # systemd keeps a unit while the shims of pods are in its cgroup.
+            if "already" not in str(error):
+                raise
+            call(["systemctl", "restart", unit])
+
+    def _bound_log(self) -> None:
+        with suppress(FileNotFoundError):
+            if self.log.stat().st_size > MAX_LOG_BYTES:
+                self.log.with_suffix(".log.1").write_bytes(_tail(self.log, MAX_LOG_BYTES))
+                os.truncate(self.log, 0)
+
+
+def last_words(log: Path) -> str:
+    """Return the last line of a log, without the time before it."""
+    lines = _tail(log, TAIL_BYTES).decode(errors="replace").strip().splitlines() if log.exists() else []
+    line = lines[-1] if lines else "its log is empty"
+    return line.partition("] " if line[1:5].isdigit() else " msg=")[2][:600] or line[:600]
+
+
+def _tail(path: Path, size: int) -> bytes:
+    with path.open("rb") as file:
+        file.seek(max(0, path.stat().st_size - size))
+        return file.read(size)
+
+
+def call(words: Sequence[str], text: str = "") -> str:
+    """Return what a command prints; raises OrchestratorError."""
+    try:
+        ran = subprocess.run(words, input=text, capture_output=True, text=True, timeout=CALL_TIMEOUT, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise OrchestratorError(f"{words[0]}: {error}") from None
+    if ran.returncode:
+        raise OrchestratorError(f"{words[0]}: {ran.stderr.strip()[-600:] or ran.returncode}")
+    return ran.stdout
+
+
+def call_unconfined(words: Sequence[str]) -> str:
+    """As `call`, outside the sandbox of Corral's unit."""
+    return call([*_systemd_run(), "--wait", "--pipe", *words] if SYSTEMD.exists() else words)
+
+
+def _systemd_run() -> list[str]:
+    return ["systemd-run", "--quiet", "--collect", f"--setenv=PATH={os.environ.get('PATH', os.defpath)}"]
+
+
+def words_of(pid: int) -> list[str]:
+    """Return a process's command line; none if it has ended."""
+    try:
+        with Path(f"/proc/{pid}/cmdline").open("rb") as file:
+            return file.read(TAIL_BYTES).decode(errors="replace").split("\0")[:-1]
+    except OSError:
+        return []
+
+
+def all_processes() -> list[int]:
+    return [int(name) for name in os.listdir("/proc") if name.isdigit()]
+
+
+def find_processes(word: str) -> Iterator[int]:
+    """Yield root's processes with a word in their command line; those of containers could pretend."""
+    here = os.stat("/proc/self/ns/pid").st_ino
+    for pid in all_processes():
+        with suppress(OSError):
+            is_meant = word in words_of(pid) and os.stat(f"/proc/{pid}").st_uid == os.geteuid()
+            if is_meant and os.stat(f"/proc/{pid}/ns/pid").st_ino == here:
+                yield pid
+
+
+def end_processes(pids: Sequence[int]) -> None:
+    """Ask processes to end, kill those that do not, and wait for that."""
+    for how in (signal.SIGTERM, signal.SIGKILL):
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, how)
+        give_up_at = time.monotonic() + STOP_TIMEOUT
+        while (pids := [pid for pid in pids if words_of(pid)]) and time.monotonic() < give_up_at:
+            time.sleep(0.05)
