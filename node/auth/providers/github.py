@@ -12,7 +12,7 @@ import msgspec
 
 from node.auth.providers.oauth import (
     JsonAnswer,
-    JsonClient,
+    OAuthClient,
     Tokens,
     authorization_url,
     check_site_url,
@@ -98,7 +98,7 @@ class GitHub:
 
     def __init__(self, settings: GitHubSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
-        self._client = JsonClient(settings.certificate_authority, is_local=is_on_loopback(settings.web_url))
+        self._client = OAuthClient(settings.certificate_authority, is_local=is_on_loopback(settings.web_url))
 
     def check(self) -> None:
         """GitHub looks at the app's credentials before the code."""

@@ -66,7 +66,7 @@ class JsonAnswer:
             raise ProviderError(step, f"{self.url} gives an unexpected answer ({error}): check the address") from None
 
 
-class JsonClient:
+class OAuthClient:
     """Trusts the given authority, or else those of the host."""
 
     def __init__(self, authority: str, *, is_local: bool) -> None:

@@ -14,7 +14,7 @@ import msgspec
 
 from node.auth.providers.oauth import (
     MAX_NAME,
-    JsonClient,
+    OAuthClient,
     Tokens,
     authorization_url,
     check_site_url,
@@ -110,7 +110,7 @@ class Oidc:
 
     def __init__(self, settings: OidcSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
-        self._client = JsonClient(settings.certificate_authority, is_local=is_on_loopback(settings.issuer))
+        self._client = OAuthClient(settings.certificate_authority, is_local=is_on_loopback(settings.issuer))
 
     def check(self) -> None:
         """Providers look at the client's credentials before the code."""
