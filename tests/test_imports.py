@@ -64,7 +64,10 @@ PURE_NODE = (
     "node/orchestrators/swarm/nodes.py",
     "node/orchestrators/swarm/recovery.py",
     "node/orchestrators/kubernetes/files.py",
+    "node/orchestrators/kubernetes/addons.py",
+    "node/orchestrators/kubernetes/care_plan.py",
     "node/orchestrators/kubernetes/layout.py",
+    "node/orchestrators/kubernetes/objects.py",
 )
 PURE_DNS = ("dns/zone.py", "dns/answer.py", "dns/search.py", "dns/messages.py", "dns/wire.py")
 

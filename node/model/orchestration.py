@@ -9,6 +9,16 @@ from protocol.ids import NodeId
 Orchestration = Literal["cattle", "kubernetes", "swarm"]
 """`cattle` is Rancher's name for Corral's own scheduler alone; it also runs beside the other two."""
 MAX_STATUS_MESSAGE = 1000
+MAX_LEFT_PODS = 10
+
+
+class LeftPod(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A pod that is still on a drained host."""
+
+    name: str
+    """With its namespace."""
+    progress: Literal["moving", "waiting", "staying"]
+    why: str = ""
 
 
 class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -22,6 +32,8 @@ class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """Whether it holds the orchestrator's data: as a manager of Swarm, or as a member of etcd."""
     serves_api: bool = False
     """Whether it can connect clients to the orchestrator's API."""
+    left_pods: tuple[LeftPod, ...] | None = None
+    """Some of the pods on a drained host, those that have yet to go first; None: it has not looked."""
     swarm_node: str = ""
     """Docker's id of it in the environment's swarm."""
     swarm_epoch: int = 0

@@ -26,7 +26,7 @@ from node.api.definitions.orchestration import status_values
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
-from node.api.derived.drains import drain_values
+from node.api.derived.drains import drain_values, pods_left
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
 from node.api.http_server.errors import ApiError
@@ -82,14 +82,15 @@ def _message(call: Call, row: Host) -> str | None:
 def _values(call: Call, row: Host) -> Values:
     # `transitioning` stays "no": clients that wait for a host would take "error" for the result of their change.
     values = common_values(row, kind="docker", owner=row.environment_id, state=row.state, message=_message(call, row))
-    drain = row.drain
+    drain, of_service = row.drain, call.index.containers_of_service
     has, reserved = amounts_of(row), reserved_on(_containers(call, row))
     return {
         **values,
         "agentIpAddress": row.address or None,
         "agentState": _agent_state(call, row),
         "computeTotal": COMPUTE_TOTAL,
-        "drain": drain and drain_values(call.state, drain, _containers(call, row), call.index.containers_of_service),
+        "drain": drain
+        and drain_values(call.state, drain, _containers(call, row), of_service, pods_left(call.state, row)),
         "hostname": row.name,
         "info": info_of(call, row),
         "labels": row.all_labels,

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal
 
 from node.api.calls.ids import format_id
-from node.model import Container, Drain, State
+from node.model import Container, Drain, Host, LeftPod, State
 from node.plan.leader.placement.staying import AwaitedJobs, why_none_moves
 from node.state.jobs import has_ended
 from node.state.service_states import RESTING
@@ -14,7 +14,9 @@ Progress = Literal["moving", "waiting", "staying", "stopped"]
 OfService = Mapping[int, Sequence[Container]]
 
 
-def drain_values(state: State, drain: Drain, containers: Iterable[Container], of_service: OfService) -> dict[str, Any]:
+def drain_values(
+    state: State, drain: Drain, containers: Iterable[Container], of_service: OfService, pods: Iterable[LeftPod] = ()
+) -> dict[str, Any]:
     """Return the drain with one entry for each container, with its sidekicks, that the host runs or would run again.
 
     `containers` are those of the host; `of_service` has those of each service, to find what takes their place.
@@ -31,8 +33,20 @@ def drain_values(state: State, drain: Drain, containers: Iterable[Container], of
             found.append(
                 {"id": format_id("container", first.id), "name": first.title, "progress": progress, "why": why}
             )
+    found += [{"id": f"pod:{pod.name}", "name": pod.name, "progress": pod.progress, "why": pod.why} for pod in pods]
     is_busy = any(each["progress"] in ("moving", "waiting") for each in found)
     return {"containers": found, "deadline": drain.until, "state": "draining" if is_busy else "drained"}
+
+
+def pods_left(state: State, host: Host) -> Sequence[LeftPod]:
+    """Return what Kubernetes still has on a drained host; the drain is not done before the host has looked."""
+    status = host.orchestrator
+    if status is None or not host.up or state.environments[host.environment_id].orchestration != "kubernetes":
+        return ()
+    if status.left_pods is not None:
+        return status.left_pods
+    progress: Literal["staying", "moving"] = "staying" if status.phase == "problem" else "moving"
+    return [LeftPod(name="its pods", progress=progress, why=status.message or "the host looks for them")]
 
 
 def _replacing(units: Iterable[Sequence[Container]], of_service: OfService) -> Mapping[int, Container]:

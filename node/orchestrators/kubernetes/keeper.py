@@ -8,6 +8,7 @@ from typing import TypeVar
 from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, State, control_plane_of
 from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
 from node.orchestrators.kubernetes.authorities import open_authorities
+from node.orchestrators.kubernetes.care import Care
 from node.orchestrators.kubernetes.control import Control
 from node.orchestrators.kubernetes.finder import ApiFinder
 from node.orchestrators.kubernetes.release import release_of
@@ -27,7 +28,7 @@ class KubernetesKeeper:
     def __init__(self, outside: KeeperOutside) -> None:
         self._outside = outside
         self._worker, self._finder = KubeWorker(outside.folder), ApiFinder(outside.folder)
-        self._control = Control(outside)
+        self._control, self._care = Control(outside), Care(outside, self.connect)
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         if not self._worker.is_set_up and (await self._outside.engine.version()).version == "memory":
@@ -36,7 +37,8 @@ class KubernetesKeeper:
         lacks = await self._work(partial(self._worker.find_lacks, version, overlay))
         problems, waits = [lacks], []
         # Once it is set up, no failure of one part keeps the others from their work.
-        for part in (self._keep_files, self._keep_running, self._control.step) if self._worker.is_set_up else ():
+        parts = (self._keep_files, self._keep_running, self._control.step, self._care.step)
+        for part in parts if self._worker.is_set_up else ():
             try:
                 waits.append(await part(state, host))
             except (OrchestratorError, EngineError) as error:
@@ -47,6 +49,7 @@ class KubernetesKeeper:
             message=(problem or waiting)[:MAX_STATUS_MESSAGE],
             is_control=self._control.is_control(state, host),
             serves_api=self._finder.is_ready,
+            left_pods=self._care.left_pods,
         )
 
     async def remove(self) -> None:
@@ -57,7 +60,7 @@ class KubernetesKeeper:
         raise OrchestratorError("this host's Kubernetes knows no such question")
 
     async def contents(self) -> list[str]:
-        raise OrchestratorError("this host cannot tell what is in Kubernetes")
+        return await self._care.contents()
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         return self._finder.connect()

@@ -18,7 +18,7 @@ from node.commands import (
     SetHostState,
     UpdateHost,
 )
-from node.model import MAX_STATUS_MESSAGE, SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
+from node.model import MAX_LEFT_PODS, MAX_STATUS_MESSAGE, SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
 from node.state.handlers import handles
 from node.state.host_removal import LOSE_DATA_SINCE, check_has_no_data
 from node.state.jobs import outlives_host, without_host
@@ -197,6 +197,9 @@ def report_orchestrator(txn: Txn, command: ReportOrchestrator) -> Done:
     row = host_by_node(txn, command.node)
     if command.status is not None and len(command.status.message) > MAX_STATUS_MESSAGE:
         raise RefusedError("MaxLengthExceeded", f"a status has at most {MAX_STATUS_MESSAGE} characters", "message")
+    pods = (command.status and command.status.left_pods) or ()
+    if len(pods) > MAX_LEFT_PODS or any(len(pod.name + pod.why) > MAX_STATUS_MESSAGE for pod in pods):
+        raise RefusedError("MaxLimitExceeded", f"a status names at most {MAX_LEFT_PODS} pods, briefly", "left_pods")
     txn.put(msgspec.structs.replace(row, orchestrator=command.status))
     return Done("host", row.id)
 
