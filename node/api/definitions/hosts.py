@@ -79,18 +79,23 @@ def _message(call: Call, row: Host) -> str | None:
     return "; ".join(each for each in told if each) or None
 
 
+def _drain(call: Call, row: Host) -> Values | None:
+    if row.drain is None:
+        return None
+    pods = pods_left(call.state, row)
+    return drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
+
+
 def _values(call: Call, row: Host) -> Values:
     # `transitioning` stays "no": clients that wait for a host would take "error" for the result of their change.
     values = common_values(row, kind="docker", owner=row.environment_id, state=row.state, message=_message(call, row))
-    drain, of_service = row.drain, call.index.containers_of_service
     has, reserved = amounts_of(row), reserved_on(_containers(call, row))
     return {
         **values,
         "agentIpAddress": row.address or None,
         "agentState": _agent_state(call, row),
         "computeTotal": COMPUTE_TOTAL,
-        "drain": drain
-        and drain_values(call.state, drain, _containers(call, row), of_service, pods_left(call.state, row)),
+        "drain": _drain(call, row),
         "hostname": row.name,
         "info": info_of(call, row),
         "labels": row.all_labels,

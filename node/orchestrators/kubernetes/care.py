@@ -27,8 +27,6 @@ from node.ports import Connection, EngineError
 
 APPLY_EVERY = 300.0
 """Seconds after which add-ons that a person has changed are put right."""
-MAX_GAP = 15.0
-"""Seconds between two looks at a lease, beyond which the apiserver may have been away for the kubelet too."""
 MAX_NAMED = 5
 """Of each kind, in `contents`."""
 
@@ -61,15 +59,17 @@ class Care:
         self._applied = ("", -inf)
         """With which prefix of images, and when."""
         self._watches: dict[int, LeaseWatch] = {}
-        self._watched_at = -inf
 
     async def step(self, state: State, host: Host) -> str:
         """Return what it waits for, or ""."""
         may_act = self._outside.is_current() and self._outside.replica.stale_since is None
         may_act = may_act and not state.cluster.is_paused
         before, self.left_pods = self.left_pods, None
+        # Silence counts only from step to step: an apiserver that is away is so for the kubelets too.
+        watches, self._watches = self._watches, {}
         try:
-            refusal = await self._keep_all(state, host) if may_act and care_plan.is_carer(state, host) else ""
+            is_carer = may_act and care_plan.is_carer(state, host)
+            refusal = await self._keep_all(state, host, watches) if is_carer else ""
             node = await self._find(f"/api/v1/nodes/{node_name(host)}")
             if host.drain is not None:
                 self.left_pods = await self._drain(state, host, node) if may_act else before
@@ -85,14 +85,11 @@ class Care:
             found += [f"{kind} {each.title}" for each in await self._names(path, **query, limit=str(MAX_NAMED))]
         return found
 
-    async def _keep_all(self, state: State, host: Host) -> str:
+    async def _keep_all(self, state: State, host: Host, watches: dict[int, LeaseWatch]) -> str:
         """Return what the apiserver has refused, if anything; that keeps no other duty from being done."""
         refusal, prefix = "", release_of(state, host.environment_id).image_prefix
-        for duty in (
-            partial(self._keep_nodes, state, host),
-            partial(self._apply_addons, prefix),
-            self._keep_namespaces,
-        ):
+        keep_nodes = partial(self._keep_nodes, state, host, watches)
+        for duty in (keep_nodes, partial(self._apply_addons, prefix), self._keep_namespaces):
             try:
                 await duty()
             except StatusError as error:
@@ -137,15 +134,9 @@ class Care:
             if name not in bound:
                 await self._apply(*addons.render_binding(name))
 
-    async def _keep_nodes(self, state: State, me: Host) -> None:
+    async def _keep_nodes(self, state: State, me: Host, watches: dict[int, LeaseWatch]) -> None:
         hosts = {node_name(host): host for host in care_plan.hosts_beside(state, me)}
-        # After a step that has failed, all silence counts from the start.
-        watches, self._watches = self._watches, {}
-        nodes = await self._list("/api/v1/nodes")
-        if trio.current_time() - self._watched_at > MAX_GAP:
-            watches = {}
-        self._watched_at = trio.current_time()
-        for node in nodes:
+        for node in await self._list("/api/v1/nodes"):
             path = f"/api/v1/nodes/{node.metadata.name}"
             if (host := hosts.get(node.metadata.name)) is None:
                 if care_plan.is_orphan(state, node):

@@ -96,7 +96,7 @@ def plan_node(host: Host, node: KubeObject, *, is_out: bool) -> dict[str, Any] |
 
 
 def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
-    """Return what becomes of a pod on a drained host; None if it belongs there.  `moving` without `why`: it is to go."""
+    """Return what becomes of a pod on a drained host; None if it belongs there.  One without `why` is to be evicted."""
     owner = next((each.kind for each in pod.metadata.owner_references if each.controller), None)
     if owner in ("DaemonSet", "Node"):
         return None
