@@ -17,6 +17,7 @@ from node.commands import (
     RestartContainer,
     SetContainerDesired,
     SetHostState,
+    UpdateEnvironment,
 )
 from node.model import Container, ContainerStatus, LaunchConfig, PortBinding, Refused, State
 from node.state import Allocations, apply
@@ -88,6 +89,12 @@ def test_address_is_refused_when_it_is_no_container_address_of_the_host(address:
     placement = Placement(host_id=1, address=address)
     command = AddContainer(uuid="u", service_id=1, number=1, placement=placement, why="test")
     assert refusal(state, command).field == "address"
+
+
+def test_address_of_a_pod_is_refused() -> None:
+    state = with_service(with_stack(done(grown(1), UpdateEnvironment(id=5, orchestration="kubernetes"))))
+    assert refusal(state, add(1, address="10.42.0.128")).field == "address"
+    done(state, add(1, address="10.42.0.127"))
 
 
 def test_address_is_refused_while_another_container_has_it() -> None:

@@ -5,7 +5,15 @@ import time
 import msgspec
 import pytest
 
-from node.commands import CreateContainer, CreateService, MarkHostDown, Placement, ReportHost, SetHostState
+from node.commands import (
+    CreateContainer,
+    CreateService,
+    MarkHostDown,
+    Placement,
+    ReportHost,
+    SetHostState,
+    UpdateEnvironment,
+)
 from node.model import Container, EngineProblem, HostFacts, LaunchConfig, PortBinding, Refused, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.plan.leader.placement.scheduler import NoPlace, place
@@ -123,6 +131,13 @@ def test_addresses_begin_after_the_gateway_and_come_back_last() -> None:
     assert chosen(state, old).address == "10.42.0.3"
     last = container(2, 1, address="10.42.0.254")
     assert chosen(state, old, last).address == "10.42.0.2"
+
+
+def test_upper_half_of_the_addresses_is_left_to_pods() -> None:
+    state = done(grown(1, network="10.42.0.0/24", bits=29), UpdateEnvironment(id=5, orchestration="kubernetes"))
+    low, high = (container(n, 1, address=f"10.42.0.{n}") for n in (2, 3))
+    assert chosen(state, high).address == "10.42.0.2"
+    assert "subnet of h1: 2 of 2 used" in refused(state, low, high)
 
 
 def test_host_has_no_more_containers_than_can_be_removed_with_it_at_once() -> None:
