@@ -461,6 +461,7 @@ class Node:
             self.link,
             receive_volumes=self._mover.receive,
             serve_images=lambda *what: self._images.serve(*what),
+            connect_orchestrator=self._orchestrator.connect,
         )
         self._images: LocalImages = LocalImages(
             me,

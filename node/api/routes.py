@@ -11,7 +11,7 @@ from node.api.definitions.settings import DOWNLOADS
 from node.api.definitions.webhooks import PATH as WEBHOOKS
 from node.api.downloads import answer_download
 from node.api.http_server.errors import http_error
-from node.api.http_server.messages import Handler, Request, Response, Tunnel, Tunneller
+from node.api.http_server.messages import Handler, Relay, Request, Response, Tunnel, Tunneller
 from node.api.http_server.websocket import SocketServer, Upgrader
 from node.api.pages.assets import answer_asset
 from node.api.pages.ui import pages_or
@@ -38,6 +38,8 @@ class PathRoute:
     """Checks the handshake of a websocket."""
     tunnel: Tunneller | None = None
     """Takes over whole connections, websockets included."""
+    relay: Relay | None = None
+    """Likewise, and reads the body itself."""
 
 
 class Routes:
@@ -67,6 +69,10 @@ class Routes:
         tunnel = self.find(request.path).tunnel
         return None if tunnel is None else tunnel(request)
 
+    def relay(self, request: Request) -> Relay | None:
+        """Return what takes a request before its body is read, or None."""
+        return self.find(request.path).relay
+
 
 def _catalog(api: Api) -> Handler:
     @cache
@@ -79,12 +85,13 @@ def _catalog(api: Api) -> Handler:
     return lambda request: api.handle(request, lambda *asked: load()(*asked))
 
 
-def make_routes(api: Api, container_proxy: Tunneller | None = None) -> Routes:
+def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrators: Relay | None = None) -> Routes:
     """Return the table with everything that a node serves."""
     return Routes(
         PathRoute("/v1", api.handle, upgrade=api.upgrade),
         PathRoute(LOGIN, api.answer_login),
         PathRoute("/v1/container-proxy", tunnel=container_proxy),
+        PathRoute("/r", relay=orchestrators),
         PathRoute("/v1-catalog", _catalog(api)),
         PathRoute(WEBHOOKS, api.webhooks.handle),
         PathRoute("/static", answer_asset),

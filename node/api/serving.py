@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import cache
 from typing import Any
 
 import trio
@@ -10,7 +11,7 @@ from node.api.calls.call import NodeContext
 from node.api.calls.context import CHALLENGE
 from node.api.calls.plain_http import refuse_plain_http
 from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request, Response
+from node.api.http_server.messages import Relay, Request, Response
 from node.api.http_server.server import serve
 from node.api.http_server.tls import Contexts
 from node.api.http_server.websocket import SocketServer
@@ -40,13 +41,15 @@ def api_part(
     """Return the part that serves until `stop`; each start opens new listeners."""
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
-        sockets = _sockets(context, feed, streams)
-        routes = make_routes(Api(context, sockets), Proxying(streams, context.replica, context.keys, context.now_ms))
+        api = Api(context, _sockets(context, feed, streams))
+        pages = Proxying(streams, context.replica, context.keys, context.now_ms)
+        routes = make_routes(api, pages, orchestrator_relay(context, api, streams))
         await serve(
             routes.handle,
             await listen(),
             upgrader=routes.upgrade,
             tunneller=routes.tunnel,
+            relays=routes.relay,
             contexts=contexts,
             gate=refuse_plain_http if context.plain_http == "loopback" else None,
             stop=stop,
@@ -54,6 +57,18 @@ def api_part(
         )
 
     return Part("API", run)
+
+
+def orchestrator_relay(context: NodeContext, api: Api, streams: Streams) -> Relay:
+    """Return the proxy to Kubernetes and Swarm, which is loaded at its first use."""
+
+    @cache
+    def load() -> Relay:
+        from node.api.sockets.orchestrator_proxy import OrchestratorProxy
+
+        return OrchestratorProxy(context, api.authenticate, streams).take
+
+    return lambda request: load()(request)
 
 
 def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathRoute:

@@ -122,6 +122,10 @@ class Api:
             call = replace(again(), again=again)
         return lambda socket: found.route.serve(call, socket, params)
 
+    async def authenticate(self, request: Request) -> Caller:
+        """Return the caller of a request whose query is not ours; raises ApiError or Unavailable."""
+        return await self._latest_caller(request, {})
+
     def _ticketed(self, request: Request, claim: str, token: str) -> Call:
         claims = tickets.read(self._node.keys, token, self._node.now_ms())
         if claims is None or claim not in claims:

@@ -122,8 +122,11 @@ class Orchestrator:
                     why = str(error)
         raise OrchestratorError(why)
 
-    def connect(self) -> AbstractAsyncContextManager[Connection]:
+    def connect(self, name: str) -> AbstractAsyncContextManager[Connection]:
         """Connect to the orchestrator's API; raises OrchestratorError or EngineError."""
+        # A request that was judged for one API must never reach the other.
+        if (self._choice or "").partition(" ")[0] != name:
+            raise OrchestratorError(f"{name[:20]} is not set up on this host yet")
         return self._running().connect()
 
     async def _answer(self, caller: PeerCaller, payload: bytes) -> bytes:

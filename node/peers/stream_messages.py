@@ -74,6 +74,12 @@ class ReachPort(_Record, frozen=True, tag="port"):
     port: int
 
 
+class ReachOrchestrator(_Record, frozen=True, tag="orchestrator"):
+    """Connect to the API of `kubernetes` or `swarm`; an empty output says when that is done."""
+
+    name: str
+
+
 class ReceiveVolumes(_Record, frozen=True, tag="volumes"):
     """Receive one pass of the move with this uuid; only hosts of feature level 4 take part in moves."""
 
@@ -107,9 +113,8 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
 
 
 ImageRequest = AddImage | SendImage | FetchImage | RemoveImage
-StreamRequest = (
-    ReadLog | RunCommand | Attach | CopyFiles | ReadStats | ReachDocker | ReachPort | ReceiveVolumes | ImageRequest
-)
+Reach = ReachDocker | ReachPort | ReachOrchestrator
+StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
 
 
 class Lines(_Record, frozen=True, tag=1):

@@ -16,6 +16,7 @@ import trio
 
 from node.error_groups import first_error
 from node.model import Container, Host, host_of_node
+from node.orchestrators.keeper import OrchestratorError
 from node.peers.channel import Channel
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
@@ -35,7 +36,9 @@ from node.peers.stream_messages import (
     ImageRequest,
     Input,
     InputEnd,
+    Reach,
     ReachDocker,
+    ReachOrchestrator,
     ReachPort,
     ReadLog,
     ReadStats,
@@ -84,6 +87,7 @@ class Streams:
     proc: Path = field(default=Path("/proc"))
     receive_volumes: Callable[[ReceiveVolumes, StreamEnd], Awaitable[Ended]] | None = None
     serve_images: Callable[[ImageRequest, StreamEnd], Awaitable[Ended]] | None = None
+    connect_orchestrator: Callable[[str], AbstractAsyncContextManager[Connection]] | None = None
     count: int = 0
     """How many streams this host serves now."""
 
@@ -205,24 +209,30 @@ class Streams:
                         ended = await self._read_log(request, stream)
                 case RunCommand() | Attach() | CopyFiles():
                     ended = await self._run_command(request, stream)
-                case ReachDocker():
-                    async with self.engine.connect() as connection:
-                        ended = await _pass_both_ways(connection, stream)
-                case ReachPort():
-                    async with self.engine.reach(self._address(request.container), request.port) as connection:
+                case ReachDocker() | ReachPort() | ReachOrchestrator():
+                    async with self._connect(request) as connection:
+                        if isinstance(request, ReachOrchestrator):
+                            await stream.send(ExecOutput(BOTH, b""))
                         ended = await _pass_both_ways(connection, stream)
                 case ReadStats():
                     async with _while_connected(stream):
                         await self._read_stats(request, stream)
                 case _:
                     ended = await self._hand_over(request, stream)
-        except* EngineError as errors:
-            ended = Ended(error=str(first_error(errors)))
-        except* StreamFailed as errors:
+        except* (EngineError, OrchestratorError, StreamFailed) as errors:
             ended = Ended(error=str(first_error(errors)))
         except* StreamClosed:
             ended = None
         return ended
+
+    def _connect(self, request: Reach) -> AbstractAsyncContextManager[Connection]:
+        if isinstance(request, ReachDocker):
+            return self.engine.connect()
+        if isinstance(request, ReachPort):
+            return self.engine.reach(self._address(request.container), request.port)
+        if self.connect_orchestrator is None:
+            raise StreamFailed("this host runs no orchestrator")
+        return self.connect_orchestrator(request.name)
 
     async def _hand_over(self, request: ReceiveVolumes | ImageRequest, stream: StreamEnd) -> Ended | None:
         """Serve the requests that other parts answer."""

@@ -75,7 +75,7 @@ def entry_of(
         created=now,
         event=f"api.{UI_NAMES.get(definition.id, definition.id)}.{verb}",
         who=name_caller(caller, state, host)[:MAX_WORD],
-        account_id=_account(caller),
+        account_id=account_of_caller(caller),
         auth_type=caller.auth_type if is_known else None,
         client=audited.request.client or (host.address if host else ""),
         environment_id=_environment(audited, definition, body, resource_id, state) if is_known else None,
@@ -147,7 +147,8 @@ def _environment(
     return number if number in state.environments else None
 
 
-def _account(caller: Caller) -> int | None:
+def account_of_caller(caller: Caller) -> int | None:
+    """Return the account whose rights the caller has."""
     if caller.kind == "admin":
         return caller.account_id or ADMIN_ACCOUNT_ID
     return caller.account_id or caller.environment_id

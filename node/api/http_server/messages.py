@@ -98,6 +98,9 @@ class Tunnel:
 
 Tunneller = Callable[[Request], Response | Tunnel | None]
 """Takes requests that bypass the handler; returns None for all others."""
+Relay = Callable[[Request], Awaitable[Response | Tunnel]]
+"""Takes a request before its body is read: the body is the first input of the tunnel."""
+Relays = Callable[[Request], Relay | None]
 Handler = Callable[[Request], Awaitable[Response]]
 Gate = Callable[[Request], Response | None]
 """Checks a request's head; returns a refusal or None."""

@@ -10,7 +10,7 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from email.utils import formatdate
 from functools import lru_cache, partial
@@ -19,7 +19,7 @@ import trio
 
 from node.api.http_server.errors import http_error
 from node.api.http_server.framing import Body, Head, InvalidFraming, ReadBuffer, render_head
-from node.api.http_server.messages import Gate, Handler, HttpLimits, Request, Response, Tunnel, Tunneller
+from node.api.http_server.messages import Gate, Handler, HttpLimits, Relay, Relays, Request, Response, Tunnel, Tunneller
 from node.api.http_server.places import Places, Wait, count_down
 from node.api.http_server.tls import Contexts, TlsStream, begins_tls
 from node.api.http_server.websocket import (
@@ -42,6 +42,7 @@ FIRST_BYTES = 4 * 1024
 SMALL_ANSWER = 64 * 1024
 """Answers up to this size are always sent, however many others are unread."""
 SENT_AT_ONCE = 1024 * 1024
+KEEPALIVE = 30
 LINGER = 1.0
 """Seconds to keep reading after an early refusal, so that the client sees the answer instead of a reset."""
 
@@ -59,6 +60,7 @@ async def serve(
     *,
     upgrader: Upgrader | None = None,
     tunneller: Tunneller | None = None,
+    relays: Relays | None = None,
     limits: HttpLimits | None = None,
     contexts: Contexts | None = None,
     gate: Gate | None = None,
@@ -68,11 +70,14 @@ async def serve(
     """Serve all listeners until `stop` is set; then give unfinished requests `limits.stop_timeout` to end.
 
     `upgrader` chooses the handler of a websocket; at the stop, each websocket is closed with "going away".  `tunneller`
-    sees each request first, and may take over its connection.  With `contexts`, TCP connections may use TLS.  The
-    listeners are always closed.  Cancelling ends everything at once.
+    sees each request first, and may take over its connection; `relays` does so before the body is read.  With
+    `contexts`, TCP connections may use TLS.  The listeners are always closed.  Cancelling ends everything at once.
     """
     bounds = limits or HttpLimits()
-    pools = [ConnectionPool(handler, bounds, upgrader, tunneller, contexts=contexts, gate=gate) for _ in listeners]
+    pools = [
+        ConnectionPool(handler, bounds, upgrader, tunneller, relays=relays, contexts=contexts, gate=gate)
+        for _ in listeners
+    ]
     async with trio.open_nursery() as connections:
         try:
             async with trio.open_nursery() as accepting:
@@ -114,6 +119,7 @@ class ConnectionPool:
         upgrader: Upgrader | None = None,
         tunneller: Tunneller | None = None,
         *,
+        relays: Relays | None = None,
         contexts: Contexts | None = None,
         gate: Gate | None = None,
     ) -> None:
@@ -121,6 +127,7 @@ class ConnectionPool:
         self.limits = limits
         self.upgrader = upgrader
         self.tunneller = tunneller
+        self.relays = relays
         self.contexts = contexts
         self.gate = gate
         self.stopping = False
@@ -197,7 +204,7 @@ class _Connection:
     """A client's connection, with one request at a time."""
 
     def __init__(self, stream: trio.abc.Stream, pool: ConnectionPool) -> None:
-        self._stream = stream
+        self._stream = self._plain = stream
         self._pool = pool
         self._limits = pool.limits
         self._inbox = ReadBuffer(pool.limits)
@@ -206,6 +213,8 @@ class _Connection:
         self._first = True
         self._head: Head | None = None
         """The head of the current request."""
+        self._relay: Relay | None = None
+        """What takes the current request, whose body is then unread."""
         self._held = 0
 
     def give_way(self, wait: Wait) -> bool:
@@ -240,7 +249,7 @@ class _Connection:
             return False
         answer = await self._answer(request)
         if isinstance(answer, Response):
-            return await self._respond(answer, close=self._pool.stopping)
+            return await self._respond(answer, close=self._pool.stopping or self._relay is not None)
         if isinstance(answer, Tunnel):
             await self._become_tunnel(request, answer)
         else:
@@ -254,6 +263,8 @@ class _Connection:
 
     async def _answer(self, request: Request) -> Response | Tunnel | SocketServer:
         try:
+            if self._relay is not None:
+                return await self._relay(request)
             if self._pool.tunneller is not None and (tunnel := self._pool.tunneller(request)) is not None:
                 return tunnel
             # HTTP/1.0 has no upgrades: ignore the header (RFC 9110, 7.8).
@@ -282,6 +293,8 @@ class _Connection:
         if not self._pool.has_room_for_socket(self.client):
             await self._respond(_SOCKETS_BUSY, close=True)
             return
+        if self.client and isinstance(self._plain, trio.SocketStream):
+            _keep_alive(self._plain)
         with self._pool.socket_member(self) as going_away, going_away:
             try:
                 await tunnel.serve(self._stream, self._inbox.take_all())
@@ -298,7 +311,8 @@ class _Connection:
         if self._head is None:
             return None
         request = self._judge(self._head)
-        if self._head.length == 0:
+        self._relay = None if self._pool.relays is None else self._pool.relays(request)
+        if self._head.length == 0 or self._relay is not None:
             return request
         return replace(request, body=await self._read_body(self._head))
 
@@ -458,6 +472,14 @@ class _Connection:
             await self._stream.send_eof()
             while await self._stream.receive_some(RECEIVE_BYTES):
                 await self._pool.turns.take()
+
+
+def _keep_alive(tcp: trio.SocketStream) -> None:
+    """Have the kernel notice a client that has vanished, since a tunnel has no pings."""
+    with suppress(OSError):
+        tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE)
+        tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE)
 
 
 @lru_cache(maxsize=1)

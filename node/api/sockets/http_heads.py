@@ -110,11 +110,20 @@ class AnswerHead(msgspec.Struct, frozen=True):
 
 def render_request(request: Request, target: str) -> bytes:
     """Return the request for the container, with its body."""
+    own = [
+        *([f"content-length: {len(request.body)}"] if request.body or request.method in ("POST", "PUT") else []),
+        *(["connection: upgrade", "upgrade: websocket"] if _is_handshake(request) else ["connection: close"]),
+    ]
+    return render_request_head(request, target, own) + request.body
+
+
+def render_request_head(request: Request, target: str, own: list[str], dropped: tuple[str, ...] = ()) -> bytes:
+    """Return a head with our `own` lines, and without credentials and the headers that begin as in `dropped`."""
     named = {word.strip().lower() for word in (request.header("connection") or "").split(",")}
     kept = [
         f"{name}: {value}"
         for name, value in request.headers
-        if name not in _HOPS | _OURS | named and not name.startswith("x-api-")
+        if name not in _HOPS | _OURS | named and not name.startswith(("x-api-", *dropped))
     ]
     way = [request.header("x-forwarded-for"), request.client]
     lines = [
@@ -122,10 +131,9 @@ def render_request(request: Request, target: str) -> bytes:
         *kept,
         f"x-forwarded-for: {', '.join(each for each in way if each)}",
         f"x-forwarded-proto: {request.header('x-forwarded-proto') or request.scheme}",
-        *([f"content-length: {len(request.body)}"] if request.body or request.method in ("POST", "PUT") else []),
-        *(["connection: upgrade", "upgrade: websocket"] if _is_handshake(request) else ["connection: close"]),
+        *own,
     ]
-    return "".join(f"{line}\r\n" for line in lines).encode("latin-1") + b"\r\n" + request.body
+    return "".join(f"{line}\r\n" for line in lines).encode("latin-1") + b"\r\n"
 
 
 def _is_handshake(request: Request) -> bool:
@@ -135,23 +143,27 @@ def _is_handshake(request: Request) -> bool:
 
 def take_answer(data: bytes, request: Request) -> AnswerHead | None:
     """Return the head at the start of `data`, or None if it is incomplete.  Raises InvalidAnswer."""
+    if (found := split_answer(data)) is None:
+        return None
+    status, headers, rest = found
+    if status == 101:
+        return AnswerHead(status, render_head(status, accept_websocket(headers, request)), AnswerBody(None), rest)
+    framing, body = frame_answer(status, headers, request)
+    # One URL serves all containers, so nothing may be cached.
+    own = [("Cache-Control", "no-store"), ("Connection", "close"), ("Content-Security-Policy", SANDBOX)]
+    return AnswerHead(status, render_head(status, [*_allowed(headers, request), *framing, *own]), body, rest)
+
+
+def split_answer(data: bytes) -> tuple[int, Headers, bytes] | None:
+    """Return status and headers of the final answer and what follows them, or None.  Raises InvalidAnswer."""
     rest, interim = data, 0
     while (end := _END.search(rest)) is not None:
         first, *lines = re.split(r"\r?\n", rest[: end.start()].decode("latin-1"))
         rest = rest[end.end() :]
         if (status := _STATUS.match(first)) is None:
             raise InvalidAnswer("it does not speak HTTP there")
-        number = int(status[1])
-        if number == 101:
-            return AnswerHead(
-                number, render_head(number, _of_websocket(_parse(lines), request)), AnswerBody(None), rest
-            )
-        if number >= 200:  # Interim answers are not passed on.
-            headers = _parse(lines)
-            framing, body = _frame(number, headers, request)
-            # One URL serves all containers, so nothing may be cached.
-            own = [("Cache-Control", "no-store"), ("Connection", "close"), ("Content-Security-Policy", SANDBOX)]
-            return AnswerHead(number, render_head(number, [*_allowed(headers, request), *framing, *own]), body, rest)
+        if (number := int(status[1])) == 101 or number >= 200:  # Interim answers are not passed on.
+            return number, _parse(lines), rest
         if (interim := interim + 1) > MAX_INTERIM:
             raise InvalidAnswer("it sends too many interim answers")
     if len(data) > MAX_HEAD_BYTES:
@@ -172,7 +184,7 @@ def _values(headers: Headers, name: str) -> list[str]:
     return [value for each, value in headers if each == name]
 
 
-def _of_websocket(headers: Headers, request: Request) -> Headers:
+def accept_websocket(headers: Headers, request: Request) -> Headers:
     """Return the headers of a 101, if it accepts the client's handshake (RFC 6455, 4.1)."""
     if not _is_handshake(request):
         raise InvalidAnswer("it switches protocols, but the request opens no websocket")
@@ -183,7 +195,7 @@ def _of_websocket(headers: Headers, request: Request) -> Headers:
     return [*own, *((name, value) for name, value in headers if name in _OF_WEBSOCKETS)]
 
 
-def _frame(status: int, headers: Headers, request: Request) -> tuple[Headers, AnswerBody]:
+def frame_answer(status: int, headers: Headers, request: Request) -> tuple[Headers, AnswerBody]:
     """Return the header that delimits the body, and the body's reader (RFC 9112, 6.3)."""
     if status in (204, 304):
         return [], AnswerBody(0)
@@ -202,7 +214,7 @@ def _allowed(headers: Headers, request: Request) -> Headers:
     kept = []
     for name, value in headers:
         if name == "location":
-            kept += [("Location", place) for place in [_below_proxy(value, request)] if place]
+            kept += [("Location", place) for place in [below_proxy(value, request)] if place]
         elif name == "content-type" and _ENVELOPES.search(value):
             kept.append(("Content-Type", "application/octet-stream"))
         elif name in _OF_ANSWERS:
@@ -210,8 +222,8 @@ def _allowed(headers: Headers, request: Request) -> Headers:
     return kept
 
 
-def _below_proxy(location: str, request: Request) -> str | None:
-    """Return the place of a redirect below PATH; None if it leads elsewhere.
+def below_proxy(location: str, request: Request, prefix: str = PATH) -> str | None:
+    """Return the place of a redirect below `prefix`; None if it leads elsewhere.
 
     Clients follow redirects with their credentials, and after a 307 with the method and the body.
     """
@@ -219,9 +231,9 @@ def _below_proxy(location: str, request: Request) -> str | None:
         url, own = urlsplit(location), urlsplit(f"//{request.header('host') or ''}")
     except ValueError:
         return None
-    below = request.path[len(PATH) :] or "/"
+    below = request.path[len(prefix) :] or "/"
     path = url.path if url.path.startswith("/") else f"{below.rpartition('/')[0]}/{url.path}" if url.path else below
     # Browsers take a backslash for a slash, and %2e for a dot.
     if url.hostname not in (None, own.hostname) or ".." in unquote(path):
         return None
-    return f"{PATH}{path}?{url.query}" if url.query else PATH + path
+    return f"{prefix}{path}?{url.query}" if url.query else prefix + path

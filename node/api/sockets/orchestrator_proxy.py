@@ -1,0 +1,220 @@
+"""Proxies `/r/projects/ID/kubernetes/…` and `/r/projects/ID/swarm/…` to a host that serves that API.
+
+A connection carries one request, whose head and framing this node writes anew; whatever follows the body is dropped,
+unless the orchestrator has switched protocols.  So no request reaches it without having been judged.  Nothing ends for
+being quiet.  node.api.sockets.orchestrator_rules decides.
+"""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+
+from node.api.audit.entries import name_caller
+from node.api.calls.call import NodeContext
+from node.api.http_server.errors import ApiError
+from node.api.http_server.framing import Body, InvalidFraming, ReadBuffer, render_head
+from node.api.http_server.messages import HttpLimits, Request, Response, Tunnel
+from node.api.http_server.places import count_down
+from node.api.http_server.server import LINGER, RECEIVE_BYTES
+from node.api.sockets import orchestrator_rules as rules
+from node.api.sockets.http_heads import InvalidAnswer
+from node.api.sockets.merged_logs import Opens
+from node.api.sockets.orchestrator_rules import Passage
+from node.auth.access import Caller, still
+from node.error_groups import first_error
+from node.model import Host, host_of_node
+from node.peers.stream_ends import StreamClosed, StreamEnd
+from node.peers.stream_messages import Ended, ExecOutput, Input, InputEnd, ReachOrchestrator
+from node.peers.streams import StreamFailed
+from node.ports import Unavailable
+
+MAX_PER_CALLER = 128
+"""Requests in progress through this node, of one account or of an environment's keys with one role."""
+CONNECT_TIMEOUT = 4.0
+CHECK_EVERY = 1.0
+"""Seconds between checks that the caller still has its role."""
+
+_ROOT = "this request to Docker is root on the hosts: your role only reads services, tasks, nodes, networks and logs"
+
+
+@dataclass(slots=True, eq=False)
+class OrchestratorProxy:
+    """Takes such requests; one for each node."""
+
+    node: NodeContext
+    authenticate: Callable[[Request], Awaitable[Caller]]
+    streams: Opens
+    _open: Counter[str] = field(default_factory=Counter)
+
+    async def take(self, request: Request) -> Response | Tunnel:
+        """Return a tunnel for a request whose body is unread, or a refusal."""
+        try:
+            passage = await self._admit(request)
+            if passage.is_docker_reader and not passage.is_harmless:
+                self._audit(passage, 403)
+                raise ApiError("Forbidden", f"{_ROOT}; ask an owner or a member")
+            replica = self.node.replica
+            hosts = rules.choose_hosts(passage, replica.state, replica.consensus.node, self.node.lost())
+        except ApiError as error:
+            return rules.render_error(request, error)
+        except Unavailable as missing:
+            return rules.render_error(request, ApiError("Service Unavailable", str(missing)))
+        if passage.is_docker_reader and passage.target.plain_path == "/info":
+            return rules.READERS_INFO
+        return Tunnel(partial(self._serve, passage, hosts))
+
+    async def _admit(self, request: Request) -> Passage:
+        target = rules.parse_target(request.path)
+        rules.check_site(request)
+        caller = await self.authenticate(rules.with_basic_key(request))
+        replica = self.node.replica
+        who = name_caller(caller, replica.state, host_of_node(replica.state, replica.consensus.node))
+        return Passage(request, target, caller, who, *rules.find_role(caller, target, replica.state))
+
+    def _audit(self, passage: Passage, status: int) -> None:
+        if (entry := rules.entry_of(passage, status, self.node.now_ms())) is not None:
+            self.node.audit(entry)
+
+    async def _serve(self, passage: Passage, hosts: list[Host], client: trio.abc.Stream, trailing: bytes) -> None:
+        exchange = _Exchange(passage, client, trailing, partial(self._audit, passage))
+        holder = str(passage.caller.account_id or (passage.caller.environment_id, passage.role))
+        error: ApiError | None = ApiError("Forbidden", "your key, session or role has ended")
+        self._open[holder] += 1
+        try:
+            if self._open[holder] > MAX_PER_CALLER:
+                detail = f"you have {MAX_PER_CALLER} requests open on this host: end some watches, logs or shells"
+                error = ApiError("Too Many Requests", detail, status=429, retry_after=1)
+            else:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._end_with_role, passage, nursery.cancel_scope)
+                    error = await self._try_hosts(exchange, hosts)
+                    nursery.cancel_scope.cancel()
+        finally:
+            count_down(self._open, holder)
+            if exchange.is_sent and exchange.status is None:
+                self._audit(passage, 502)  # It may have taken effect.
+        await exchange.finish(error)
+
+    async def _end_with_role(self, passage: Passage, scope: trio.CancelScope) -> None:
+        with suppress(ApiError):
+            while True:
+                await trio.sleep(CHECK_EVERY)
+                state = self.node.replica.state
+                caller = still(passage.caller, state, self.node.now_ms())
+                if caller.kind == "anonymous" or rules.find_role(caller, passage.target, state)[1] != passage.role:
+                    break
+        scope.cancel()
+
+    async def _try_hosts(self, exchange: "_Exchange", hosts: list[Host]) -> ApiError | None:
+        """Pass the request to the first host that connects; never to a second, since it may have taken effect."""
+        name, reasons = exchange.passage.target.name, []
+        for host in hosts:
+            why = f"no answer in {CONNECT_TIMEOUT:g} s"
+            try:
+                with trio.move_on_after(CONNECT_TIMEOUT) as connecting:
+                    async with self.streams.open(host.id, ReachOrchestrator(name)) as stream:
+                        await _receive(stream)
+                        connecting.deadline = float("inf")
+                        return await exchange.run(stream)
+            except* (StreamFailed, InvalidAnswer) as errors:
+                why = str(first_error(errors))
+            reasons.append(why if why.startswith(f"host {host.name}") else f"host {host.name}: {why}")
+            if exchange.is_sent:
+                break
+        return rules.unavailable(name, "does not answer", reasons)
+
+
+async def _receive(stream: StreamEnd) -> bytes:
+    """Return the next output; StreamFailed at its end."""
+    if isinstance(message := await stream.receive(), ExecOutput):
+        return message.data
+    raise StreamFailed((message.error if isinstance(message, Ended) else "") or "the connection has ended")
+
+
+@dataclass(slots=True, eq=False)
+class _Exchange:
+    """One request and its answer."""
+
+    passage: Passage
+    client: trio.abc.Stream
+    trailing: bytes
+    audit: Callable[[int], None]
+    is_sent: bool = False
+    status: int | None = None
+    _answered: trio.Event = field(default_factory=trio.Event)
+    _error: ApiError | None = None
+
+    async def run(self, stream: StreamEnd) -> ApiError | None:
+        """Copy both ways until the answer is complete or the client is gone; raises StreamFailed or InvalidAnswer."""
+        self.is_sent = True
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._pass_input, stream, nursery.cancel_scope)
+            await self._pass_answer(stream)
+            nursery.cancel_scope.cancel()
+        return self._error
+
+    async def finish(self, error: ApiError | None) -> None:
+        """Send the error unless an answer has begun, and close without a reset, which could overtake the answer."""
+        with trio.move_on_after(LINGER):
+            if error is not None and self.status is None:
+                answer = rules.render_error(self.passage.request, error)
+                own = (("Content-Length", str(len(answer.body))), ("Connection", "close"))
+                await self.client.send_all(render_head(answer.status, (*answer.headers, *own)) + answer.body)
+            if isinstance(self.client, trio.abc.HalfCloseableStream):
+                await self.client.send_eof()
+            while await self.client.receive_some(RECEIVE_BYTES):
+                pass
+
+    async def _pass_answer(self, stream: StreamEnd) -> None:
+        held = b""
+        while (answer := rules.take_answer(held, self.passage)) is None:
+            held += await _receive(stream)
+        first = answer.head + answer.body.take(answer.rest)
+        self.status = answer.status
+        self.audit(answer.status)
+        self._answered.set()
+        await self.client.send_all(first)
+        while not answer.body.is_complete:
+            await self.client.send_all(answer.body.take(await _receive(stream)))
+
+    async def _pass_input(self, stream: StreamEnd, scope: trio.CancelScope) -> None:
+        try:
+            data = await self._pass_request(stream) or await self.client.receive_some(RECEIVE_BYTES)
+            while data:
+                if self.passage.upgrade:
+                    await self._answered.wait()
+                if self.status == 101:
+                    await stream.send(Input(bytes(data)))
+                data = await self.client.receive_some(RECEIVE_BYTES)
+            if self.status == 101 and self.passage.upgrade.lower() == "tcp":
+                await stream.send(InputEnd())  # Docker's client ends a command's input so, and reads on.
+                return
+        except StreamClosed:
+            return  # What the orchestrator has answered is still to be read.
+        except InvalidFraming as bad:
+            self._error = ApiError("Bad Request", bad.detail)
+        scope.cancel()
+
+    async def _pass_request(self, stream: StreamEnd) -> bytes:
+        """Send head and body; return what has followed them."""
+        length, limits = self.passage.length, HttpLimits()
+        inbox, body = ReadBuffer(limits), Body(length, limits)
+        inbox.add(self.trailing)
+        if (self.passage.request.header("expect") or "").lower() == "100-continue":
+            await self.client.send_all(render_head(100))
+        await stream.send(Input(rules.render_request(self.passage)))
+        while True:
+            if piece := body.take(inbox):
+                await stream.send(Input(b"%x\r\n%b\r\n" % (len(piece), piece) if length is None else piece))
+            if body.is_whole:
+                break
+            if not (data := await self.client.receive_some(RECEIVE_BYTES)):
+                raise InvalidFraming("the connection ended before the request's body did")
+            inbox.add(bytes(data))
+        if length is None:
+            await stream.send(Input(b"0\r\n\r\n"))
+        return inbox.take_all()

@@ -1,0 +1,232 @@
+"""What the proxy to Kubernetes and Swarm lets through, how it rewrites heads, and what it audits.
+
+Kubernetes decides rights itself, by the group in the request.  Docker knows no rights, so they are decided here.
+Pure; node.api.sockets.orchestrator_proxy moves the bytes.  Rules: docs/orchestration.md.
+"""
+
+import base64
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from urllib.parse import quote
+
+import msgspec
+
+from node.api.audit.entries import account_of_caller, is_worth
+from node.api.calls import browser
+from node.api.calls.context import Scope, role_of, scope_of, urls_of
+from node.api.http_server.errors import JSON, ApiError
+from node.api.http_server.framing import render_head
+from node.api.http_server.messages import Request, Response
+from node.api.sockets import http_heads
+from node.api.sockets.http_heads import AnswerBody, AnswerHead, Headers, InvalidAnswer
+from node.api.sockets.socket_routes import check_origin
+from node.auth.access import Caller
+from node.model import AuditEntry, Host, State
+from node.state.tables.audit import MAX_WORD
+from protocol.ids import NodeId
+
+MAX_NAMED_HOSTS = 3
+MAX_AUDITED_PATH = 300
+READERS_INFO = Response(
+    200, b'{"Swarm":{"LocalNodeState":"active","ControlAvailable":true}}', (("Content-Type", JSON),)
+)
+"""Instead of Docker's `/info`, without which `docker node ls` fails."""
+
+_PATH = re.compile(r"(/r/projects/([0-9a-z]{1,20})/(kubernetes|swarm))(/.*)?\Z")
+_VERSION = re.compile(r"\A/v[0-9]{1,2}\.[0-9]{1,3}(?=/)")
+_READS = re.compile(r"/(?:_ping|version|info|(?:services|tasks|nodes|networks)(?:/\w[\w.-]*+(?:/logs)?)?)\Z", re.ASCII)
+"""What every role may read of Docker.  Only paths in their plainest form match, so none can lead elsewhere."""
+_REVIEWS = re.compile(r"/apis/auth(?:orization|entication)\.k8s\.io/v1/selfsubject[a-z]++\Z")
+_UPGRADES = {"kubernetes": ("websocket", "spdy/3.1"), "swarm": ("websocket", "tcp")}
+_VERBS = {"GET": "read", "HEAD": "read", "POST": "create", "DELETE": "delete"}
+_REASONS = {400: "BadRequest", 401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 429: "TooManyRequests"}
+_OF_ANSWERS = frozenset({
+    "accept-ranges", "api-version", "audit-id", "builder-version", "content-encoding", "content-range", "content-type",
+    "date", "docker-experimental", "etag", "last-modified", "ostype", "retry-after", "swarm", "vary", "warning",
+    "x-accepted-stream-protocol-versions", "x-docker-container-path-stat", "x-stream-protocol-version",
+})  # fmt: skip
+_INERT = (("Content-Security-Policy", "sandbox; default-src 'none'"), ("X-Content-Type-Options", "nosniff"))
+
+
+class Target(msgspec.Struct, frozen=True):
+    """The parts of `/r/projects/ID/NAME/PATH`."""
+
+    prefix: str
+    project: str
+    name: str
+    path: str
+
+    @property
+    def plain_path(self) -> str:
+        """The path without the version of Docker's API."""
+        return _VERSION.sub("", self.path)
+
+
+@dataclass(frozen=True, slots=True)
+class Passage:
+    """A request of a known caller with a role in the environment."""
+
+    request: Request
+    target: Target
+    caller: Caller
+    who: str
+    environment_id: int
+    role: str
+
+    @property
+    def upgrade(self) -> str:
+        """The protocol to switch to; others than the known ones might carry requests that nobody has judged."""
+        wanted = self.request.header("upgrade") or ""
+        return wanted if wanted.lower() in _UPGRADES[self.target.name] else ""
+
+    @property
+    def length(self) -> int | None:
+        """The length of the body, which the server has checked; None if it comes in chunks."""
+        return None if self.request.header("transfer-encoding") else int(self.request.header("content-length") or 0)
+
+    @property
+    def is_harmless(self) -> bool:
+        """Whether it is not worth an entry in the audit log; in Swarm, every role may ask it."""
+        reads = self.request.method in ("GET", "HEAD") and not self.upgrade
+        if self.target.name == "swarm":
+            return reads and self.length == 0 and _READS.match(self.target.plain_path) is not None
+        return reads or _REVIEWS.match(self.target.path) is not None
+
+    @property
+    def is_docker_reader(self) -> bool:
+        return self.target.name == "swarm" and self.role not in ("owner", "member")
+
+
+def parse_target(path: str) -> Target:
+    """Return the parts of a path, or raise ApiError."""
+    if (found := _PATH.match(path)) is None:
+        raise ApiError("Not Found", "expected /r/projects/ID/kubernetes/… or /r/projects/ID/swarm/…")
+    return Target(found[1], found[2], found[3], found[4] or "/")
+
+
+def with_basic_key(request: Request) -> Request:
+    """Return the request with `Bearer ACCESS:SECRET`, which is how kubectl sends a key, as the API expects it."""
+    scheme, _, token = (request.header("authorization") or "").partition(" ")
+    if scheme.lower() != "bearer" or ":" not in token:
+        return request
+    basic = f"Basic {base64.b64encode(token.strip().encode()).decode()}"
+    return replace(request, headers=(("authorization", basic), *request.headers))
+
+
+def check_site(request: Request) -> None:
+    """Refuse what the page of another site has caused; also reads, since a GET can open a shell or reach a pod."""
+    urls = urls_of(request, Scope())
+    browser.check_intent(request, "GET" if request.method == "HEAD" else request.method, urls)
+    check_origin(request, urls)
+    if request.header("sec-fetch-site") not in (None, "none", "same-origin"):
+        raise ApiError("Forbidden", "a page of another site may not lead here")
+
+
+def find_role(caller: Caller, target: Target, state: State) -> tuple[int, str]:
+    """Return the environment and the caller's role in it, or raise ApiError."""
+    scope = scope_of(target.project, None, caller, state)
+    environment = state.environments[scope.environment_id or 0]
+    if environment.orchestration != target.name:
+        detail = f"environment {environment.name} has chosen {environment.orchestration}, not {target.name}"
+        raise ApiError("Not Found", f"{detail}: see `node env ls`")
+    role = role_of(caller, scope, None, state)
+    return environment.id, "owner" if role == "project" or caller.kind == "admin" else role
+
+
+def choose_hosts(passage: Passage, state: State, me: NodeId, lost: Collection[NodeId]) -> list[Host]:
+    """Return the hosts to try, in order; raise ApiError if there is none.
+
+    All of Docker's requests go to one manager, since containers, images and commands are its own.
+    """
+    name = passage.target.name
+    hosts = [row for row in state.hosts.values() if row.environment_id == passage.environment_id and not row.removed]
+    if serving := [row for row in hosts if row.orchestrator is not None and row.orchestrator.serves_api]:
+        return sorted(serving, key=lambda row: (row.node in lost, name == "kubernetes" and row.node != me, row.id))
+    said = [
+        f"host {row.name}: {row.orchestrator.message}" for row in hosts if row.orchestrator and row.orchestrator.message
+    ]
+    raise unavailable(name, "is not ready yet", said if hosts else ["the environment has no hosts"])
+
+
+def unavailable(name: str, how: str, reasons: list[str]) -> ApiError:
+    """Return the error for an API that no host can reach."""
+    parts = [f"{name.title()} {how}", *reasons[:MAX_NAMED_HOSTS], f"see `node {name} status`"]
+    return ApiError("Service Unavailable", "; ".join(parts))
+
+
+def render_error(request: Request, error: ApiError) -> Response:
+    """Return an error as the client expects it: Docker reads `message`, kubectl needs all of a Status."""
+    message = error.detail or "Corral knows no such key: it may have been deleted, see `node apikey ls`"
+    body: dict[str, object] = {"message": message}
+    if request.path.split("/")[4:5] != ["swarm"]:
+        reason = _REASONS.get(error.status, "ServiceUnavailable")
+        body |= {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": error.status}
+    # Docker's client takes it for JSON only with exactly this type.
+    return Response(error.status, msgspec.json.encode(body), (("Content-Type", "application/json"), *error.headers))
+
+
+def render_request(passage: Passage) -> bytes:
+    """Return the head of the request for the orchestrator."""
+    request, path = passage.request, passage.target.path
+    own = ["connection: Upgrade", f"upgrade: {passage.upgrade}"] if passage.upgrade else ["connection: close"]
+    if passage.length != 0 or request.method not in ("GET", "HEAD"):
+        own.append("transfer-encoding: chunked" if passage.length is None else f"content-length: {passage.length}")
+    if passage.target.name == "kubernetes":
+        own += [f"x-remote-user: corral:{quote(passage.who, safe=' ():@')}", f"x-remote-group: corral:{passage.role}"]
+    return http_heads.render_request_head(
+        request, f"{path}?{request.query}" if request.query else path, own, dropped=("x-remote-",)
+    )
+
+
+def take_answer(data: bytes, passage: Passage) -> AnswerHead | None:
+    """Return the head at the start of `data`, or None if it is incomplete.  Raises InvalidAnswer.
+
+    Any pod may have written it, through Kubernetes' own proxy.
+    """
+    if (found := http_heads.split_answer(data)) is None:
+        return None
+    (status, headers, rest), request = found, passage.request
+    kept = _allowed(headers, passage)
+    if status != 101:
+        framing, body = http_heads.frame_answer(status, headers, request)
+        own = [*framing, *_INERT, ("Cache-Control", "no-store"), ("Connection", "close")]
+    elif passage.upgrade.lower() == "websocket":
+        own, body = http_heads.accept_websocket(headers, request), AnswerBody(None)
+    elif passage.upgrade:
+        own, body = [("Connection", "Upgrade"), ("Upgrade", passage.upgrade)], AnswerBody(None)
+    else:
+        raise InvalidAnswer("it switches protocols unasked")
+    return AnswerHead(status, render_head(status, [*kept, *own]), body, rest)
+
+
+def _allowed(headers: Headers, passage: Passage) -> Headers:
+    kept = []
+    for name, value in headers:
+        if name == "location" and (place := http_heads.below_proxy(value, passage.request, passage.target.prefix)):
+            kept.append(("Location", place))
+        elif name == "content-type" and value != "application/json" and browser.is_browser(passage.request):
+            kept.append(("Content-Type", "text/plain; charset=utf-8"))  # Never a script, a style or a page.
+        elif name in _OF_ANSWERS:
+            kept.append((name.title(), value))
+    return kept
+
+
+def entry_of(passage: Passage, status: int, now: int) -> AuditEntry | None:
+    """Return the audit entry, or None.  It has neither body nor query: both may hold secrets."""
+    if passage.is_harmless or not is_worth(status):
+        return None
+    request, target = passage.request, passage.target
+    return AuditEntry(
+        created=now,
+        event=f"api.{target.name}.{'connect' if passage.upgrade else _VERBS.get(request.method, 'update')}",
+        who=passage.who[:MAX_WORD],
+        account_id=account_of_caller(passage.caller),
+        auth_type=passage.caller.auth_type,
+        client=request.client,
+        environment_id=passage.environment_id,
+        resource_type="project",
+        resource_id=target.project,
+        code=status,
+        request=msgspec.json.encode({"method": request.method, "path": target.path[:MAX_AUDITED_PATH]}).decode(),
+    )
