@@ -6,6 +6,7 @@ names of attributes are checked with the settings.  Loading this module does not
 
 import re
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -129,7 +130,7 @@ class _EntryKind:
     further: tuple[str, ...] = ()
 
 
-class _LdapProvider:
+class _LdapProvider(ABC):
     """What is the same in both kinds of directory.  Each call has a connection of its own."""
 
     PREFIX: ClassVar[str]
@@ -278,13 +279,13 @@ class _LdapProvider:
     def _decode_id(self, value: bytes) -> UUID:
         return UUID(value.decode())
 
+    @abstractmethod
     def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
         """A lockout after wrong passwords does not count: any stranger can cause one.  The bind enforces it."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
         """Return filters of which each group of a person matches one."""
-        raise NotImplementedError
 
 
 def _unreadable(entry: "LdapEntry", attribute: str) -> ProviderError:

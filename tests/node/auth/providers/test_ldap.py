@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from node.auth.providers.ldap import MAX_FOUND, MAX_GROUPS, OpenLdap, OpenLdapSettings
+from node.auth.providers.ldap import MAX_FOUND, MAX_GROUPS, OpenLdap, OpenLdapSettings, _LdapProvider
 from node.auth.providers.provider import LoginRefused, PasswordProvider, Person, ProviderError
 from scripts.lablib.directories import BASE, PASSWORD, SERVICE_PASSWORD, Slapd, slapd
 from tests.fakes.loopback import free_port
@@ -247,3 +247,7 @@ def test_people_and_groups_are_searched_and_found(server: Slapd) -> None:
     assert [ldap.find(one.type, one.id, "") for one in (alice, group)] == [alice, group]
     for kind, id in ((group.type, alice.id), (alice.type, "*"), ("github_user", alice.id)):
         assert ldap.find(kind, id, "") is None
+
+
+def test_a_kind_of_directory_must_say_who_has_ended_and_who_is_a_member() -> None:
+    assert _LdapProvider.__abstractmethods__ == {"_has_ended", "_membership"}
