@@ -1,7 +1,7 @@
 """The secrets that come with a stack's files: its passwords, and its configs.
 
 None gets a new value: a change is a new secret, so containers follow by an upgrade, and a rollback finds the old one.
-A stack's own secrets go when nothing needs them.  Passwords that may guard data outlive their stack.
+A stack's own secrets go when nothing needs them.  Its passwords outlive it: any image may have left data in a volume.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,7 +14,6 @@ from node.state.rules.secret_references import REFERENCE, map_texts, references_
 from node.state.secrets import drop_unused_keys
 from node.state.tables.secret_files import create_secret, launches_in_environment
 from node.state.txn import Txn
-from node.state.units import launches_of
 
 
 def add_secrets(txn: Txn, stack: Stack, secrets: Iterable[StackSecret]) -> None:
@@ -34,9 +33,7 @@ def drop_unneeded(txn: Txn, stack_id: int) -> None:
     if not own:
         return
     stack = txn.table(Stack)[stack_id]
-    needed: set[str] = set()
-    if stack.removed is None or _may_leave_data(txn, stack):
-        needed.update(references_in([stack.variables, stack.previous and stack.previous.variables]))
+    needed = set(references_in([stack.variables, stack.previous and stack.previous.variables]))
     unclaimed = {row.name for row in own} - needed
     for _, launch in launches_in_environment(txn, stack.environment_id):
         if not unclaimed:
@@ -48,13 +45,6 @@ def drop_unneeded(txn: Txn, stack_id: int) -> None:
         elif stack.removed is not None:
             txn.put(replace(row, owner=None))
     drop_unused_keys(txn, stack.environment_id)
-
-
-def _may_leave_data(txn: Txn, stack: Stack) -> bool:
-    """The files count too: a service with volumes may have been removed long ago."""
-    services = (row for row in txn.table(Service).values() if row.stack_id == stack.id)
-    launches = (each for row in services for each in launches_of(row.launch, row.sidekicks))
-    return "volumes" in (stack.docker_compose or "") or any(each.data_volumes for each in launches)
 
 
 def restore_references(txn: Txn, services: Iterable[Service], now: Mapping[str, str], old: Mapping[str, str]) -> None:

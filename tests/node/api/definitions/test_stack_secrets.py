@@ -173,13 +173,6 @@ async def test_config_that_got_another_value_is_not_taken_for_that_of_the_files(
     assert wiki.config().startswith("port 80")
 
 
-async def test_stack_without_volumes_takes_its_secrets_along() -> None:
-    wiki = Wiki()
-    await wiki.launch(PASSWORD="canary")
-    await wiki.client.delete(wiki.url)
-    assert wiki.secrets() == {}
-
-
 @pytest.mark.parametrize("answer", [FIRST, "canary"])
 async def test_passwords_stay_with_the_data_and_no_launch_replaces_them(answer: str) -> None:
     wiki = Wiki()
@@ -189,6 +182,14 @@ async def test_passwords_stay_with_the_data_and_no_launch_replaces_them(answer: 
     assert f"answer PASSWORD={FIRST}" in (await wiki.launch(WITH_DATA, PASSWORD="another"))["detail"]
     assert FIRST in (await wiki.launch(WITH_DATA))["detail"]
     assert (await wiki.launch(WITH_DATA, PASSWORD=answer))["environment"] == {"PASSWORD": FIRST}
+
+
+async def test_passwords_stay_also_if_the_files_name_no_volume_since_an_image_may() -> None:
+    wiki = Wiki()
+    await wiki.launch(PASSWORD="canary")
+    await wiki.client.delete(wiki.url)
+    assert wiki.secrets() == {"wiki.PASSWORD.1": "canary"}
+    assert (await wiki.launch(PASSWORD="another"))["environment"] == {"PASSWORD": SECOND}
 
 
 async def test_launch_gets_a_new_password_once_the_old_data_is_gone() -> None:
