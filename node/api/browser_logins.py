@@ -35,6 +35,7 @@ from node.auth.browser_logins import (
 from node.auth.providers.kinds import DIRECTORIES, site_url_of
 from node.auth.providers.provider import LoginRefused, ProviderError
 from node.auth.sessions import SESSION_MS
+from node.auth.throttle import RateLimit
 from node.model import AuditEntry, LoginProvider, RefusedError
 from node.ports import Unavailable
 from node.state.site_access import active_provider
@@ -42,6 +43,8 @@ from node.state.tables.audit import LOGIN, MAX_WORD
 
 COOKIE = "login"
 READ_TIMEOUT = 2.0
+MAX_STEPS = 120
+"""Of one address in a minute, on each host; a login has two or three."""
 _HEADERS = (("Cache-Control", "no-store"), ("Referrer-Policy", "no-referrer"), ("X-Content-Type-Options", "nosniff"))
 
 T = TypeVar("T")
@@ -54,11 +57,14 @@ class _Outdated(Exception):
 _FAILURES = (_Outdated, LoginRefused, ProviderError, RefusedError, Unavailable)
 
 
-async def answer_login(node: NodeContext, request: Request) -> Response:
-    """Answer one request."""
+async def answer_login(node: NodeContext, limit: RateLimit, request: Request) -> Response:
+    """Answer one request; a stranger's may cost a call to the provider, and an entry in the audit log."""
     step = {PATH: _Visit.begin, CALLBACK: _Visit.end}.get(request.path)
     if step is None or request.method != "GET":
         return http_error(404 if step is None else 405)
+    if wait := limit.take(request.client, node.now_ms() / 1000):
+        detail = "too many logins from this address: try again in a minute"
+        return ApiError("TooManyRequests", detail, status=429, retry_after=wait).response()
     try:
         visit = _Visit(node, request, dict(parse_params(request.query)))
     except ApiError as error:

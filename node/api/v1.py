@@ -13,7 +13,7 @@ import msgspec
 import trio
 
 from node.api.audit.entries import AuditedRequest, entry_of, name_caller
-from node.api.browser_logins import answer_login
+from node.api.browser_logins import MAX_STEPS, answer_login
 from node.api.calls import browser
 from node.api.calls.call import (
     Call,
@@ -54,6 +54,7 @@ from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_sock
 from node.api.webhooks import Webhooks
 from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
+from node.auth.throttle import RateLimit
 from node.commands import AnyCommand, Batch
 from node.installation import wheels
 from node.model import RefusedError, host_of_node
@@ -96,7 +97,7 @@ class Api:
         self._node, self._replica, self._sockets = context, context.replica, sockets or {}
         self._index = Index(context.replica.state)
         self.webhooks = Webhooks(context)
-        self.answer_login = partial(answer_login, context)
+        self.answer_login = partial(answer_login, context, RateLimit(MAX_STEPS))
         self._compressor = Compressor(context.offload)
         self._catch_up = None if context.linearizable_read is None else CatchUp(context.linearizable_read)
 

@@ -116,6 +116,24 @@ class _LoginQueue:
         return self.turns[address]
 
 
+class RateLimit:
+    """Allows each address `most` requests in a minute."""
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+        self._counts: OrderedDict[str, tuple[float, int]] = OrderedDict()
+        """Address → the start of its minute, and its requests since then."""
+
+    def take(self, address: str, now: float) -> float:
+        """Count a request; return 0, or the seconds to wait."""
+        key = address_key(address)
+        start, count = self._counts.get(key, (now, 0))
+        if not 0 <= now - start < 60:
+            start, count = now, 0
+        _keep(self._counts, key, (start, count + 1), MAX_KEYS)
+        return 0.0 if count < self._most else start + 60 - now
+
+
 class Throttle:
     """Recent failures; `key` must be random bytes that clients do not know."""
 

@@ -72,6 +72,19 @@ async def test_the_audit_log_has_each_outcome_and_no_secret(lobby: Lobby) -> Non
     assert not [each for each in (SECRET, url.partition("=")[2], *lobby.site.tokens) if each.encode() in kept]
 
 
+async def test_an_address_gets_only_so_many_steps_in_a_minute(lobby: Lobby) -> None:
+    async def status(path: str, client: str) -> int:
+        return (await lobby.root.api.answer_login(Request("GET", path, "", (), client=client))).status
+
+    assert {await status("/v1/login/callback", f"2001:db8::{each:x}") for each in range(120)} == {303}
+    audited = len(lobby.root.audited)
+    assert await status("/v1/login", "2001:db8::ffff") == await status("/v1/login/callback", "2001:db8::1") == 429
+    assert len(lobby.root.audited) == audited
+    assert await status("/v1/login", "192.0.2.1") == 303
+    lobby.replica.now += 60_000
+    assert await status("/v1/login", "2001:db8::1") == 303
+
+
 async def test_tickets_and_logins_expire_and_end_with_their_draft(lobby: Lobby) -> None:
     replaced, url = await lobby.draft(), await lobby.draft()
     assert await lobby.get(replaced) == "/login?failed=expired"
