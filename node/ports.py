@@ -396,6 +396,21 @@ class ImageStore(Protocol):
         """Remove an image, unless a container has it."""
 
 
+STACK_LABEL = "com.docker.stack.namespace"
+
+
+class StackClient(Protocol):
+    """The stacks of the swarm that an engine manages.  Each call may raise EngineError."""
+
+    async def find(self) -> Sequence[tuple[str, Mapping[str, str]]]:
+        """Return kind and labels of the `services`, `networks`, `secrets` and `configs` that have STACK_LABEL."""
+
+    async def run(
+        self, words: Sequence[str], files: Mapping[str, str], variables: Mapping[str, str], logins: Mapping[str, Login]
+    ) -> tuple[bool, str]:
+        """Run `docker stack` with only these files and variables; return whether it succeeded, and its last output."""
+
+
 class StreamingEngine(Engine, Protocol):
     """An engine that also streams logs, commands and stats, and knows the network of a container.
 
@@ -424,6 +439,9 @@ class StreamingEngine(Engine, Protocol):
 
     @property
     def local_images(self) -> ImageStore: ...
+
+    @property
+    def stacks(self) -> StackClient: ...
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         """Connect to the engine's socket, which gives root rights on this host."""

@@ -25,7 +25,7 @@ from node.api.calls.context import Scope, caller_of, role_of, scope_of, session_
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.calls.times import format_time
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
-from node.api.definitions.definition import Definition, Role
+from node.api.definitions.definition import Definition, Effect, Role
 from node.api.definitions.stack_plans import (
     DRY_RUN,
     IF_PLAN,
@@ -367,7 +367,7 @@ class Api:
             return 200, _read_linked_only(call, path, method)
         if definition is None:
             raise ApiError("Not Found", f"there is no type {name[:60]}; see {call.urls.collection('schemas')}")
-        await methods.prepare(call, definition, path.id)
+        call = await methods.prepare(call, definition, path.id, method)
         if method == "GET":
             return 200, await _read(call, definition, path, params)
         if (wanted := request.header("if-match")) is not None and path.id is not None:
@@ -384,6 +384,8 @@ class Api:
         return 200, planned
 
     async def _submit(self, exchange: _Exchange, call: Call, change: methods.Submission) -> Answer:
+        if isinstance(change.command, Effect):
+            return change.status, render(call, change.definition, await change.command.run())
         command = await change.command(self._node.access) if callable(change.command) else change.command
         who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
         is_restricted = role_for(call, change.definition) == "restricted"

@@ -13,8 +13,9 @@ from node.catalog.template import Files, Template, TemplateError, Version
 from node.compose.document import ComposeError
 from node.compose.plan import PlanError, PlanOptions, RunningStack, plan_project
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
-from node.compose.questions import Question, defaults, read_questions
+from node.compose.questions import AnswerError, Question, defaults, read_questions
 from node.compose.read import ComposeFile, ComposeInput, read_project
+from node.compose.swarm import prepare_stack
 from node.state.rules.secret_references import reference_to
 
 _STACK = "check"
@@ -53,8 +54,8 @@ def check_version(files: Files, template: Template, revision: str, now: float, r
 
     try:
         version = read_version(files, template, revision)
-        warnings = (*version.warnings, *_plan(version, now, rng))
-    except (TemplateError, ComposeError) as error:
+        warnings = (*version.warnings, *_plan(template, version, now, rng))
+    except (TemplateError, ComposeError, AnswerError) as error:
         return VersionCheck(template.folder, revision, placed(str(error)))
     except PlanError as error:
         return VersionCheck(
@@ -63,9 +64,12 @@ def check_version(files: Files, template: Template, revision: str, now: float, r
     return VersionCheck(template.folder, revision, warnings=tuple(map(placed, warnings)))
 
 
-def _plan(version: Version, now: float, rng: Random) -> tuple[str, ...]:
+def _plan(template: Template, version: Version, now: float, rng: Random) -> tuple[str, ...]:
     questions = read_questions(version.files)
     answers = defaults(questions) | made_up_answers(questions) | generated_defaults(questions, _STACK, now, rng)
+    if template.base == "swarm":  # The rest only Docker can judge.
+        files = {DOCKER_FILE: version.files.docker, RANCHER_FILE: version.files.rancher}
+        return prepare_stack(_STACK, files, answers, "").warnings
     sealed = (each.variable for each in questions if each.type == "password" and answers[each.variable])
     given = ComposeInput(
         files=[ComposeFile(DOCKER_FILE, version.files.docker.encode())],

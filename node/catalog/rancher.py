@@ -11,7 +11,7 @@ from node.compose.project import ComposeFiles
 from node.compose.questions import find_catalog, read_mapping, text_of
 
 ROOT = "templates"
-"""Those beside it, such as `swarm-templates` and `kubernetes-templates`, have other files in their versions."""
+"""`swarm-templates` has the same layout; others, such as `kubernetes-templates`, have other files in their versions."""
 CONFIGS = ("config.yml", "template.yml")
 DOCKER_FILES = ("docker-compose.yml.tpl", "docker-compose.yml", "compose.yml.tpl", "compose.yml")
 RANCHER_FILES = ("rancher-compose.yml.tpl", "rancher-compose.yml")

@@ -2,10 +2,11 @@
 
 import re
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
 from node.catalog import dokploy, rancher
-from node.catalog.template import Files, Template, TemplateError, Version
+from node.catalog.template import SWARM_PREFIX, SWARM_ROOT, Files, Template, TemplateError, Version
 from node.compose.document import ComposeError
 
 _PATH = re.compile(r"([^/]+)/(\w[\w.+ -]{0,99})/((?:\w[\w.+-]{0,99}/)*[^/]+)", re.ASCII)
@@ -24,6 +25,7 @@ class Layout(NamedTuple):
 
 LAYOUTS: Mapping[str, Layout] = {
     rancher.ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
+    SWARM_ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
     dokploy.ROOT: Layout(dokploy.is_wanted, dokploy.read_template, dokploy.read_version),
 }
 """By ROOT."""
@@ -45,10 +47,11 @@ def read_catalog(files: Files) -> list[Template]:
         folders.setdefault((root, folder), []).append(name)
     found: dict[str, Template] = {}
     for (root, folder), names in sorted(folders.items()):
+        key = SWARM_PREFIX + folder if root == SWARM_ROOT else folder
         try:
-            found[folder] = LAYOUTS[root].read_template(files, f"{root}/{folder}", names)
+            found[key] = replace(LAYOUTS[root].read_template(files, f"{root}/{folder}", names), folder=key)
         except (TemplateError, ComposeError) as error:
-            found.setdefault(folder, Template(folder, f"{root}/{folder}", folder, problem=str(error)))
+            found.setdefault(key, Template(key, f"{root}/{folder}", folder, problem=str(error)))
     return sorted(found.values(), key=lambda each: (each.folder.lower(), each.folder))
 
 

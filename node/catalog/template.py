@@ -11,6 +11,9 @@ from node.compose.project import ComposeFiles
 
 Files = Mapping[str, bytes]
 """The files of a catalog or of one template, by their relative paths with `/`.  A value may be read only when asked."""
+SWARM_ROOT = "swarm-templates"
+SWARM_PREFIX = "swarm*"
+"""Begins the name in ids of a template for Swarm, as in Rancher: one for Cattle may have the same folder."""
 
 
 class TemplateError(Exception):
@@ -55,6 +58,11 @@ class Template:
     default_revision: str = ""
     problem: str = ""
     """Why it cannot be read; then it has no versions."""
+
+    @property
+    def base(self) -> str:
+        """The orchestration that it is for; that of Cattle has no name."""
+        return "swarm" if self.folder.startswith(SWARM_PREFIX) else ""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -33,7 +33,7 @@ def top_level(document: Value) -> dict[str, Value]:
     if not isinstance(document.content, dict | None):
         raise document.error("expected a mapping with the key services")
     entries = document.entries()
-    if _is_legacy(entries):
+    if is_legacy(entries):
         document.source.is_legacy = True
         services = {name: each for name, each in entries.items() if name != ".catalog"}
         catalog = {name: each for name, each in entries.items() if name == ".catalog"}
@@ -44,7 +44,7 @@ def top_level(document: Value) -> dict[str, Value]:
     return found
 
 
-def _is_legacy(entries: Mapping[str, Value]) -> bool:
+def is_legacy(entries: Mapping[str, Value]) -> bool:
     """In version 1 a service may have any name, also that of a top-level key."""
     for name in entries.keys() & KEYS["file"].keys() - {".catalog", "catalog"}:
         content = entries[name].content

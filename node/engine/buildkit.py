@@ -49,7 +49,7 @@ async def has_buildkit(url: str) -> bool:
         return False
     with trio.move_on_after(PROBE_TIMEOUT), suppress(OSError):
         async with _docker_build(url, ["--help"], {}) as (process, _):
-            return b"--progress" in await _relay(process, None) and process.returncode == 0
+            return b"--progress" in await relay_output(process, None) and process.returncode == 0
     return False
 
 
@@ -60,7 +60,7 @@ async def run_build(url: str, words: list[str], auths: Mapping[str, object], rea
             try:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_feed, process, read)
-                    output = await _relay(process, say)
+                    output = await relay_output(process, say)
                     nursery.cancel_scope.cancel()
             except ExceptionGroup as errors:
                 raise first_error(errors) from None
@@ -108,7 +108,7 @@ async def _feed(process: trio.Process, read: ReadBytes) -> None:
     await process.stdin.aclose()
 
 
-async def _relay(process: trio.Process, say: WriteBytes | None) -> bytes:
+async def relay_output(process: trio.Process, say: WriteBytes | None) -> bytes:
     """Pass the output on until the process has ended, and return the end of it."""
     assert process.stdout is not None
     kept = b""

@@ -55,6 +55,7 @@ from node.ports import (
     NetworkSpec,
     PulledImage,
     SecretFiles,
+    StackClient,
     VolumeCopier,
 )
 from node.store.files import write_private
@@ -389,6 +390,12 @@ class DockerEngine:
     def stats(self, external_id: str) -> AbstractAsyncContextManager[AsyncIterator[Mapping[str, Any]]]:
         """Read a container's stats."""
         return self._streaming.stats(external_id)
+
+    @property
+    def stacks(self) -> StackClient:
+        from node.engine.stacks import DockerStacks  # Only Swarm needs it.
+
+        return DockerStacks(self._url, self._call)
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         """Connect to Docker's socket."""

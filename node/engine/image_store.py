@@ -49,8 +49,7 @@ class DockerImages:
         from node.engine import buildkit
 
         if (words := buildkit.build_arguments(options)) is not None and await buildkit.has_buildkit(self._url):
-            auths = {key: {"auth": _basic(**each)} for key, each in _registry_config(logins).items()}
-            return await buildkit.run_build(self._url, words, auths, read, say)
+            return await buildkit.run_build(self._url, words, client_logins(logins), read, say)
         if options.needs_buildkit:
             raise EngineError("failed", NO_BUILDKIT)
         return await self._build_classic(options, logins, read, say)
@@ -126,6 +125,11 @@ def _registry_config(logins: Mapping[str, Login]) -> dict[str, dict[str, str]]:
         }
         for address, login in logins.items()
     }
+
+
+def client_logins(logins: Mapping[str, Login]) -> dict[str, dict[str, str]]:
+    """Return logins as the `auths` in the settings of Docker's program."""
+    return {key: {"auth": _basic(**each)} for key, each in _registry_config(logins).items()}
 
 
 def _basic(username: str, password: str) -> str:

@@ -39,6 +39,7 @@ from node.ports import (
     NetworkSpec,
     PulledImage,
     SecretFiles,
+    StackClient,
     VolumeCopier,
     describe_holder,
 )
@@ -353,6 +354,10 @@ class MemoryEngine:
         self._find_running(external_id)
         async with aclosing(make_stats()) as stats:
             yield stats
+
+    @property
+    def stacks(self) -> StackClient:
+        raise EngineError("failed", "an engine in memory has no Swarm")
 
     @asynccontextmanager
     async def connect(self) -> AsyncIterator[MemoryServer]:

@@ -16,7 +16,7 @@ import trio
 
 from node.error_groups import first_error
 from node.host.agent import open_login
-from node.model import Host, ImageBuild, host_of_node
+from node.model import Host, ImageBuild, State, host_of_node
 from node.model.images import find_fault
 from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local
 from node.parts import Part
@@ -245,7 +245,9 @@ class LocalImages:
             if request.build is None:
                 image_id = await self.store.load(_untagged(read))
             else:
-                image_id = await self.store.build(request.build, self._logins(host), read, say)
+                image_id = await self.store.build(
+                    request.build, open_logins(self.replica.state, host, self.seal_private), read, say
+                )
             nursery.cancel_scope.cancel()
         await self.store.keep(
             image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id))
@@ -253,16 +255,6 @@ class LocalImages:
         self._has_new = True
         self._wakeup.set()
         await stream.send(ExecOutput(BOTH, image.reference.encode()))
-
-    def _logins(self, host: Host) -> Mapping[str, Login]:
-        """Return the environment's logins, by registry; a build without a login says itself what it cannot pull."""
-        state, found = self.replica.state, {}
-        for address in {row.address for row in state.registries.values() if row.environment_id == host.environment_id}:
-            sealed = find_login(state, host.environment_id, f"{address}/image", host)
-            with suppress(EngineError):
-                if sealed is not None and (login := open_login(sealed, self.seal_private)) is not None:
-                    found[address] = login
-        return found
 
     def _host(self) -> Host:
         if (host := host_of_node(self.replica.state, self.me)) is None:
@@ -304,3 +296,14 @@ def _untagged(read: ReadBytes) -> ReadBytes:
         return b""
 
     return read_untagged
+
+
+def open_logins(state: State, host: Host, seal_private: bytes) -> Mapping[str, Login]:
+    """Return the environment's logins, by registry; without a login Docker says itself what it cannot pull."""
+    found = {}
+    for address in {row.address for row in state.registries.values() if row.environment_id == host.environment_id}:
+        sealed = find_login(state, host.environment_id, f"{address}/image", host)
+        with suppress(EngineError):
+            if sealed is not None and (login := open_login(sealed, seal_private)) is not None:
+                found[address] = login
+    return found

@@ -293,6 +293,8 @@ class Call:
     client: str = ""
     is_viewed: bool = False
     """Whether an administrator views things as another role."""
+    fetched: Sequence[Any] = ()
+    """The rows of the type that is asked for, if they come from outside the state."""
 
     @property
     def consensus(self) -> ConsensusView:

@@ -203,10 +203,10 @@ def _list_templates(call: Call, catalogs: Sequence[RenderedCatalog], problems: M
 
 
 def _filters(query: Mapping[str, str]) -> list[Callable[[ListedTemplate], bool]]:
-    """Return the conditions of a query, besides the search.  All templates are Cattle's, whose base has no name."""
+    """Return the conditions of a query, besides the search.  The base of Cattle's templates has no name."""
     return [
         lambda each: "all" in query or not each.template.problem,
-        lambda each: query.get("templateBase", "") in ("", "cattle"),
+        lambda each: (query.get("templateBase") or "cattle") == (each.template.base or "cattle"),
         lambda each: not query.get("category") or query["category"] in each.categories,
         lambda each: query.get("category_ne") not in each.categories,
     ]

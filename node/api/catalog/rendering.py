@@ -15,7 +15,7 @@ import msgspec
 
 from node.catalog.generating import generated_defaults, signing_variable
 from node.catalog.reading import read_version
-from node.catalog.template import Files, Template, TemplateError
+from node.catalog.template import SWARM_PREFIX, Files, Template, TemplateError
 from node.catalog.versions import is_in_range
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
 from node.compose.questions import Question, read_questions
@@ -44,7 +44,7 @@ def one_line(text: str, most: int = MAX_NAME_CHARS) -> str:
 
 
 def _url(identity: str) -> str:
-    return f"{ROOT}/templates/{quote(identity, safe=':')}"
+    return f"{ROOT}/templates/{quote(identity, safe=':*')}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,14 +101,14 @@ class RenderedCatalog:
             "defaultTemplateVersionId": default.get("id", ""),
             "defaultVersion": default.get("version", ""),
             "description": one_line(template.description, MAX_TEXT_CHARS),
-            "folderName": template.folder,
+            "folderName": template.folder.removeprefix(SWARM_PREFIX),
             "license": one_line(template.license),
             "maintainer": one_line(template.maintainer),
             "name": one_line(template.name),
             "path": f"{self.source}/{template.folder}",
             "problem": one_line(template.problem, MAX_TEXT_CHARS),
             "projectURL": project,
-            "templateBase": "",
+            "templateBase": template.base,
             "versionLinks": _links(list(versions.values())),
             "versions": list(versions.values()),
         }
@@ -118,7 +118,7 @@ class RenderedCatalog:
         version, row = read_version(self.files, template, revision), self.render_template(template)
         own, later = self._versions(template)[revision], self.upgrades(template, revision)
         questions = read_questions(version.files)
-        generated = generated_defaults(questions, stack or template.folder, now, SystemRandom())
+        generated = generated_defaults(questions, stack or row["folderName"], now, SystemRandom())
         readme = {"readme": f"{_url(own['id'])}?readme"} if version.readme else {}
         return {
             **row,

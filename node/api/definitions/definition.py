@@ -4,7 +4,7 @@ The other modules of node.api.definitions create them.  Schemas, input checks, f
 so that each field is described only once.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
@@ -101,6 +101,12 @@ Deferred = Callable[[Any], Awaitable[AnyCommand]]
 """A command that takes long to make; it gets node.api.calls.access.Access, to hash or verify a password."""
 
 
+class Effect(msgspec.Struct, frozen=True):
+    """A change of something outside the state, in the place of a command; `run` returns the row to answer with."""
+
+    run: Callable[[], Awaitable[Any]]
+
+
 @dataclass(frozen=True, slots=True)
 class Action:
     """An action on a resource, available in some of its states."""
@@ -134,7 +140,7 @@ class Action:
 class Creation(msgspec.Struct, frozen=True):
     """A command that creates a row, and values that only the first answer shows."""
 
-    command: AnyCommand | Deferred
+    command: AnyCommand | Deferred | Effect
     reveal: Values = msgspec.field(default_factory=dict)
     identity: str | None = None
     """Identifies the created row, if it has no number."""
@@ -162,6 +168,8 @@ class Definition:
     """Computes with pauses what `find` needs, if that can take long."""
     refresh: Callable[[Call, str | None], Awaitable[None]] | None = None
     """Requests data from other hosts that the state lacks, before a row (None: all) is shown."""
+    fetch: Callable[[Call], Awaitable[Sequence[Any]]] | None = None
+    """Returns rows that the state lacks altogether, for `Call.fetched`."""
     is_written_back: bool = False
     """Clients read all its rows and send them back as the new ones: lists leave out removed rows at once, or they
     would return."""
@@ -172,8 +180,8 @@ class Definition:
     """Returns a row's id, if that is not letters and a number; None if the row has none."""
     values: Callable[[Call, Any], Values] | None = None
     create: Callable[[Call, Input], Creation] | None = None
-    update: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
-    delete: Callable[[Call, Any], AnyCommand | Deferred] | None = None
+    update: Callable[[Call, Any, Input], AnyCommand | Deferred | Effect] | None = None
+    delete: Callable[[Call, Any], AnyCommand | Deferred | Effect] | None = None
     delete_states: frozenset[str] | None = None
     """States in which DELETE is allowed; None for all but those of a removal."""
     is_admins: bool = False

@@ -17,7 +17,10 @@ VIEWABLE: tuple[Role, ...] = (
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin",
 )  # fmt: skip
 
-_GUARDED = ("host", "physicalHost", "machine", "volume", "loadBalancerService", "backupRepository", "volumeTask")
+_GUARDED = (
+    "host", "physicalHost", "machine", "volume", "loadBalancerService", "backupRepository", "volumeTask",
+    "composeProject",
+)  # fmt: skip
 """Types that restricted members can only read."""
 READING = ("images", "logs")
 """Actions that change nothing."""

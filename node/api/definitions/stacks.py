@@ -22,6 +22,7 @@ from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
 from node.api.derived.conditions import CONDITION, Condition, describe_troubles, service_condition, stack_condition
 from node.api.derived.processes import NO_WAY_BACK, start_states
+from node.api.http_server.errors import ApiError
 from node.commands import (
     ActivateService,
     Batch,
@@ -98,6 +99,9 @@ def _health_of(services: Iterable[Service], conditions: Mapping[str, Condition])
 
 
 def _create(call: Call, data: Input) -> Creation:
+    if ":swarm*" in (data.get("externalId") or ""):
+        detail = "this template is for Swarm: launch it as a composeProject, in an environment with Swarm"
+        raise ApiError("InvalidOption", detail, field="externalId")
     command = CreateStack(
         uuid=call.draw_uuid(),
         environment_id=environment_for_new(call),

@@ -13,14 +13,13 @@ from node.api.definitions.common import (
     LABEL_CHARS,
     MAP_STATES,
     SERVICE_STATES,
-    STACK_STATES,
     common_fields,
     refused,
 )
 from node.api.definitions.definition import Action, Definition, Field, define
 from node.api.definitions.launch import CONFIG_FIELDS
 
-_COMPOSE_AGENT = "Corral reads compose files itself and has no services of Docker Compose's"
+_COMPOSE_AGENT = "Swarm's services are read with Docker's API, at /r/projects/ID/swarm"
 _KUBERNETES = "Corral runs its own scheduler only"
 _VIRTUAL = "virtual machines are not built"
 _AGENTS = "Corral has no agents apart from its nodes: see clusterMember"
@@ -111,32 +110,6 @@ _SERVICES = (
             vip=define("string", "N", max_length=255),
         ),
         _service_actions(_KUBERNETES),
-    ),
-)  # fmt: skip
-
-_STACKS = (
-    _absent(
-        "composeProject",
-        _COMPOSE_AGENT,
-        {
-            **common_fields(STACK_STATES),
-            "environment": define("map[string]", "c"),
-            "externalId": define("string", "cuN", max_length=128),
-            "healthState": define("string", "N", max_length=128),
-            "name": define("string", "cNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
-            "previousEnvironment": define("map[string]", "cuN"),
-            "previousExternalId": define("string", "cuN", is_filter=False),
-            "templates": define("map[string]", "cR"),
-        },
-        (
-            *refused(
-                "environment", _COMPOSE_AGENT, "activateservices", "cancelrollback", "cancelupgrade", "create",
-                "deactivateservices", "error", "finishupgrade", "remove", "rollback", "update",
-            ),
-            *refused("environment", _COMPOSE_AGENT, "addoutputs", input="addOutputsInput"),
-            *refused("environment", _COMPOSE_AGENT, "upgrade", input="environmentUpgrade"),
-            *refused("composeConfig", _COMPOSE_AGENT, "exportconfig", input="composeConfigInput"),
-        ),
     ),
 )  # fmt: skip
 
@@ -322,4 +295,4 @@ _EVENTS_TYPES = (
     ),
 )  # fmt: skip
 
-UNSUPPORTED: tuple[Definition, ...] = (*_SERVICES, *_STACKS, *_MACHINES_AND_HOSTS, *_STORED, *_EVENTS_TYPES)
+UNSUPPORTED: tuple[Definition, ...] = (*_SERVICES, *_MACHINES_AND_HOSTS, *_STORED, *_EVENTS_TYPES)

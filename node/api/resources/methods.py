@@ -1,6 +1,7 @@
 """The methods of the API for resources of any type."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import msgspec
@@ -8,7 +9,7 @@ import msgspec
 from node.api.calls.call import Call, Operations
 from node.api.calls.ids import format_id
 from node.api.definitions import BY_ID, changed_as, definition_of_row
-from node.api.definitions.definition import Action, Creation, Deferred, Definition, File, Input
+from node.api.definitions.definition import Action, Creation, Deferred, Definition, Effect, File, Input
 from node.api.definitions.rights import READING, may_act
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Response
@@ -44,7 +45,7 @@ _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
 class Submission(msgspec.Struct, frozen=True):
     """A command to submit, and how to answer after it took effect."""
 
-    command: AnyCommand | Deferred
+    command: AnyCommand | Deferred | Effect
     definition: Definition
     row: Any
     """The changed row; None if a new one is created."""
@@ -71,10 +72,13 @@ def find_row(call: Call, definition: Definition, text: str) -> Any:
     return row
 
 
-async def prepare(call: Call, definition: Definition, text: str | None) -> None:
-    """Compute what `find_row` needs to look up the id."""
+async def prepare(call: Call, definition: Definition, text: str | None, method: str) -> Call:
+    """Compute or fetch what lists and `find_row` need; return the call that has it."""
     if definition.prepare is not None and text is not None:
         await finish(definition.prepare(call, text))
+    if definition.fetch is not None and (method == "GET" or text is not None):
+        return replace(call, fetched=await definition.fetch(call))
+    return call
 
 
 async def read_collection(call: Call, definition: Definition, params: Params) -> Json:

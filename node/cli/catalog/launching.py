@@ -20,6 +20,8 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE
 
 Json = dict[str, Any]
 
+SWARM_TIMEOUT = 90.0
+
 _KEPT_ANSWER = re.compile(r"\b\w++=\$\{secret:[\w.-]{1,128}\}")
 
 
@@ -86,18 +88,52 @@ def carry_out(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool 
         domains = session.list("domain", environmentId=row["id"])
         row = session.client.get(session.path("stack", row["id"])) | {"urls": [each["url"] for each in domains]}
     except BaseException as error:
-        # Unless the cluster has refused the change, the passwords may be in use.
-        if row or not (isinstance(error, ApiFailure) and error.status < 500):
-            for line in _password_lines(launch):
-                print(line, file=sys.stderr)
+        if row or not _is_refusal(error):
+            _rescue_passwords(launch)
         raise
-    _print_result(launch, row)
+    _print_result(launch, row, outcome(session, "started" if launch.stack_id is None else "upgraded"))
 
 
-def _print_result(launch: TemplateLaunch, row: Json) -> None:
+def deploy_to_swarm(launch: TemplateLaunch, *, yes: bool, dry_run: bool) -> None:
+    """Show the file, ask, and hand it to Swarm; no plan could tell its privileges."""
+    session, version = launch.session, launch.version
+    lines = [f"{version['name']} {version['version']} as stack {launch.name} of Swarm{session.where}:"]
+    text = "\n".join(map(clean, lines + version["files"][DOCKER_FILE].expandtabs().splitlines()))
+    if dry_run:
+        session.printer.one(version, text)
+        return
+    for line in text.split("\n"):
+        session.note(line)
+    session.confirm("Deploy it? A stack of Swarm can have root on your hosts.", yes=yes)
+    body = {"name": launch.name, "templates": version["files"], "externalId": version["externalId"]}
+    try:
+        path = f"{session.scope}/composeprojects"
+        row = session.client.post(path, body | {"environment": dict(launch.answers)}, timeout=SWARM_TIMEOUT)
+    except BaseException as error:
+        if isinstance(error, ApiFailure):
+            error.why = error.why and clean(error.why)
+        if not _is_refusal(error):
+            _rescue_passwords(launch)
+        raise
+    for each in row["warnings"]:
+        session.note(clean(f"warning: {each}"))
+    _print_result(launch, row | {"urls": []}, "deployed")
+    session.note(f"next: `docker stack ps {launch.name}` shows its tasks; see `node swarm context`")
+
+
+def _is_refusal(error: BaseException) -> bool:
+    return isinstance(error, ApiFailure) and error.status < 500
+
+
+def _rescue_passwords(launch: TemplateLaunch) -> None:
+    """Unless the cluster has refused the change, the passwords may be in use."""
+    for line in _password_lines(launch):
+        print(line, file=sys.stderr)
+
+
+def _print_result(launch: TemplateLaunch, row: Json, done: str) -> None:
     """Print the stack's URLs and its generated passwords."""
     session = launch.session
-    done = outcome(session, "started" if launch.stack_id is None else "upgraded")
     lines = [clean(f"{done} {launch.name}: {launch.version['name']} {launch.version['version']}"), *row["urls"]]
     session.printer.one(row | {"passwords": launch.passwords}, "\n".join(lines))
     for line in () if session.settings.json else _password_lines(launch):

@@ -127,7 +127,18 @@ def refresh(session: ApiSession, names: tuple[str, ...]) -> None:
         raise CliError(f"{', '.join(failed)} could not be fetched", None, "try again later: the last copy stays in use")
 
 
+def _base(session: ApiSession) -> str:
+    """Return whose templates the environment can launch; catalogs are also read without an environment."""
+    try:
+        return "swarm" if session.environment.get("swarm") else "cattle"
+    except CliError:
+        if session.target.environment is not None:
+            raise
+        return "cattle"
+
+
 def _list(session: ApiSession, **filters: str | None) -> None:
+    filters["templateBase"] = _base(session)
     found = session.client.get(TEMPLATES, **{name: value for name, value in filters.items() if value})
     for source, problem in found["problems"].items():
         session.note(clean(f"the templates of {source} are missing: {problem}"))
@@ -139,7 +150,9 @@ def _list(session: ApiSession, **filters: str | None) -> None:
     ]
     session.printer.rows(columns, found["data"])
     if not found["data"]:
-        session.note("no template fits; `node catalog add dokploy` or `node catalog add rancher` brings more")
+        more = "`node catalog add dokploy` or `node catalog add rancher` brings more"
+        swarm = "an environment with Swarm takes those in a source's swarm-templates/"
+        session.note(f"no template fits; {swarm if filters['templateBase'] == 'swarm' else more}")
 
 
 def _short(text: str) -> str:
@@ -171,7 +184,7 @@ def search(session: ApiSession, words: tuple[str, ...], source: str | None, cate
 
 def _find_template(session: ApiSession, text: str) -> tuple[Json, str]:
     """Return the template for `[SOURCE/]NAME[:VERSION]` or an id, and the version that is named."""
-    rows = session.client.get(TEMPLATES, all="true")["data"]
+    rows = session.client.get(TEMPLATES, all="true", templateBase=_base(session))["data"]
     for row in rows:
         if f"{text}:".startswith(f"{row['id']}:"):
             return row, text[len(row["id"]) + 1 :]
@@ -269,17 +282,19 @@ def install(session: ApiSession, /, template: str, name: str | None, yes: bool, 
     """Launch a template as a new stack.
 
     Asks its questions, shows the plan, waits until the services run, and prints the URL and the generated passwords.
-    Without a terminal the defaults are taken, and a template with privileges on hosts needs --yes.
+    Without a terminal the defaults are taken, and a template with privileges on hosts needs --yes.  In an environment
+    with Swarm it becomes a stack of Swarm, and always needs it.
     """
     from node.cli.catalog.asking import complete_answers, given_answers, questions_in
-    from node.cli.catalog.launching import TemplateLaunch, carry_out
+    from node.cli.catalog.launching import TemplateLaunch, carry_out, deploy_to_swarm
 
     version, name = _find_version(session, template, name and check_name(name, "stack"))
     if session.list("stack", name=name):
         try_ = f"choose another name with --name, or see `node catalog upgrade {name} --dry-run`"
         raise CliError(f"there is a stack {name}{session.where} already", None, try_)
     answers = complete_answers(questions_in(version), given_answers(version, **given), yes=yes)
-    carry_out(TemplateLaunch(session, name, version, answers), yes=yes, dry_run=dry_run)
+    launch = deploy_to_swarm if version["templateBase"] == "swarm" else carry_out
+    launch(TemplateLaunch(session, name, version, answers), yes=yes, dry_run=dry_run)
 
 
 def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, may_stay: bool) -> Json | None:

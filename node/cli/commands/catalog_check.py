@@ -68,11 +68,11 @@ def _read_files(folder: Path) -> dict[str, bytes]:
     if (folder / "template.toml").exists():
         start, root = folder.parent, "blueprints/"
     elif (folder / "config.yml").exists() and not (folder / "templates").is_dir():
-        start, root = folder.parent, "templates/"
+        start, root = folder.parent, _root_of(folder.parent)
     elif folder.name in LAYOUTS and not any((folder / each).is_dir() for each in LAYOUTS):
         start = folder.parent
     elif (folder.parent / "config.yml").exists():
-        start, root, more = folder.parent.parent, "templates/", [folder.parent / "config.yml"]
+        start, root, more = folder.parent.parent, _root_of(folder.parent.parent), [folder.parent / "config.yml"]
     found = {}
     for path in (*more, *(each for depth in range(4) for each in folder.glob("*/" * depth + "*"))):
         if is_wanted(name := root + path.relative_to(start).as_posix()) and path.is_file() and not path.is_symlink():
@@ -82,6 +82,10 @@ def _read_files(folder: Path) -> dict[str, bytes]:
             except OSError as error:
                 raise CliError(f"cannot read {path}: {error.strerror}") from None
     return found
+
+
+def _root_of(folder: Path) -> str:
+    return "swarm-templates/" if folder.name == "swarm-templates" else "templates/"
 
 
 def _summary(checks: "list[VersionCheck]", shows_warnings: bool) -> str:

@@ -19,6 +19,8 @@ from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
 from node.orchestrators.swarm import membership, nodes
 from node.orchestrators.swarm.membership import Move, hosts_of, status_of
 from node.orchestrators.swarm.model import AskStanding, AskSurvival, LocalSwarm, Note, Standing, Survival, with_port
+from node.orchestrators.swarm.stack_messages import StackRequest
+from node.orchestrators.swarm.stacks import SwarmStacks
 from node.ports import Connection, EngineError
 from node.store.files import write_private
 
@@ -52,6 +54,7 @@ class SwarmKeeper:
     def __init__(self, outside: KeeperOutside, docker: DockerSwarm) -> None:
         self._outside = outside
         self._docker = docker
+        self._stacks = SwarmStacks(outside)
         self._file = outside.folder / "swarm.json"
         self._made_bridge = outside.folder / "made-bridge"
         self._note = msgspec.json.decode(self._file.read_bytes(), type=Note | None) if self._file.exists() else None
@@ -98,9 +101,11 @@ class SwarmKeeper:
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
         try:
-            asked = msgspec.json.decode(payload, type=AskStanding | AskSurvival)
+            asked = msgspec.json.decode(payload, type=AskStanding | AskSurvival | StackRequest)
         except (ValueError, RecursionError):
             raise OrchestratorError("the keeper of Swarm does not know this question") from None
+        if isinstance(asked, StackRequest):
+            return msgspec.json.encode(await self._stacks.answer(asked))
         state, me = self._outside.replica.state, self._outside.replica.consensus.node
         host = next((each for each in state.hosts.values() if each.node == me and each.removed is None), None)
         if host is not None and isinstance(asked, AskSurvival):

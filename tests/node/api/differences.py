@@ -205,6 +205,10 @@ DIFFERENCES = (
         "no resources",
     ),
     (
+        r"composeProject field (extra (serviceCount|warnings)|(description|environment|templates|previous\w+)\.(create|update))",
+        "Swarm alone knows these stacks: nothing is kept, and an update takes files and variables anew",
+    ),
+    (
         r"(composeProject|composeService|volume) actions extra \w+",
         "the captured project role has fewer actions; here all are refused alike",
     ),

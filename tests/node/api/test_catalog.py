@@ -185,3 +185,15 @@ async def test_key_of_an_environment_reads_but_neither_refreshes_nor_sees_other_
 )
 async def test_what_is_not_there_is_an_error_of_the_api(client: Client, path: str) -> None:
     assert (await client.get(f"/v1-catalog/{path}")).body["status"] == 404
+
+
+async def test_templates_for_swarm_are_listed_apart_and_make_no_stack_of_cattle(library: Library) -> None:
+    library.add({f"swarm-{path}": text for path, text in template_version("wiki", "name: Swarm\n", QUESTIONS).items()})
+    client = client_of(library, is_local=True)
+    assert [each["id"] for each in (await client.get(TEMPLATES)).data] == ["builtin:blog", "builtin:wiki"]
+    [row] = (await client.get(f"{TEMPLATES}?templateBase=swarm")).data
+    assert (row["id"], row["folderName"], row["templateBase"]) == ("builtin:swarm*wiki", "wiki", "swarm")
+    version = (await client.get(row["versionLinks"][row["defaultVersion"]])).body
+    assert (version["name"], len(version["questions"])) == ("Swarm", 3)
+    refused = await client.post("/v1/environments", {"name": "wiki", "externalId": version["externalId"]})
+    assert (refused.status, refused.body["fieldName"]) == (422, "externalId")

@@ -15,7 +15,9 @@ from tests.node.api.walk import owner_of, without_projects
 from tests.node.api.world import OWN, World
 
 MADE = [one for one in DEFINITIONS if one.create is not None]
-CHANGED = [one for one in DEFINITIONS if one.update is not None]
+KEPT = [one for one in MADE if one.fetch is None]
+"""The others are made only in a swarm: tests/live/test_swarm_stacks.py."""
+CHANGED = [one for one in DEFINITIONS if one.update is not None and one.fetch is None]
 ACTING = [one for one in DEFINITIONS if one.actions and one.rows is not None and one.find is not None]
 UNIQUE = {
     "dnsService",
@@ -48,7 +50,7 @@ async def test_new_one_with_a_bad_value_in_any_field_is_refused_by_its_name(
     tried.check()
 
 
-@pytest.mark.parametrize("definition", MADE, ids=lambda one: one.id)
+@pytest.mark.parametrize("definition", KEPT, ids=lambda one: one.id)
 async def test_new_one_with_a_good_value_in_any_field_is_made_and_shows_it(
     definition: Definition, world: World
 ) -> None:
@@ -84,7 +86,7 @@ async def test_new_one_without_what_it_needs_is_refused_by_its_name(definition: 
             assert (*verdict(answer), is_same) == (422, "MissingRequired", name, True)
 
 
-@pytest.mark.parametrize("definition", MADE, ids=lambda one: one.id)
+@pytest.mark.parametrize("definition", KEPT, ids=lambda one: one.id)
 async def test_body_that_is_too_deep_is_refused_whole(definition: Definition, world: World) -> None:
     tried = trial(world, definition)
     nested: list[Any] = []

@@ -28,6 +28,8 @@ WITHHELD = {
 }
 """What Rancher lets these do and Corral does not: an environment's key is no person, and brings in no machines.
 Rancher's PUT of a provider's settings changes none of them."""
+IN_SWARM = {"composeProject"}
+"""The walk finds none of these to change: tests/node/api/definitions/test_swarm_stacks.py tries that."""
 REFUSED = (401, 403, 404, 405)
 """Statuses for a right that is missing; with any other one the caller was let through."""
 METHODS = {"GET": "list", "POST": "create", "PUT": "update", "DELETE": "delete"}
@@ -116,7 +118,7 @@ def test_readonly_member_changes_nothing_and_reads_logs() -> None:
 def test_restricted_member_does_what_members_do_but_for_hosts_volumes_backups_and_balancers() -> None:
     assert changes("restricted") < changes("member")
     lacking = {type_ for type_, _ in changes("member") - changes("restricted")}
-    assert lacking == {"host", "loadBalancerService", "physicalHost", "volume", "backupRepository", "volumeTask"}
+    assert lacking - IN_SWARM == {"host", "loadBalancerService", "physicalHost", "volume", "backupRepository", "volumeTask"}
 
 
 def test_owner_does_what_members_do_and_has_the_project_and_its_hosts_docker() -> None:
@@ -159,7 +161,7 @@ def test_methods_are_those_of_the_captured_schemas(caller: str, captured: str) -
     captured_without_owner = {("project", "update"), ("project", "delete")}
     like_setting = {("activeSetting", "list"), ("activeSetting", "update")}
     assert ours - theirs <= captured_without_owner | like_setting
-    assert {type_ for type_, _ in theirs - ours if BY_ID[type_].later is None} <= WITHHELD[caller]
+    assert {type_ for type_, _ in theirs - ours if BY_ID[type_].later is None} <= WITHHELD[caller] | IN_SWARM
 
 
 def test_schemas_of_everybody_say_what_it_may_do(world: World) -> None:
@@ -174,4 +176,6 @@ def test_schemas_of_everybody_say_what_it_may_do(world: World) -> None:
             said = methods_of(schema) - (set() if definition.rows or definition.create else {"create"})
             if definition.id == "loginApproval" and caller.name == "account key":
                 said = set()  # The schemas are those of its account, but a key approves no login.
+            if definition.id in IN_SWARM:
+                said -= {"update", "delete"}
             assert said == through & {*METHODS.values()}, (caller.name, definition.id)

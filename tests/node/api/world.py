@@ -166,7 +166,7 @@ class World:
         """One of everything that is made inside of an environment, as soon as what it refers to is there."""
         maker = self.maker(scope, f"in-{scope}")
         inside = [one for one in DEFINITIONS if ("project" in one.acl and not one.is_admins) or one.id in FOR_HOSTS]
-        waiting = [one for one in inside if one.create is not None]
+        waiting = [one for one in inside if one.create is not None and one.fetch is None]  # Those need a swarm.
         while waiting:
             await self._learn(scope)
             left = [one for one in waiting if not await self._make(self.root, f"/v1/projects/{scope}", one, maker)]

@@ -23,7 +23,7 @@ FILES = {
     "templates/wiki/12/docker-compose.yml": WEB,
     "templates/wiki/12/rancher-compose.yml": b"\n.catalog:\n  version: a: b\n",
     "templates/broken/config.yml": b"[",
-    "swarm-templates/other/config.yml": b"name: Other",
+    "kubernetes-templates/other/config.yml": b"name: Other",
 }
 
 

@@ -375,12 +375,14 @@ export interface ComposeProject extends Resource {
   readonly previousExternalId: string | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
+  readonly serviceCount: number;
   readonly state: "activating" | "active" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "error" | "erroring" | "finishing-upgrade" | "removed" | "removing" | "requested" | "rolling-back" | "updating-active" | "upgraded" | "upgrading";
   readonly templates: Readonly<Record<string, string>>;
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+  readonly warnings: readonly string[];
 }
 
 export interface ComposeService extends Resource {
@@ -884,6 +886,7 @@ export interface Host extends Resource {
   readonly milliCpuReserved: number;
   readonly name: string | null;
   readonly nodeId: string;
+  readonly orchestration: unknown | null;
   readonly overlaySubnet: string | null;
   readonly physicalHostId: string | null;
   readonly publicEndpoints: readonly PublicEndpoint[] | null;
@@ -1563,6 +1566,7 @@ export interface Project extends Resource {
   readonly kubernetes: boolean;
   readonly members: readonly ProjectMember[] | null;
   readonly name: string | null;
+  readonly orchestration: "cattle" | "kubernetes" | "swarm";
   readonly publicDns: boolean;
   readonly removed: string | null;
   readonly removedTS: number | null;

@@ -1,0 +1,120 @@
+"""The stacks of Swarm, which the API calls compose projects.  They are no rows of the state: a manager is asked."""
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.common import LABEL_CHARS, STACK_STATES, common_fields, refused, text_or_keep
+from node.api.definitions.definition import Creation, Definition, Effect, Input, Values, define
+from node.api.http_server.errors import ApiError
+from node.ports import Unavailable
+
+if TYPE_CHECKING:
+    from node.orchestrators.swarm.stack_messages import StackVerb, SwarmStack
+
+_WHY = "Swarm runs these stacks: PUT deploys one again, DELETE removes it, and Docker's client does the rest"
+
+
+def _uses_swarm(call: Call) -> bool:
+    """Outside of a scope there are none: a name alone could be that of another environment's stack."""
+    return call.scope is not None and call.state.environments[call.scope].orchestration == "swarm"
+
+
+async def _ask(
+    call: Call, verb: "StackVerb", name: str | None = None, data: Input | None = None
+) -> Sequence["SwarmStack"]:
+    """Every host asks the same manager, which lets one change of a stack happen at a time."""
+    # Imported late: most clusters have no Swarm.
+    from node.orchestrators.keeper import OrchestratorError
+    from node.orchestrators.swarm.stack_messages import NAME, StackAnswer, StackRequest
+
+    if not _uses_swarm(call):
+        raise ApiError("Conflict", "compose projects need an environment with Swarm: /v1/projects/ID/composeprojects")
+    if name is not None and not re.match(NAME, name):
+        raise ApiError("InvalidCharacters", "a stack's name begins with a letter or a digit", field="name")
+    lost, said = call.node.lost(), data or {}
+    hosts = (each for each in call.state.hosts.values() if each.environment_id == call.scope and each.removed is None)
+    managers = [each for each in hosts if each.orchestrator and each.orchestrator.serves_api and each.node not in lost]
+    if not managers or call.node.orchestrator is None:
+        raise Unavailable("no manager of the swarm is ready: see `node swarm status`", 2.0)
+    external_id = text_or_keep(said, "externalId")
+    request = StackRequest(verb, name, said.get("templates", {}), said.get("environment", {}), external_id)
+    try:
+        reply = await call.node.orchestrator.ask(min(managers, key=lambda each: each.id), msgspec.json.encode(request))
+    except OrchestratorError as error:
+        # Not 503: clients would take it that nothing has happened, and repeat the request.
+        raise ApiError("Bad Gateway", str(error), status=502) from None
+    answer = msgspec.json.decode(reply, type=StackAnswer)
+    if answer.code:
+        raise ApiError(answer.code, answer.detail, field=answer.field)
+    return answer.stacks
+
+
+async def _fetch(call: Call) -> Sequence["SwarmStack"]:
+    return sorted(await _ask(call, "list"), key=lambda each: each.name) if _uses_swarm(call) else ()
+
+
+def _change(call: Call, verb: "StackVerb", name: str, data: Input | None = None) -> Effect:
+    async def run() -> "SwarmStack":
+        return (await _ask(call, verb, name, data))[0]
+
+    return Effect(run)
+
+
+def _update(call: Call, row: "SwarmStack", data: Input) -> Effect:
+    if "templates" not in data:
+        raise ApiError("MissingRequired", "the files of a stack are not kept: send them again", field="templates")
+    return _change(call, "update", row.name, data)
+
+
+def _values(call: Call, row: "SwarmStack") -> Values:
+    return {
+        "accountId": format_id("project", call.scope),
+        "externalId": row.external_id or None,
+        "kind": "composeProject",
+        "name": row.name,
+        "serviceCount": row.service_count,
+        "state": "removed" if row.is_removed else "active",
+        "transitioning": "no",
+        "warnings": list(row.warnings),
+    }
+
+
+COMPOSE_PROJECT = Definition(
+    id="composeProject",
+    plural="composeProjects",
+    fields={
+        **common_fields(STACK_STATES, writable=""),
+        "environment": define("map[string]", "cu", description="the variables; they are not kept"),
+        "externalId": define("string", "cuN", max_length=128),
+        "healthState": define("string", "N", max_length=128),
+        "name": define("string", "cNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
+        "previousEnvironment": define("map[string]", "N"),
+        "previousExternalId": define("string", "N", is_filter=False),
+        "serviceCount": define("int", is_filter=False),
+        "templates": define("map[string]", "cuR", description="docker-compose.yml and what it names; not kept"),
+        "warnings": define("array[string]", description="of the deployment that is answered", is_private=True),
+    },
+    actions=(
+        *refused(
+            "environment", _WHY, "activateservices", "cancelrollback", "cancelupgrade", "create",
+            "deactivateservices", "error", "finishupgrade", "remove", "rollback", "update",
+        ),
+        *refused("environment", _WHY, "addoutputs", input="addOutputsInput"),
+        *refused("environment", _WHY, "upgrade", input="environmentUpgrade"),
+        *refused("composeConfig", _WHY, "exportconfig", input="composeConfigInput"),
+    ),
+    acl={"admin": "crud", "project": "crud"},
+    fetch=_fetch,
+    rows=lambda call: call.fetched,
+    find=lambda call, name: next((each for each in call.fetched if each.name == name), None),
+    identify=lambda row: row.name,
+    values=_values,
+    create=lambda call, data: Creation(_change(call, "create", data["name"], data)),
+    update=_update,
+    delete=lambda call, row: _change(call, "remove", row.name),
+)  # fmt: skip

@@ -1,0 +1,83 @@
+"""The StackClient port for Docker.  `docker stack` is the work of Docker's program, and not of its engine.
+
+The program runs as root.  It inherits no variable, and its folder has only links to files in memory.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import trio
+
+from node.engine.buildkit import relay_output
+from node.engine.image_store import client_logins
+from node.engine.streaming import ClientCall
+from node.ports import STACK_LABEL, EngineError, Login
+
+NO_PROGRAM = (
+    "stacks need the program `docker` on the managers, and not from a snap: "
+    "install it, for example with `apt-get install docker-ce-cli`"
+)
+
+
+class DockerStacks:
+    """The stacks of the swarm that one Docker daemon manages."""
+
+    def __init__(self, url: str, call: ClientCall) -> None:
+        self._url = url
+        self._call = call
+
+    async def find(self) -> Sequence[tuple[str, Mapping[str, str]]]:
+        found: list[tuple[str, Mapping[str, str]]] = await self._call(_list)
+        return found
+
+    async def run(
+        self, words: Sequence[str], files: Mapping[str, str], variables: Mapping[str, str], logins: Mapping[str, Login]
+    ) -> tuple[bool, str]:
+        # A snap sees neither our folder nor our files.
+        if (program := shutil.which("docker") or "/snap/").startswith("/snap/"):
+            raise EngineError("failed", NO_PROGRAM)
+        contents = {**files, "config.json": json.dumps({"auths": client_logins(logins)})}
+        try:
+            with TemporaryDirectory(prefix="corral-stack-") as folder, ExitStack() as opened:
+                numbers = [_link(opened, Path(folder, name), text) for name, text in contents.items()]
+                process = await trio.lowlevel.open_process(
+                    [program, f"--config={folder}", f"--host={self._url}", "stack", *words],
+                    stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                    cwd=folder, env=variables, pass_fds=numbers,
+                )  # fmt: skip
+                output = await _finish(process)
+        except OSError as error:
+            raise EngineError("failed", f"`docker stack` cannot be run: {error.strerror}") from None
+        return process.returncode == 0, output.decode(errors="replace")
+
+
+def _link(opened: ExitStack, path: Path, text: str) -> int:
+    file = opened.enter_context(os.fdopen(os.memfd_create("docker.stack"), "wb"))
+    file.write(text.encode(errors="replace"))
+    file.flush()
+    path.symlink_to(f"/proc/self/fd/{file.fileno()}")
+    return file.fileno()
+
+
+async def _finish(process: trio.Process) -> bytes:
+    assert process.stdout is not None
+    try:
+        return await relay_output(process, None)
+    finally:
+        with trio.CancelScope(shield=True):
+            process.kill()
+            await process.stdout.aclose()
+            await process.wait()
+
+
+def _list(client: Any) -> list[tuple[str, Mapping[str, str]]]:
+    kinds = ("services", "networks", "secrets", "configs")
+    rows = ((kind, row) for kind in kinds for row in getattr(client, kind)(filters={"label": STACK_LABEL}))
+    return [(kind, row.get("Spec", row)["Labels"]) for kind, row in rows]
