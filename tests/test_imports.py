@@ -66,7 +66,10 @@ PURE_NODE = (
     "node/orchestrators/kubernetes/files.py",
     "node/orchestrators/kubernetes/addons.py",
     "node/orchestrators/kubernetes/care_plan.py",
+    "node/orchestrators/kubernetes/components.py",
+    "node/orchestrators/kubernetes/control_plan.py",
     "node/orchestrators/kubernetes/layout.py",
+    "node/orchestrators/kubernetes/release.py",
     "node/orchestrators/kubernetes/objects.py",
 )
 PURE_DNS = ("dns/zone.py", "dns/answer.py", "dns/search.py", "dns/messages.py", "dns/wire.py")

@@ -1,7 +1,8 @@
 """Commands by which the hosts of an environment keep its control plane of Kubernetes."""
 
 from node.commands.command import Command
-from node.model import ControlHost, SealedSecret
+from node.model import ControlHost, LaunchConfig, SealedSecret
+from protocol.ids import NodeId
 
 
 class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -25,3 +26,15 @@ class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     revision: int
     """The one that the host has seen."""
     hosts: tuple[ControlHost, ...]
+
+
+class KeepSystemServices(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host says which services of the system stack it runs, once their files are there."""
+
+    BY = "host"
+    SINCE = 4
+
+    uuid: str
+    """For the stack, if that is missing; those of new services are derived from it."""
+    node: NodeId
+    services: dict[str, LaunchConfig] = {}

@@ -68,7 +68,7 @@ class Orchestrator:
         return Part(
             "orchestrator",
             self.run,
-            wakes_on=("environments", "hosts"),
+            wakes_on=("environments", "hosts", "control_planes"),
             wake=self._wakeup.set,
             handlers={Kind.ORCHESTRATOR: self._answer},
         )

@@ -9,9 +9,10 @@ from node.model.secrets import SealedSecret
 
 SYSTEM_STACK = "kubernetes"
 """In an environment that has chosen Kubernetes, the stack that runs its control plane."""
-ControlStep = Literal["founding", "chosen", "prepared", "learning", "started", "member", "upgrading", "gone"]
-"""`founding`: it starts the first etcd.  A later host is `chosen`, has `prepared` its images and files, is `learning`
-once etcd expects it, has `started` when it has data, and is a `member` once it votes.  `gone`: etcd has removed it."""
+ControlStep = Literal["founding", "learning", "started", "voting", "member", "gone"]
+"""`founding`: it starts the first etcd.  A later host is `learning` once etcd expects it.  Both have `started`
+with data, are `voting` while the other programs start, also in an upgrade, and then a `member`.  `gone`: etcd has
+removed it, and it has yet to drop its data."""
 
 
 class KubernetesRelease(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -29,11 +30,9 @@ class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     host_id: int
     token: str
     """Tells this membership from earlier and later ones of the host; its folder has it too."""
-    address: str
-    """At which the other members of etcd reach it."""
     step: ControlStep
     since: int
-    """When the step began."""
+    """When it was chosen, or has begun to vote."""
     release: KubernetesRelease
 
 

@@ -28,6 +28,9 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     orchestration: Annotated[Orchestration, Since(4)] = "cattle"
     chosen_at: Annotated[int, Since(4)] = 0
     """When `orchestration` last changed: a host that was away tells by this that its Swarm or Kubernetes has ended."""
+    kubernetes_version: Annotated[str, Since(4)] = ""
+    kubernetes_image_prefix: Annotated[str, Since(4)] = ""
+    """Both as people have set them; empty: what runs, or at first the default of Corral."""
     swarm: Annotated[SwarmRecord | None, Since(4)] = None
 
 

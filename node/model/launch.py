@@ -163,6 +163,8 @@ class LaunchConfig(
     is_balancer: Annotated[bool, Since(4)] = False
     """Whether it runs a load balancer: then `ports` and `expose` are listeners, `[bind:]port[:target][/tcp]`.  Clients
     neither set nor see it."""
+    is_system: Annotated[bool, Since(4)] = False
+    """Whether it is of the system stack: node.state.tables.system_stacks.  Clients neither set nor see it."""
     secret_references: Annotated[tuple[str, ...], Since(4)] = ()
     """The secrets whose values its host puts in the place of `${secret:NAME}`: node.state.rules.secret_references."""
 

@@ -124,6 +124,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.AddEnvironmentKey: _key_holder_makes,
     c.ShareEnvironmentKey: _key_holder_shares,
     c.ResealSecrets: _key_holder_reseals,
+    c.KeepSystemServices: _of_itself,
     c.AddControlPlane: _of_its_control_plane,
     c.SetControlHosts: _of_its_control_plane,
     c.AddDomainIssuer: _of_its_domains,

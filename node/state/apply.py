@@ -53,6 +53,7 @@ from node.state.tables import (  # Each registers its handlers.
     services as services,
     stacks as stacks,
     swarm as swarm,
+    system_stacks as system_stacks,
     upgrades as upgrades,
     volume_moves as volume_moves,
     volume_tasks as volume_tasks,
@@ -162,6 +163,7 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
         done = HANDLERS[type(command)](txn, command)
         if txn.feature_level >= BOUNDS_SINCE:
             check_bounds(command, txn.changed_since(before))
+            system_stacks.check_system_stack(txn, command, txn.changed_since(before))
         follow_selectors(txn, txn.changed_since(before))
         if protection is not None:
             protection.check(txn.view(), txn.changed_since(before))

@@ -233,6 +233,7 @@ def launch_values(launch: LaunchConfig) -> Values:
     """Return all fields that are set, with the API's names, and the defaults that clients expect."""
     values: Values = msgspec.to_builtins(launch)
     values.pop("isBalancer", None)
+    values.pop("isSystem", None)
     driver, options = values.pop("logDriver", None), values.pop("logOptions", {})
     if driver is not None or options:
         values["logConfig"] = {"type": "logConfig", "config": options, "driver": driver}

@@ -23,7 +23,7 @@ def drain_values(
     """
     units: dict[str, list[Container]] = {}
     for row in containers:
-        if row.removed is None:
+        if row.removed is None and not row.launch.is_system:
             units.setdefault(row.deployment_unit or row.uuid, []).append(row)
     found, replacing, jobs = [], _replacing(units.values(), of_service), AwaitedJobs(state)
     for unit in units.values():

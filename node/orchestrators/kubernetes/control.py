@@ -1,23 +1,220 @@
-"""Keeps this host's part of the control plane."""
+"""Keeps this host's part of the control plane, and etcd's members if etcd's leader is here.
 
-from node.model import Host, State
-from node.orchestrators.keeper import KeeperOutside
+node.orchestrators.kubernetes.control_plan decides.  With a stale or paused state it changes nothing but its own files.
+"""
+
+import logging
+import shutil
+from functools import partial
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from node.commands import KeepSystemServices, SetControlHosts
+from node.model import ControlHost, Host, KubernetesRelease, LaunchConfig, State, control_plane_of
+from node.orchestrators.keeper import KeeperOutside, OrchestratorError
+from node.orchestrators.kubernetes import components, control_plan as plan, layout
+from node.orchestrators.kubernetes.components import API_COMPONENTS, ETCD_CONFIG, ETCD_DATA, ETCD_FOLDER
+from node.orchestrators.kubernetes.control_plan import VOTING, ControlPicture, MemberFile
+from node.orchestrators.kubernetes.etcd import FAILURES, Etcd
+from node.orchestrators.kubernetes.finder import ApiFinder
+from node.orchestrators.kubernetes.release import image_of, release_of, wanted_release
+from node.ports import EngineError
+from node.state.tables.system_stacks import system_services
+from node.store.files import write_private
+
+MEMBER_FILE = "member.json"
+PATIENCE_MS = 60_000
+"""After that long an etcd without a leader is a problem."""
+WAY_BACK = "see The control plane in docs/orchestration.md"
+
+log = logging.getLogger("corral.kubernetes")
 
 
 class Control:
     """Its `step` follows the host's own work: the files of node.orchestrators.kubernetes.layout are there by then."""
 
-    def __init__(self, outside: KeeperOutside) -> None:
-        self._outside = outside
+    def __init__(self, outside: KeeperOutside, finder: ApiFinder) -> None:
+        self._outside, self._finder = outside, finder
+        self._folder = outside.folder / ETCD_FOLDER
+        self._accounts_key = layout.component_folder(outside.folder, "kube-apiserver") / layout.ACCOUNTS_KEY
+        self._etcd = Etcd(outside.folder)
+        self._silent_since: dict[str, int] = {}
+        """By the id of a member, while this host leads."""
+        self._calm = (-1, 0)
+        """The record's revision, and since when this host has led with it."""
+        self._leaderless_since: int | None = None
 
     def is_control(self, state: State, host: Host) -> bool:
-        """Whether this host has data of etcd, or is about to."""
-        return False
-
-    def runs_api(self, state: State, host: Host) -> bool:
-        """Whether an apiserver is to run on this host."""
-        return False
+        """Whether this host has data of etcd that count: a learner's may be incomplete."""
+        return host.id in (each.id for each in api_hosts(state, host.environment_id)) and self._has_data()
 
     async def step(self, state: State, host: Host) -> str:
         """Return what it waits for, or ""; raises OrchestratorError."""
-        return "waits for the control plane"
+        picture = self._picture(state, host)
+        if picture is None or not self._accounts_key.exists():  # It is the last of the host's files.
+            return "waits for the authorities"
+        file, has_data = await self._outside.offload(partial(self._look, host))
+        if has_data and file.plane != picture.plane.uuid:
+            raise OrchestratorError(f"{self._folder} has the data of another Kubernetes: {WAY_BACK}")
+        role = await self._etcd.role() if has_data else None
+        if self._outside.is_current() and self._outside.replica.stale_since is None and not state.cluster.is_paused:
+            if role != "leader":
+                self._silent_since, self._calm = {}, (-1, 0)
+            elif await self._lead(picture):
+                return self._judge(picture, file, has_data=has_data, has_leader=True)
+            await self._keep_own(state, picture, file, has_data=has_data)
+        return self._judge(picture, file, has_data=has_data, has_leader=role is not None)
+
+    def _picture(self, state: State, host: Host) -> ControlPicture | None:
+        if (plane := control_plane_of(state, host.environment_id)) is None:
+            return None
+        hosts = (each for each in state.hosts.values() if each.environment_id == host.environment_id)
+        return ControlPicture(
+            plane=plane,
+            hosts={each.id: each for each in hosts if each.removed is None},
+            me=host.id,
+            wanted=wanted_release(state.environments[host.environment_id], release_of(state, host.environment_id)),
+            now=self._outside.now_ms(),
+            token=f"{self._outside.rng.getrandbits(48):012x}",
+        )
+
+    def _has_data(self) -> bool:
+        return any((self._folder / ETCD_DATA / "member" / "wal").glob("*.wal"))
+
+    def _look(self, host: Host) -> tuple[MemberFile, bool]:
+        """Return what is on the disk.  Once there are data, etcd gets settings with which it cannot start without."""
+        path, has_data = self._outside.folder / MEMBER_FILE, self._has_data()
+        file = msgspec.json.decode(path.read_bytes(), type=MemberFile) if path.exists() else MemberFile()
+        if has_data and file.token:
+            file = replace(file, has_run=True)
+            self._write(host, file, {}, is_new=False)
+        return file, has_data
+
+    def _write(self, host: Host, file: MemberFile, peers: dict[str, str], *, is_new: bool) -> None:
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        name, key = plan.member_name(host.id, file.token), self._accounts_key
+        _keep(self._folder / ETCD_CONFIG, components.etcd_config(name, host.address, file.plane, peers, is_new=is_new))
+        _keep(self._outside.folder / MEMBER_FILE, msgspec.json.encode(file))
+        _keep(key.with_name(components.ENCRYPTION), components.encryption_config(key.read_bytes()))
+
+    async def _keep_own(self, state: State, picture: ControlPicture, file: MemberFile, *, has_data: bool) -> None:
+        host, entry = picture.hosts[picture.me], picture.entry(picture.me)
+        known = system_services(state, host.id)
+        has_etcd = components.service_name("etcd", host) in known
+        action = plan.plan_own(picture, file, has_data=has_data)
+        if isinstance(action, plan.RecordHosts) and (has_data or not has_etcd or (entry and entry.step != "gone")):
+            return await self._record(picture, action)
+        if isinstance(action, plan.PrepareEtcd):
+            await self._prepare(picture, action.entry)
+        elif isinstance(action, plan.DropData) and not has_etcd:
+            await self._outside.offload(self._drop)
+            log.info("this host is no member of etcd any more, and has deleted its data")
+        runs_etcd = isinstance(action, plan.PrepareEtcd) or (has_data and action is None)
+        wanted = self._services(state, host, entry if runs_etcd else None)
+        if wanted != {name: row.launch for name, row in known.items() if row.state != "removing"}:
+            uuid = f"{self._outside.rng.getrandbits(128):032x}"
+            await self._outside.replica.submit(KeepSystemServices(uuid=uuid, node=host.node, services=wanted))
+        elif runs_etcd and entry is not None and (entry.step == "voting" or entry.release != picture.wanted):
+            await self._upgrade(state, picture, wanted)
+        return None
+
+    def _services(self, state: State, host: Host, entry: ControlHost | None) -> dict[str, LaunchConfig]:
+        """kube-proxy comes once there is an apiserver, and is never newer than one."""
+        releases: dict[layout.Component, KubernetesRelease] = {}
+        if entry is not None:
+            releases = dict.fromkeys(("etcd", *(API_COMPONENTS if entry.step in VOTING else ())), entry.release)
+        if api_hosts(state, host.environment_id):
+            releases["kube-proxy"] = release_of(state, host.environment_id)
+        where = (host, self._outside.folder.absolute(), state.cluster.overlay_network)
+        return {
+            components.service_name(each, host): components.launch_of(each, releases[each], *where) for each in releases
+        }
+
+    async def _prepare(self, picture: ControlPicture, entry: ControlHost) -> None:
+        await self._pull(entry.release)
+        others = (each for each in picture.plane.hosts if each.step != "gone" and each.host_id in picture.hosts)
+        peers = {plan.member_name(each.host_id, each.token): picture.hosts[each.host_id].address for each in others}
+        file, is_new = MemberFile(picture.plane.uuid, entry.token), entry.step == "founding"
+        await self._outside.offload(partial(self._write, picture.hosts[picture.me], file, peers, is_new=is_new))
+
+    async def _pull(self, release: KubernetesRelease) -> None:
+        """Before anything changes, so that a wrong version or prefix ends no control plane."""
+        for image in (image_of(release, each) for each in ("etcd", *API_COMPONENTS, "kube-proxy")):
+            try:
+                if not await self._outside.engine.has_image(image):
+                    await self._outside.engine.pull(image)
+            except EngineError as error:
+                try_ = "`node kubernetes upgrade` sets the version and the prefix of images"
+                raise OrchestratorError(f"cannot pull {image} ({error}): {try_}") from None
+
+    def _drop(self) -> None:
+        """etcd must never find a part of its data."""
+        dropped = self._folder.with_suffix(".dropped")
+        shutil.rmtree(dropped, ignore_errors=True)
+        shutil.rmtree(self._folder.rename(dropped))
+
+    async def _upgrade(self, state: State, picture: ControlPicture, wanted: dict[str, LaunchConfig]) -> None:
+        rows = (row for row in state.containers.values() if row.host_id == picture.me and row.removed is None)
+        running = [row.launch for row in rows if row.launch.is_system and row.seen.status == "running"]
+        is_ready = all(each in running for each in wanted.values()) and await self._finder.is_ready_at("127.0.0.1")
+        if (action := plan.plan_upgrade(picture, is_ready=is_ready)) is not None:
+            await self._pull(picture.wanted)
+            await self._record(picture, action)
+
+    async def _record(self, picture: ControlPicture, action: plan.RecordHosts) -> None:
+        plane = picture.plane
+        await self._outside.replica.submit(SetControlHosts(id=plane.id, revision=plane.revision, hosts=action.hosts))
+
+    async def _lead(self, picture: ControlPicture) -> bool:
+        """Return whether the record has changed.  etcd refuses changes for some seconds after each one."""
+        if self._calm[0] != picture.plane.revision:
+            self._calm = (picture.plane.revision, picture.now)
+        try:
+            action = plan.plan_members(picture, await self._members(picture), picture.now - self._calm[1])
+            if isinstance(action, plan.AddLearner):
+                await self._etcd.add_learner(action.address)
+                log.info("etcd: add %s", action.address)
+                action = action.then
+            elif isinstance(action, plan.ChangeMember):
+                await self._etcd.change(action)
+                log.info("etcd: %s %s, since %s", action.verb, action.member.address, action.why)
+        except FAILURES as error:
+            log.debug("etcd's members stay as they are: %s", error)
+            return False
+        if isinstance(action, plan.RecordHosts):
+            await self._record(picture, action)
+        return isinstance(action, plan.RecordHosts)
+
+    async def _members(self, picture: ControlPicture) -> list[plan.EtcdMember]:
+        members, now = await self._etcd.members(), picture.now
+        others = (each for each in members if not each.name.startswith(plan.member_name(picture.me, "")))
+        silent = [each.id for each in others if not await self._etcd.answers_at(each.address)]
+        self._silent_since = {each: self._silent_since.get(each, now) for each in silent}
+        return [
+            replace(one, silent_ms=now - self._silent_since[one.id]) if one.id in silent else one for one in members
+        ]
+
+    def _judge(self, picture: ControlPicture, file: MemberFile, *, has_data: bool, has_leader: bool) -> str:
+        entry = picture.entry(picture.me)
+        is_leaderless = has_data and not has_leader and entry is not None and entry.step != "gone"
+        self._leaderless_since = (self._leaderless_since or picture.now) if is_leaderless else None
+        if not has_leader and (problem := plan.find_problem(picture, file, has_data=has_data)):
+            raise OrchestratorError(f"{problem}; {WAY_BACK}")
+        if picture.now - (self._leaderless_since or picture.now) > PATIENCE_MS:
+            name = components.service_name("etcd", picture.hosts[picture.me])
+            raise OrchestratorError(f"etcd does not run or has no quorum: see `node service logs kubernetes/{name}`")
+        return "waits for etcd" if is_leaderless else plan.waits_for(picture)
+
+
+def api_hosts(state: State, environment_id: int) -> list[Host]:
+    """Return the hosts that are to run an apiserver."""
+    plane = control_plane_of(state, environment_id)
+    ids = [each.host_id for each in plane.hosts if each.step in VOTING] if plane else []
+    return [host for each in ids if (host := state.hosts.get(each)) is not None and host.removed is None]
+
+
+def _keep(path: Path, content: bytes) -> None:
+    if not path.exists() or path.read_bytes() != content:
+        write_private(path, content)

@@ -41,6 +41,40 @@ class TlsConnection:
             raise EngineError("failed", "the connection to Kubernetes has broken") from None
 
 
+class TlsDialer:
+    """Connects with one of the daemon's certificates to servers that have `server_name` in theirs."""
+
+    def __init__(self, folder: Path, ca: str, own: str, server_name: str, *, title: str) -> None:
+        self._ca, self._own = (layout.component_folder(folder, "corral") / name for name in (ca, own))
+        self._server_name, self._title = server_name, title
+        self._context: tuple[int, ssl.SSLContext] | None = None
+
+    @asynccontextmanager
+    async def connect(self, address: str, port: int) -> AsyncIterator[Connection]:
+        """Raises OrchestratorError."""
+        with trio.socket.socket() as sock:
+            try:
+                with trio.fail_after(CONNECT_TIMEOUT):
+                    await sock.connect((address, port))
+                    plain = trio.SocketStream(sock)
+                    stream = trio.SSLStream(
+                        plain, self._tls(), server_hostname=self._server_name, https_compatible=True
+                    )
+                    await stream.do_handshake()
+            except (OSError, trio.TooSlowError, *_BROKEN) as error:
+                why = str(error.__cause__ or error) or "it does not answer"
+                raise OrchestratorError(f"{self._title} at {address}:{port}: {why}") from None
+            yield TlsConnection(stream)
+
+    def _tls(self) -> ssl.SSLContext:
+        written = self._own.stat().st_mtime_ns
+        if self._context is None or self._context[0] != written:
+            context = ssl.create_default_context(cafile=self._ca)
+            context.load_cert_chain(self._own)
+            self._context = written, context
+        return self._context[1]
+
+
 class ApiFinder:
     """Keeps to one apiserver for as long as it is ready, or no other is."""
 
@@ -48,13 +82,13 @@ class ApiFinder:
         self.target = ""
         """Its address."""
         self.is_ready = False
-        self._own = layout.component_folder(folder, "corral")
-        self._context: tuple[int, ssl.SSLContext] | None = None
+        dialer = TlsDialer(folder, layout.CA, layout.FRONT_PROXY_CLIENT, layout.API_ADDRESS, title="the apiserver")
+        self._connect = partial(dialer.connect, port=layout.API_PORT)
 
     async def look(self, addresses: Sequence[str]) -> None:
         """Ask the target, and if it is not ready the others in their order."""
         for address in dict.fromkeys(filter(None, (self.target, *addresses))):
-            if await self._is_ready(address):
+            if await self.is_ready_at(address):
                 self.target, self.is_ready = address, True
                 return
         self.is_ready = False
@@ -65,7 +99,8 @@ class ApiFinder:
             raise OrchestratorError("no apiserver is ready yet: see `node kubernetes status`")
         return self._connect(self.target)
 
-    async def _is_ready(self, address: str) -> bool:
+    async def is_ready_at(self, address: str) -> bool:
+        """Whether the apiserver of a host is ready."""
         with trio.move_on_after(PROBE_TIMEOUT):
             try:
                 async with JsonClient("", partial(self._connect, address), AS_CORRAL).open("GET", "/readyz"):
@@ -73,28 +108,3 @@ class ApiFinder:
             except (OrchestratorError, EngineError):
                 pass
         return False
-
-    @asynccontextmanager
-    async def _connect(self, address: str) -> AsyncIterator[Connection]:
-        with trio.socket.socket() as sock:
-            try:
-                with trio.fail_after(CONNECT_TIMEOUT):
-                    await sock.connect((address, layout.API_PORT))
-                    plain = trio.SocketStream(sock)
-                    stream = trio.SSLStream(
-                        plain, self._tls(), server_hostname=layout.API_ADDRESS, https_compatible=True
-                    )
-                    await stream.do_handshake()
-            except (OSError, trio.TooSlowError, *_BROKEN) as error:
-                why = str(error.__cause__ or error) or "it does not answer"
-                raise OrchestratorError(f"the apiserver at {address}:{layout.API_PORT}: {why}") from None
-            yield TlsConnection(stream)
-
-    def _tls(self) -> ssl.SSLContext:
-        own = self._own / layout.FRONT_PROXY_CLIENT
-        written = own.stat().st_mtime_ns
-        if self._context is None or self._context[0] != written:
-            context = ssl.create_default_context(cafile=self._own / layout.CA)
-            context.load_cert_chain(own)
-            self._context = written, context
-        return self._context[1]

@@ -5,11 +5,11 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TypeVar
 
-from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, State, control_plane_of
+from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, State
 from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
 from node.orchestrators.kubernetes.authorities import open_authorities
 from node.orchestrators.kubernetes.care import Care
-from node.orchestrators.kubernetes.control import Control
+from node.orchestrators.kubernetes.control import Control, api_hosts
 from node.orchestrators.kubernetes.finder import ApiFinder
 from node.orchestrators.kubernetes.release import release_of
 from node.orchestrators.kubernetes.worker import KubeWorker
@@ -28,7 +28,7 @@ class KubernetesKeeper:
     def __init__(self, outside: KeeperOutside) -> None:
         self._outside = outside
         self._worker, self._finder = KubeWorker(outside.folder), ApiFinder(outside.folder)
-        self._control, self._care = Control(outside), Care(outside, self.connect)
+        self._control, self._care = Control(outside, self._finder), Care(outside, self.connect)
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         if not self._worker.is_set_up and (await self._outside.engine.version()).version == "memory":
@@ -72,9 +72,9 @@ class KubernetesKeeper:
         return ""
 
     async def _keep_running(self, state: State, host: Host) -> str:
-        plane, finder = control_plane_of(state, host.environment_id), self._finder
+        hosts, finder = api_hosts(state, host.environment_id), self._finder
         finder.target = finder.target or await self._work(pods.read_target)
-        await finder.look(sorted((each.address for each in plane.hosts), key=host.address.__ne__) if plane else ())
+        await finder.look(sorted((each.address for each in hosts), key=host.address.__ne__))
         image = f"{release_of(state, host.environment_id).image_prefix}/{PAUSE_IMAGE}"
         keep = partial(self._worker.keep_running, host, state.cluster.overlay_network, image, finder.target)
         return await self._work(keep) or ("" if finder.is_ready else "waits for an apiserver")

@@ -114,8 +114,8 @@ def is_on_network(launch: LaunchConfig, name: str) -> bool:
 
 
 def may_lose_data(launch: LaunchConfig) -> bool:
-    """Whether a person has said that these containers can start without their data."""
-    return launch.labels.get(MOVE_LABEL) == "always"
+    """Whether a person has said that these containers can start without their data; keepers look after their own."""
+    return launch.is_system or launch.labels.get(MOVE_LABEL) == "always"
 
 
 def shared_folders(settings: Mapping[str, str]) -> tuple[str, ...]:

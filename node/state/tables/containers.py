@@ -260,7 +260,7 @@ def _check_placement(
     host = txn.table(Host).get(placement.host_id)
     if host is None or host.removed is not None or host.environment_id != environment_id:
         raise RefusedError("InvalidReference", f"the environment has no host 1h{placement.host_id}", "hostId")
-    if host.state != "active" or not host.up:
+    if (host.state != "active" and not launch.is_system) or not host.up:
         raise RefusedError("Conflict", f"host {host.name} takes no new containers: it is inactive or down", "hostId")
     if launch.requested_host_id not in (None, host.id):
         raise RefusedError(

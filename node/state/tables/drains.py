@@ -20,7 +20,7 @@ MAX_DEADLINE_MS = 30 * 24 * 3600 * 1000
 def is_leaving(hosts: Mapping[int, Host], row: Container) -> bool:
     """Whether a container is to leave its host, if it can."""
     host = None if row.host_id is None else hosts.get(row.host_id)
-    return host is not None and (host.drain is not None or row.moves_to is not None)
+    return host is not None and not row.launch.is_system and (host.drain is not None or row.moves_to is not None)
 
 
 def runs_nothing(host: Host) -> bool:
@@ -30,7 +30,9 @@ def runs_nothing(host: Host) -> bool:
 
 def as_its_host_runs_it(host: Host, row: Container) -> Container:
     """Return a container with the desired state that its host heeds: past the deadline of a drain none is to run, and
-    neither is one that is held."""
+    neither is one that is held.  The system stack runs on."""
+    if row.launch.is_system:
+        return row
     if row.desired == "running" and why_held(host, row):
         return msgspec.structs.replace(row, desired="stopped")
     return msgspec.structs.replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row
@@ -71,7 +73,7 @@ def stop_drained_host(txn: Txn, command: StopDrainedHost) -> Done:
     if row.drain.is_over:
         return Done("host", row.id)
     for each in list(txn.allocations.rows_on_host.get(row.id, {}).values()):
-        if each.desired == "running" and each.seen.status == "running":
+        if each.desired == "running" and each.seen.status == "running" and not each.launch.is_system:
             wanted = max(each.restarts_wanted, each.seen.starts)
             txn.put(msgspec.structs.replace(each, restarts_wanted=wanted))
     txn.put(msgspec.structs.replace(row, drain=msgspec.structs.replace(row.drain, is_over=True)))

@@ -35,6 +35,7 @@ from node.state.resources.addresses import parse_subnet
 from node.state.rules.configs import check_free_name
 from node.state.secrets import check_secret, drop_unused_keys, remove_secrets
 from node.state.tables.members import account_member, check_members, is_member, put_members, remove_members
+from node.state.tables.system_stacks import end_system_stack
 from node.state.txn import Txn
 
 FIRST_NEW_ENVIRONMENT_ID = 7
@@ -142,6 +143,8 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         _check_unique_name(txn, command.name, besides=row.id)
     if command.orchestration not in (None, row.orchestration):
         _check_empty(txn, row)
+        if row.orchestration == "kubernetes":
+            end_system_stack(txn, row.id)
         if (plane := control_plane_of(txn.view(), row.id)) is not None:
             txn.drop(ControlPlane, plane.id)
             drop_unused_keys(txn, row.id)
@@ -158,7 +161,7 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
 
 def _check_empty(txn: Txn, row: Environment) -> None:
     inside: list[Service | Container] = [*txn.table(Service).values(), *txn.table(Container).values()]
-    if any(each.environment_id == row.id and each.removed is None for each in inside):
+    if any(each.environment_id == row.id and each.removed is None and not each.launch.is_system for each in inside):
         message = f"{row.name} has services or containers: remove them first, or create another environment"
         raise RefusedError("Conflict", message, "orchestration")
 

@@ -29,6 +29,7 @@ from node.state.secrets import drop_lost
 from node.state.tables.environments import live_environment
 from node.state.tables.key_rotations import make_keys_due
 from node.state.tables.machines import machine_under, remove_machine
+from node.state.tables.system_stacks import end_system_services
 from node.state.txn import Txn
 from protocol.admission import NEW_TOKEN
 from protocol.ids import NodeId
@@ -268,6 +269,7 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
         if container.host_id == row.id and container.removed is None:
             message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
+    end_system_services(txn, row.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
     _return_use(txn, row)

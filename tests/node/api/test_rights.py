@@ -118,7 +118,14 @@ def test_readonly_member_changes_nothing_and_reads_logs() -> None:
 def test_restricted_member_does_what_members_do_but_for_hosts_volumes_backups_and_balancers() -> None:
     assert changes("restricted") < changes("member")
     lacking = {type_ for type_, _ in changes("member") - changes("restricted")}
-    assert lacking - IN_SWARM == {"host", "loadBalancerService", "physicalHost", "volume", "backupRepository", "volumeTask"}
+    assert lacking - IN_SWARM == {
+        "host",
+        "loadBalancerService",
+        "physicalHost",
+        "volume",
+        "backupRepository",
+        "volumeTask",
+    }
 
 
 def test_owner_does_what_members_do_and_has_the_project_and_its_hosts_docker() -> None:

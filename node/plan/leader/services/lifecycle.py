@@ -35,6 +35,7 @@ from node.plan.leader.services.steps import (
     units_of,
     unreachable,
 )
+from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade
 from node.state.rules.affinity import is_global
@@ -67,6 +68,9 @@ def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Requeue], t
 
 def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     rows = units_of(plan, service)
+    if service.launch.is_system and service.state != "removing":
+        plan_system_service(plan, service, rows)
+        return "change"
     if (yield from wait_for_dependencies(plan, service, rows)):
         return "stack"
     return (yield from _plan_units(plan, service, rows))

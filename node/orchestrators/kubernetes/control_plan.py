@@ -1,0 +1,312 @@
+"""Which hosts run etcd: what a host does about its own part, and what the host of etcd's leader does about all.
+
+Pure and level-triggered; each plan is one step.  etcd's list of members is the truth, and the record follows it.  So a
+record from a backup does no harm: a host with data enters itself, and drops its data only after etcd has removed it.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from node.model import ControlHost, ControlPlane, ControlStep, Host, KubernetesRelease
+from node.plan.engine_health import answers
+
+GRACE_MS = 120_000
+"""How long a member may be silent before it is replaced: a reboot takes less."""
+JOIN_MS = 300_000
+"""How long a new member may take, with its pulls."""
+VOTING: tuple[ControlStep, ...] = ("member", "voting")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControlPicture:
+    """What the state says."""
+
+    plane: ControlPlane
+    hosts: Mapping[int, Host]
+    """Those of the environment that are not removed."""
+    me: int
+    wanted: KubernetesRelease
+    now: int
+    token: str
+    """For a new membership."""
+
+    def entry(self, host_id: int) -> ControlHost | None:
+        return next((each for each in self.plane.hosts if each.host_id == host_id), None)
+
+    def serves(self, host_id: int) -> bool:
+        host, entry = self.hosts.get(host_id), self.entry(host_id)
+        return host is not None and host.up and entry is not None and entry.step == "member"
+
+    @property
+    def spares(self) -> list[Host]:
+        """The hosts that could become members."""
+        free = (host for host in self.hosts.values() if is_fit(host) and self.entry(host.id) is None)
+        return [host for host in free if host.orchestrator is not None and host.orchestrator.phase != "problem"]
+
+
+class MemberFile(msgspec.Struct, frozen=True):
+    """The last membership that a host was set up for; it outlives the data."""
+
+    plane: str = ""
+    token: str = ""
+    has_run: bool = False
+    """Whether it has had data: then its etcd starts only with them."""
+
+
+class EtcdMember(msgspec.Struct, frozen=True, kw_only=True):
+    """A member as etcd's leader sees it."""
+
+    id: str
+    name: str
+    """Empty until it has started."""
+    address: str
+    is_learner: bool = False
+    silent_ms: int | None = None
+    """None: it answers."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordHosts:
+    """Write the control hosts into the state."""
+
+    hosts: tuple[ControlHost, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PrepareEtcd:
+    """Write the settings with which an empty etcd starts."""
+
+    entry: ControlHost
+
+
+@dataclass(frozen=True, slots=True)
+class DropData:
+    """Delete this host's data, once its etcd has ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class AddLearner:
+    """Add a host to etcd, and then to the record."""
+
+    address: str
+    then: RecordHosts
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeMember:
+    """Ask etcd for a change; it refuses those that would endanger its quorum."""
+
+    verb: Literal["promote", "remove", "update", "lead"]
+    member: EtcdMember
+    why: str
+
+
+def member_name(host_id: int, token: str) -> str:
+    """Return what etcd calls a membership."""
+    return f"1h{host_id}-{token}"
+
+
+def is_fit(host: Host | None) -> bool:
+    """Whether a host can take the role."""
+    return host is not None and host.state == "active" and host.up and answers(host)
+
+
+def _with(picture: ControlPicture, entry: ControlHost) -> RecordHosts:
+    """An entry keeps its place: upgrades go in that order."""
+    return RecordHosts(tuple({each.host_id: each for each in (*picture.plane.hosts, entry)}.values()))
+
+
+def _new(picture: ControlPicture, host_id: int, step: ControlStep, token: str) -> ControlHost:
+    others = [each.release for each in picture.plane.hosts if each.step != "gone"]
+    return ControlHost(
+        host_id=host_id, token=token, step=step, since=picture.now, release=[picture.wanted, *others][-1]
+    )
+
+
+def may_start_empty(plane: ControlPlane, entry: ControlHost, file: MemberFile) -> bool:
+    """Whether a host without data may start etcd."""
+    if file.plane == plane.uuid and file.token == entry.token:
+        return not file.has_run and entry.step in ("founding", "learning")
+    return entry.step == "learning" or (entry.step == "founding" and file.plane != plane.uuid)
+
+
+def plan_own(
+    picture: ControlPicture, file: MemberFile, *, has_data: bool
+) -> RecordHosts | PrepareEtcd | DropData | None:
+    """Return what this host does about its own membership; its data, if any, belongs to this control plane."""
+    entry = picture.entry(picture.me)
+    if has_data:
+        if entry is None or entry.token != file.token:
+            return _with(picture, _new(picture, picture.me, "started", file.token))
+        if entry.step in ("founding", "learning"):
+            return _with(picture, replace(entry, step="started"))
+        return DropData() if entry.step == "gone" else None
+    if entry is None:
+        return _found(picture) if file.plane != picture.plane.uuid else None
+    if entry.step == "gone":
+        return RecordHosts(tuple(each for each in picture.plane.hosts if each is not entry))
+    if entry.step == "founding" and entry.release != picture.wanted:
+        return _with(picture, replace(entry, release=picture.wanted))
+    return PrepareEtcd(entry) if may_start_empty(picture.plane, entry, file) else None
+
+
+def _found(picture: ControlPicture) -> RecordHosts | None:
+    """No apiserver runs while a host is `founding`, so another may take over from one that was removed then."""
+    is_first = all(each.step == "founding" and each.host_id not in picture.hosts for each in picture.plane.hosts)
+    is_taken = any(host.orchestrator and host.orchestrator.is_control for host in picture.hosts.values())
+    if is_first and not is_taken and is_fit(picture.hosts[picture.me]):
+        return RecordHosts((replace(_new(picture, picture.me, "founding", picture.token), release=picture.wanted),))
+    return None
+
+
+def plan_upgrade(picture: ControlPicture, *, is_ready: bool) -> RecordHosts | None:
+    """Return this host's next step towards the wanted release; `is_ready`: it serves with the one that it has."""
+    entry = picture.entry(picture.me)
+    if entry is None or entry.step not in VOTING:
+        return None
+    if entry.release == picture.wanted:
+        return _with(picture, replace(entry, step="member")) if entry.step == "voting" and is_ready else None
+    living = [each for each in picture.plane.hosts if each.step != "gone"]
+    is_next = all(each.release == picture.wanted for each in living[: living.index(entry)])
+    is_calm = all(picture.serves(each.host_id) for each in living if each is not entry)
+    if entry.step == "voting" or (is_next and is_calm):
+        return _with(picture, replace(entry, step="voting", since=picture.now, release=picture.wanted))
+    return None
+
+
+def find_problem(picture: ControlPicture, file: MemberFile, *, has_data: bool) -> str:
+    """Return what needs a person, as a host sees it that has no working etcd."""
+    entry = picture.entry(picture.me)
+    if entry and entry.step != "gone" and not has_data and not may_start_empty(picture.plane, entry, file):
+        return "this host has lost the data of etcd, and starts no empty one: other control hosts replace it, if any"
+    voters = [picture.hosts.get(each.host_id) for each in picture.plane.hosts if each.step not in ("learning", "gone")]
+    away = [host.name if host else "a removed host" for host in voters if host is None or not host.up]
+    works = any(host.up and host.orchestrator and host.orchestrator.serves_api for host in picture.hosts.values())
+    if away and 2 * len(away) >= len(voters) and not works:
+        return f"etcd has lost its quorum with {' and '.join(away)}: pods run on, but nothing changes until it is back"
+    return ""
+
+
+def waits_for(picture: ControlPicture) -> str:
+    """Return what this host waits for, or ""."""
+    entry = picture.entry(picture.me)
+    if entry is None:
+        return "" if any(each.step in VOTING for each in picture.plane.hosts) else "waits for the first control host"
+    if entry.step == "voting":
+        return f"starts the control plane of Kubernetes {entry.release.version}"
+    if entry.step != "member":
+        return "gives up the control plane" if entry.step == "gone" else "starts etcd"
+    others = (picture.hosts.get(each.host_id) for each in picture.plane.hosts)
+    is_leaving = picture.hosts[picture.me].state != "active" and (picture.spares or any(map(is_fit, others)))
+    return "hands the control plane to another host" if is_leaving else ""
+
+
+_Pair = tuple[EtcdMember, ControlHost | None]
+Lead = RecordHosts | AddLearner | ChangeMember | None
+
+
+def plan_members(picture: ControlPicture, members: Sequence[EtcdMember], calm_ms: int) -> Lead:
+    """Return the next step of the host of etcd's leader; `calm_ms` is how long the record has not changed."""
+    pairs = [(each, _entry_of(picture, each)) for each in members]
+    if not any(entry and entry.host_id == picture.me for _, entry in pairs):
+        return None
+    if (hosts := _followed(picture, pairs)) != picture.plane.hosts:
+        return RecordHosts(hosts)
+    for member, entry in pairs:
+        if (host := _host_of(picture, entry)) is not None and host.address != member.address:
+            moved = replace(member, address=host.address)
+            return ChangeMember("update", moved, f"{host.name} has another address")
+    voters = [pair for pair in pairs if not pair[0].is_learner]
+    wanted = 3 if sum(host.state == "active" for host in picture.hosts.values()) >= 3 else 1
+    good = sum(_is_active(picture, entry) for _, entry in voters)
+    size = wanted if good + len(pairs) - len(voters) + len(picture.spares) >= wanted else 1
+    if learner := next((pair for pair in pairs if pair[0].is_learner), None):
+        return _plan_learner(picture, *learner, is_needed=good < size)
+    if silent := next((pair for pair in voters if pair[0].silent_ms is not None), None):
+        return _plan_silent(picture, *silent, is_surplus=not len(voters) == wanted == 3)
+    if good < size and picture.spares:
+        return _add(picture)
+    if len(voters) <= size or (good == 0 and len(voters) == 3) or (size < wanted and calm_ms < GRACE_MS):
+        return None
+    return _shrink(picture, voters, size)
+
+
+def _entry_of(picture: ControlPicture, member: EtcdMember) -> ControlHost | None:
+    for entry in picture.plane.hosts:
+        host = picture.hosts.get(entry.host_id)
+        is_expected = not member.name and host is not None and host.address == member.address
+        if entry.step != "gone" and (is_expected or member.name == member_name(entry.host_id, entry.token)):
+            return entry
+    return None
+
+
+def _host_of(picture: ControlPicture, entry: ControlHost | None) -> Host | None:
+    return None if entry is None else picture.hosts.get(entry.host_id)
+
+
+def _is_active(picture: ControlPicture, entry: ControlHost | None) -> bool:
+    return (host := _host_of(picture, entry)) is not None and host.state == "active"
+
+
+def _followed(picture: ControlPicture, pairs: Sequence[_Pair]) -> tuple[ControlHost, ...]:
+    """Return the record as etcd has it."""
+    members, hosts = {entry.host_id: member for member, entry in pairs if entry}, []
+    for entry in picture.plane.hosts:
+        member = members.get(entry.host_id)
+        if member is not None:
+            is_in = entry.step == "started" and not member.is_learner
+            hosts.append(replace(entry, step="voting", since=picture.now) if is_in else entry)
+        elif entry.host_id in picture.hosts:
+            hosts.append(replace(entry, step="gone"))
+    return tuple(hosts)
+
+
+def _plan_learner(picture: ControlPicture, member: EtcdMember, entry: ControlHost | None, *, is_needed: bool) -> Lead:
+    if entry is None or not is_needed or not is_fit(_host_of(picture, entry)) or picture.now - entry.since > JOIN_MS:
+        return ChangeMember("remove", member, "it is not needed, or has not come")
+    is_there = entry.step != "learning" and member.silent_ms is None
+    return ChangeMember("promote", member, "it has started") if is_there else None
+
+
+def _plan_silent(picture: ControlPicture, member: EtcdMember, entry: ControlHost | None, *, is_surplus: bool) -> Lead:
+    """etcd adds no member while one is silent.  A host that is fit can take its own place, with new data."""
+    host = _host_of(picture, entry)
+    if entry is not None and host is None:
+        return ChangeMember("remove", member, "its host was removed")
+    if (member.silent_ms or 0) >= GRACE_MS and (is_surplus or picture.spares or is_fit(host)):
+        return ChangeMember("remove", member, "it does not answer")
+    return None
+
+
+def _add(picture: ControlPicture) -> AddLearner:
+    """Other zones come first; among equals each attempt begins elsewhere, since a host may fail every time."""
+    members = (picture.hosts.get(each.host_id) for each in picture.plane.hosts if each.step != "gone")
+    zones = {host.zone for host in members if host and host.zone and host.state == "active"}
+    best = [host for host in picture.spares if host.zone not in zones] or picture.spares
+    host = best[int(picture.token, 16) % len(best)]
+    return AddLearner(host.address, _with(picture, _new(picture, host.id, "learning", picture.token)))
+
+
+def _shrink(picture: ControlPicture, voters: Sequence[_Pair], size: int) -> Lead:
+    """Remove one of the voters, which all answer, once those that stay serve the API."""
+
+    def is_coming(entry: ControlHost | None) -> bool:
+        return entry is not None and entry.step != "member" and picture.now - entry.since <= JOIN_MS
+
+    def worth(entry: ControlHost | None) -> tuple[bool, ...]:
+        if entry is None or entry.host_id not in picture.hosts:
+            return ()
+        works = picture.serves(entry.host_id) or is_coming(entry)
+        return works, _is_active(picture, entry), entry.host_id == picture.me
+
+    ranked = sorted(voters, key=lambda pair: worth(pair[1]), reverse=True)
+    member, entry = ranked[-1]
+    if any(is_coming(each) for _, each in ranked[:size]):
+        return None
+    if entry is not None and entry.host_id == picture.me:
+        return ChangeMember("lead", ranked[0][0], "this host gives up the role")
+    return ChangeMember("remove", member, "its host is inactive, or one too many")

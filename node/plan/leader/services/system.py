@@ -1,0 +1,20 @@
+"""A service of the system stack has one container on its host, whatever happens to that host."""
+
+from node.commands import Placement, SetContainerDesired
+from node.model import Container, Service
+from node.plan.leader.builder import PlanBuilder
+from node.plan.leader.services.steps import add, find_problem, has_settled, removal, settle
+
+
+def plan_system_service(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
+    """The old container goes first: both would use the same ports and files."""
+    host = plan.state.hosts[service.launch.requested_host_id or 0]
+    for row in rows:
+        if row.desired != "removed" and row.launch != service.launch:
+            plan.emit(removal(row, f"{service.name} has changed"))
+        elif row.desired == "stopped":
+            plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"Kubernetes needs {service.name}"))
+    if not rows and host.up:
+        add(plan, service, 1, Placement(host_id=host.id), f"Kubernetes needs {service.name}")
+    runs = bool(rows) and all(has_settled(plan, row) for row in rows)
+    settle(plan, service, "active" if runs else service.state, find_problem(plan, rows))
