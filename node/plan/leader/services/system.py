@@ -15,6 +15,6 @@ def plan_system_service(plan: PlanBuilder, service: Service, rows: list[Containe
         elif row.desired == "stopped":
             plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"Kubernetes needs {service.name}"))
     if not rows and host.up:
-        add(plan, service, 1, Placement(host_id=host.id), f"Kubernetes needs {service.name}")
+        add(plan, service, 1, Placement(host_id=host.id, address=None), f"Kubernetes needs {service.name}")
     runs = bool(rows) and all(has_settled(plan, row) for row in rows)
     settle(plan, service, "active" if runs else service.state, find_problem(plan, rows))
