@@ -32,7 +32,7 @@ from node.state.tables.members import find_account
 
 Headers = tuple[tuple[str, str], ...]
 
-_PATHS = ("/v1-catalog", "/v1")
+_PATHS = ("/r/projects", "/v1-catalog", "/v1")
 """Browsers send cookies to all ports of a host, and so to containers there: at least not with each of their pages."""
 
 

@@ -132,6 +132,7 @@ async def test_logging_out_ends_the_session_and_clears_the_cookie_even_if_it_was
             replica.now += SESSION_MS
         assert (await page.ask("DELETE", "/v1/token")).status == status
         assert "token=; Path=/v1-catalog; HttpOnly; Max-Age=0; SameSite=Lax" in page.last
+        assert "token=; Path=/r/projects; HttpOnly; Max-Age=0; SameSite=Lax" in page.last
         assert "token" not in page.cookies
         assert page.set["token"] == "token=; Path=/v1; HttpOnly; Max-Age=0; SameSite=Lax"
         assert (await Client(replica, token=stolen).get("/v1/projects")).status == 401
