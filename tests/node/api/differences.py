@@ -205,7 +205,8 @@ DIFFERENCES = (
         "no resources",
     ),
     (
-        r"composeProject field (extra (serviceCount|warnings)|(description|environment|templates|previous\w+)\.(create|update))",
+        r"composeProject field (extra (serviceCount|warnings)"
+        r"|(description|environment|templates|previous\w+)\.(create|update|description))",
         "Swarm alone knows these stacks: nothing is kept, and an update takes files and variables anew",
     ),
     (
