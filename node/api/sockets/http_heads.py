@@ -69,9 +69,17 @@ class AnswerBody:
 
     def take(self, data: bytes) -> bytes:
         """Return what the client gets of the next data.  Raises InvalidAnswer."""
+        is_chunked, content = self.has_more_chunks, self.unframe(data)
+        if not is_chunked:
+            return content
+        chunk = b"%x\r\n%b\r\n" % (len(content), content) if content else b""
+        return chunk + (b"0\r\n\r\n" if self.is_complete else b"")
+
+    def unframe(self, data: bytes) -> bytes:
+        """Return the content in the next data.  Raises InvalidAnswer."""
         if self.left is None:
             return data
-        is_chunked, parts, at = self.has_more_chunks, [], 0
+        parts, at = [], 0
         while at < len(data) and not self.is_complete:
             if self.left:
                 parts.append(data[at : at + self.left])
@@ -80,11 +88,7 @@ class AnswerBody:
                 end = data.find(b"\n", at) + 1 or len(data)
                 self._read_chunk_line(data[at:end])
                 at = end
-        content = b"".join(parts)
-        if not is_chunked:
-            return content
-        chunk = b"%x\r\n%b\r\n" % (len(content), content) if content else b""
-        return chunk + (b"0\r\n\r\n" if self.is_complete else b"")
+        return b"".join(parts)
 
     def _read_chunk_line(self, more: bytes) -> None:
         self._line += more

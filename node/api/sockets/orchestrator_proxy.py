@@ -21,7 +21,7 @@ from node.api.http_server.messages import HttpLimits, Request, Response, Tunnel
 from node.api.http_server.places import count_down
 from node.api.http_server.server import LINGER, RECEIVE_BYTES
 from node.api.sockets import orchestrator_rules as rules
-from node.api.sockets.http_heads import InvalidAnswer
+from node.api.sockets.http_heads import AnswerHead, InvalidAnswer
 from node.api.sockets.merged_logs import Opens
 from node.api.sockets.orchestrator_rules import Passage
 from node.auth.access import Caller, still
@@ -30,7 +30,7 @@ from node.model import Host, host_of_node
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, ExecOutput, Input, InputEnd, ReachOrchestrator
 from node.peers.streams import StreamFailed
-from node.ports import Unavailable
+from node.ports import Offload, Unavailable
 
 MAX_PER_CALLER = 128
 """Requests in progress through this node, of one account or of an environment's keys with one role."""
@@ -80,7 +80,7 @@ class OrchestratorProxy:
             self.node.audit(entry)
 
     async def _serve(self, passage: Passage, hosts: list[Host], client: trio.abc.Stream, trailing: bytes) -> None:
-        exchange = _Exchange(passage, client, trailing, partial(self._audit, passage))
+        exchange = _Exchange(passage, client, trailing, partial(self._audit, passage), self.node.offload)
         holder = str(passage.caller.account_id or (passage.caller.environment_id, passage.role))
         error: ApiError | None = ApiError("Forbidden", "your key, session or role has ended")
         self._open[holder] += 1
@@ -135,6 +135,16 @@ async def _receive(stream: StreamEnd) -> bytes:
     raise StreamFailed((message.error if isinstance(message, Ended) else "") or "the connection has ended")
 
 
+async def _read_whole(stream: StreamEnd, answer: AnswerHead) -> bytes:
+    """Return the content of an answer."""
+    content = bytearray(answer.body.unframe(answer.rest))
+    while not answer.body.is_complete:
+        if len(content) > rules.MAX_SPECS_BYTES:
+            raise InvalidAnswer("its answer is too long: ask with a filter")
+        content += answer.body.unframe(await _receive(stream))
+    return bytes(content)
+
+
 @dataclass(slots=True, eq=False)
 class _Exchange:
     """One request and its answer."""
@@ -143,6 +153,7 @@ class _Exchange:
     client: trio.abc.Stream
     trailing: bytes
     audit: Callable[[int], None]
+    offload: Offload
     is_sent: bool = False
     status: int | None = None
     _answered: trio.Event = field(default_factory=trio.Event)
@@ -173,7 +184,10 @@ class _Exchange:
         held = b""
         while (answer := rules.take_answer(held, self.passage)) is None:
             held += await _receive(stream)
-        first = answer.head + answer.body.take(answer.rest)
+        if self.passage.hides_settings and answer.status == 200:
+            first = await self.offload(partial(rules.render_specs, await _read_whole(stream, answer)))
+        else:
+            first = answer.head + answer.body.take(answer.rest)
         self.status = answer.status
         self.audit(answer.status)
         self._answered.set()

@@ -27,6 +27,7 @@ from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId
 
 MAX_NAMED_HOSTS = 3
+MAX_SPECS_BYTES = 16 * 1024 * 1024
 MAX_AUDITED_PATH = 300
 READERS_INFO = Response(
     200, b'{"Swarm":{"LocalNodeState":"active","ControlAvailable":true}}', (("Content-Type", JSON),)
@@ -37,6 +38,8 @@ _PATH = re.compile(r"(/r/projects/([0-9a-z]{1,20})/(kubernetes|swarm))(/.*)?\Z")
 _VERSION = re.compile(r"\A/v[0-9]{1,2}\.[0-9]{1,3}(?=/)")
 _READS = re.compile(r"/(?:_ping|version|info|(?:services|tasks|nodes|networks)(?:/\w[\w.-]*+(?:/logs)?)?)\Z", re.ASCII)
 """What every role may read of Docker.  Only paths in their plainest form match, so none can lead elsewhere."""
+_KEPT = {"ContainerSpec": ("Image",), "Labels": ("com.docker.stack.",), "LogDriver": ("Name",), "PluginSpec": ("Name",)}
+"""How the keys begin that readers get of these parts of services and tasks."""
 _REVIEWS = re.compile(r"/apis/auth(?:orization|entication)\.k8s\.io/v1/selfsubject[a-z]++\Z")
 _UPGRADES = {"kubernetes": ("websocket", "spdy/3.1"), "swarm": ("websocket", "tcp")}
 _VERBS = {"GET": "read", "HEAD": "read", "POST": "create", "DELETE": "delete"}
@@ -96,6 +99,13 @@ class Passage:
     @property
     def is_docker_reader(self) -> bool:
         return self.target.name == "swarm" and self.role not in ("owner", "member")
+
+    @property
+    def hides_settings(self) -> bool:
+        """Whether the answer has services or tasks, of which this role gets only a part."""
+        parts = self.target.plain_path.split("/")[1:]
+        is_spec = self.request.method == "GET" and parts[0] in ("services", "tasks") and len(parts) <= 2
+        return self.is_docker_reader and is_spec
 
 
 def parse_target(path: str) -> Target:
@@ -198,6 +208,26 @@ def take_answer(data: bytes, passage: Passage) -> AnswerHead | None:
     else:
         raise InvalidAnswer("it switches protocols unasked")
     return AnswerHead(status, render_head(status, [*kept, *own]), body, rest)
+
+
+def render_specs(content: bytes) -> bytes:
+    """Return a whole answer with services or tasks, without what may hold a password.  Raises InvalidAnswer."""
+    try:
+        body = msgspec.json.encode(_without_settings(msgspec.json.decode(content)))
+    except (ValueError, RecursionError):
+        raise InvalidAnswer("its answer is no JSON") from None
+    own = [("Content-Type", "application/json"), ("Content-Length", str(len(body))), ("Cache-Control", "no-store")]
+    return render_head(200, [*own, *_INERT, ("Connection", "close")]) + body
+
+
+def _without_settings(value: object, key: str = "") -> object:
+    """Swarm has no sealed variables, so a template's passwords are in them, or in a command or a label."""
+    if isinstance(value, list):
+        return [_without_settings(each) for each in value]
+    if not isinstance(value, dict):
+        return value
+    kept = _KEPT.get(key, ("",))
+    return {name: _without_settings(each, name) for name, each in value.items() if name.startswith(kept)}
 
 
 def _allowed(headers: Headers, passage: Passage) -> Headers:

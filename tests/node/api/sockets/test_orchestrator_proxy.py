@@ -58,6 +58,11 @@ class Wire:
         return data
 
 
+async def without_thread(work: Any, **options: Any) -> Any:
+    """Virtual time would jump while a thread works."""
+    return work()
+
+
 class Scene:
     """A node whose host serves the orchestrator's API; other hosts are silent, or refuse."""
 
@@ -67,7 +72,8 @@ class Scene:
         self.audited: list[Any] = []
         self.problem = ""
         streams = Streams(ME, replica, MemoryEngine(replica.now_ms), self, connect_orchestrator=self.connect)
-        relay = orchestrator_relay(context_of(replica, audit=self.audited.append), admin.api, streams)
+        context = context_of(replica, audit=self.audited.append, offload=without_thread)
+        relay = orchestrator_relay(context, admin.api, streams)
         routes = make_routes(admin.api, orchestrators=relay)
         self.pool = ConnectionPool(routes.handle, HttpLimits(), relays=routes.relay)
 
@@ -261,7 +267,7 @@ async def test_next_host_is_tried_and_the_error_names_each(nursery: trio.Nursery
 async def test_readers_get_a_few_reads_of_docker(swarm: Scene, autojump_clock: MockClock, role: str) -> None:
     ann = await member(swarm.replica, swarm.admin, "ann", role)
     for line in ("HEAD /_ping", "GET /v1.41/services?filters=%7B%7D", "GET /tasks/a.1/logs", "GET /nodes/a"):
-        assert (await swarm.answer(await swarm.ask(line, by=ann))).startswith(b"HTTP/1.1 200")
+        assert (await swarm.answer(await swarm.ask(line, by=ann), OK.replace(b"ok", b"[]"))).startswith(b"HTTP/1.1 200")
     swarm.upstreams.clear()
     assert list((await swarm.refusal(await swarm.ask("GET /v1.41/info", "Connection: close", by=ann)))[1]) == ["Swarm"]
     paths = ["/swarm", "/v1.41/secrets", "/configs", "/events", "/containers/json", "//swarm", "/services/../swarm"]
@@ -318,3 +324,25 @@ async def test_changes_are_audited_also_if_the_client_does_not_wait(kube: Scene,
         ("api.kubernetes.update", "root", 200, '{"method":"PATCH","path":"/api/v1/secrets/a"}'),
         ("api.kubernetes.delete", "root", 502, '{"method":"DELETE","path":"/api/v1/pods/a"}'),
     ]
+
+
+@pytest.mark.parametrize("path", ["/v1.41/services", "/services/logs", "/tasks/a1"])
+@pytest.mark.parametrize("role", ["member", "restricted", "readonly"])
+async def test_readers_get_no_settings_of_containers(
+    swarm: Scene, autojump_clock: MockClock, role: str, path: str
+) -> None:
+    container = {"Image": "nginx", "Env": ["A=canary"], "Args": ["canary"], "Healthcheck": {"Test": ["canary"]}}
+    spec = {"Labels": {"com.docker.stack.namespace": "shop", "a": "canary"}, "Task": {"ContainerSpec": container}}
+    body = msgspec.json.encode([{"Spec": spec, "PreviousSpec": spec}])
+    client = await swarm.ask(f"GET {path}", by=await member(swarm.replica, swarm.admin, "ann", role))
+    await swarm.upstreams[-1].send(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+    heard = await swarm.answer(client, b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body))
+    assert (b"nginx" in heard, b"shop" in heard, b"canary" in heard) == (True, True, role == "member")
+
+
+async def test_what_is_held_for_a_reader_is_bounded(
+    swarm: Scene, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.api.sockets.orchestrator_rules.MAX_SPECS_BYTES", 3)
+    client = await swarm.ask("GET /tasks", by=await member(swarm.replica, swarm.admin, "ann", "readonly"))
+    assert b"too long" in await swarm.answer(client, b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[1,2")
