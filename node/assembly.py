@@ -610,6 +610,7 @@ class Node:
             cluster_secrets=self._catalogs.secrets,
             clouds=self._machines,
             orchestrator=self._orchestrator,
+            has_own_certificate=isinstance(self._api_certificate, OwnFiles),
             balancers=self._counters,
             wheels=self._wheels,
             rejoin=self._rejoiner.rejoin if self._rejoiner else None,

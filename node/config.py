@@ -83,6 +83,11 @@ def api_url(address: str, port: int, plain_http: PlainHttp = "anywhere") -> str:
     return f"{scheme}://[{address}]:{port}" if ":" in address else f"{scheme}://{address}:{port}"
 
 
+def client_context_name(environment: str) -> str:
+    """Return an environment's name among the contexts of kubectl or Docker's client."""
+    return "".join(each if each.isascii() and each.isalnum() else "-" for each in f"corral-{environment.lower()}")
+
+
 def sends_keys_in_clear(address: str, plain_http: PlainHttp) -> bool:
     """Whether clients of this API may send their keys unencrypted over a network."""
     return plain_http == "anywhere" and not is_loopback(address)

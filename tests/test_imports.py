@@ -111,6 +111,7 @@ HOMES = {
         "protocol/seal.py",
         "node/certificates.py",
         "node/acme/keys.py",
+        "node/auth/client_certificates.py",
         "node/auth/totp.py",
         "node/orchestrators/kubernetes/pki.py",
     ),

@@ -23,6 +23,7 @@ from node.api.sockets.streaming import stream_routes
 from node.api.sockets.subscribe import subscribing
 from node.api.v1 import Api
 from node.auth.access import Credentials, decide
+from node.model import State
 from node.parts import Part
 from node.peers.streams import Streams
 
@@ -51,6 +52,7 @@ def api_part(
             tunneller=routes.tunnel,
             relays=routes.relay,
             contexts=contexts,
+            client_issuer=lambda: client_issuer(context.replica.state),
             gate=refuse_plain_http if context.plain_http == "loopback" else None,
             stop=stop,
             task_status=task_status,
@@ -69,6 +71,15 @@ def orchestrator_relay(context: NodeContext, api: Api, streams: Streams) -> Rela
         return OrchestratorProxy(context, api.authenticate, streams).take
 
     return lambda request: load()(request)
+
+
+def client_issuer(state: State) -> str | None:
+    """Return the issuer of the certificates of Docker's clients, if an environment has chosen Swarm."""
+    if not any(row.orchestration == "swarm" for row in state.environments.values()):
+        return None
+    from node.auth.client_certificates import issuer_pem
+
+    return issuer_pem()
 
 
 def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathRoute:

@@ -287,7 +287,8 @@ class Api:
             return self._caller(request, query)
         except ApiError:
             has_credentials = request.header("authorization") or session_cookie(request) or query.get("token")
-            if not has_credentials or self._catch_up is None or self._replica.stale_since is not None:
+            may_be_new = has_credentials or request.certificate
+            if not may_be_new or self._catch_up is None or self._replica.stale_since is not None:
                 raise
         await self._catch_up.wait()
         return self._caller(request, query)
@@ -308,7 +309,8 @@ class Api:
         scope = scope_of(path_scope, audited, caller, state)
         role = role_of(caller, scope, query.get("_role"), state)
         urls = Urls((base or urls_of(request, scope)).base, scope.prefix)
-        return self._call(caller, scope, urls, role, query=query, client=request.client)
+        is_forwarded = request.header("x-forwarded-proto") is not None
+        return self._call(caller, scope, urls, role, query=query, client=request.client, is_forwarded=is_forwarded)
 
     async def _waits_for_latest(self, request: Request, query: Mapping[str, str]) -> bool:
         """Wait until this node has applied everything confirmed before the request, if it is a linearizable read or a
@@ -333,6 +335,7 @@ class Api:
         *,
         query: Mapping[str, str] = MappingProxyType({}),
         client: str = "",
+        is_forwarded: bool = False,
     ) -> Call:
         state = self._replica.state
         if self._index.state is not state:
@@ -349,6 +352,7 @@ class Api:
             node=self._node,
             query=query,
             client=client,
+            is_forwarded=is_forwarded,
             is_viewed="_role" in query,
         )
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from node.auth.container_keys import key_holder, proven_container
-from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
+from node.auth.keys import SALT_BYTES, hash_certificate, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
 from node.model import Account, ApiKey, AuthType, Container, MemberRole, State
 from node.state.site_access import has_site_access
@@ -35,6 +35,8 @@ class Credentials:
     """X-ENFORCE-AUTHENTICATION: require credentials even if access control is off."""
     token: str | None = None
     """From the query or the cookie; ignored if there is an Authorization header."""
+    certificate: bytes | None = None
+    """Of the TLS client: node.auth.client_certificates.  Likewise ignored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +122,12 @@ def _proven(
             holder = _holder(_proven_key(pair, state), state, now_ms)
             return holder or _container(proven_container(*pair, state, lasting), state)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
+    elif credentials.certificate is not None:
+        stored = hash_certificate(credentials.certificate)
+        key = next(
+            (row for row in state.api_keys.values() if row.secret_hash == stored and row.state == "active"), None
+        )
+        return _holder(key, state, now_ms)
     if not token or len(token) > MAX_TOKEN_CHARS:
         return None
     session = read_session(keys, token, cluster_id=state.cluster.id, now_ms=now_ms)

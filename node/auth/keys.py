@@ -43,6 +43,11 @@ def hash_secret(secret: str, salt: bytes) -> bytes:
     return salt + hashlib.sha256(salt + secret.encode(errors="surrogatepass")).digest()
 
 
+def hash_certificate(certificate: bytes) -> bytes:
+    """Return the stored form of a client certificate that stands for a secret; no secret matches it."""
+    return hashlib.sha256(certificate).digest()
+
+
 def secret_matches(stored: bytes, secret: str) -> bool:
     """Compare a secret in constant time; False if `stored` is not from `hash_secret`."""
     if len(stored) != _STORED_BYTES or len(secret) > MAX_SECRET_CHARS:

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+import msgspec
 import yaml
 
 from node.compose.document import CHARACTERS_PER_VALUE, ComposeError, Source, Value, decode, error_at_byte
@@ -114,6 +115,16 @@ class _Parser:
                     key.tolerate(twice, "the later one counts")
                 own[name] = value
         return merged | own
+
+
+def parse_plain_yaml(content: bytes) -> Any:
+    """Return the JSON values of another program's file, without variables.  Raises ValueError."""
+    try:
+        return msgspec.to_builtins(yaml.safe_load(content))
+    except (yaml.YAMLError, RecursionError) as error:
+        # The library's own text quotes the line, which may hold a secret.
+        mark = getattr(error, "problem_mark", None)
+        raise ValueError("invalid YAML" + (f" in line {mark.line + 1}" if mark else "")) from None
 
 
 def render_yaml(values: Mapping[str, Any]) -> str:

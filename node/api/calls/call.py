@@ -246,6 +246,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     usages: HostUsages | None = None
     plain_http: PlainHttp = "anywhere"
     """From where this node accepts plain HTTP."""
+    has_own_certificate: bool = False
+    """Whether the API shows the operator's certificate, and not one of the cluster's CA."""
     quota_alarms: Callable[[], Sequence[QuotaAlarm]] = tuple
     """Environments that have nearly reached their quota of the state."""
     lookups: AsksNames | None = None
@@ -291,6 +293,8 @@ class Call:
     """The last entry of the Raft log that `state` includes."""
     query: Mapping[str, str] = field(default_factory=dict)
     client: str = ""
+    is_forwarded: bool = False
+    """Whether a proxy says that it stands between the client and this node."""
     is_viewed: bool = False
     """Whether an administrator views things as another role."""
     fetched: Sequence[Any] = ()

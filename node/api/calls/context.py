@@ -35,7 +35,7 @@ def caller_of(
     """Authenticate a request with this query; `keys` verify sessions, and `lasting` the keys of containers."""
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"
     cookie, authorization = session_cookie(request), request.header("authorization")
-    given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"))
+    given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"), request.certificate)
     caller = decide(given, state, keys, now_ms, lasting=lasting)
     if caller.session is None and cookie is not None and _repeats_key(request):
         person = decide(Credentials(enforce=True, token=cookie), state, keys, now_ms)

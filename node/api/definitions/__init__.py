@@ -12,6 +12,7 @@ from node.api.definitions.balancers import LOAD_BALANCER_SERVICE, PORT_RULE
 from node.api.definitions.balances import BALANCE
 from node.api.definitions.catalog_sources import CATALOG_SOURCES
 from node.api.definitions.certificates import CERTIFICATE
+from node.api.definitions.client_configs import CLIENT_CONFIG
 from node.api.definitions.cluster import (
     CLUSTER,
     CLUSTER_MEMBER,
@@ -108,7 +109,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     *BACKUP_REPOSITORIES, VOLUME_TASK,
     COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, DNS_LOOKUP, DNS_LOOKUP_INPUT, SERVICE_PLACEMENT, PULL_TASK, PROCESS_INSTANCE,
     *VOLUME_MOVES, *LOCAL_IMAGES, *MACHINES,
-    DEVICE_REQUEST,
+    DEVICE_REQUEST, CLIENT_CONFIG,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE,
     *STATE_BACKUPS, *CATALOG_SOURCES,
     WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE, *SECOND_FACTORS, LOGIN_APPROVAL,

@@ -121,7 +121,7 @@ class Action:
     access: Callable[[Call, Any, Input], Any] | None = None
     """For actions that change nothing and give access to a websocket: returns the row to answer with."""
     answer: Callable[[Call, Any, Input], Awaitable[Any]] | None = None
-    """For actions that change nothing and may take long: returns the row to answer with, or a whole response."""
+    """For actions that do not change their row and may take long: returns the row to answer with, or a response."""
     later: str | None = None
     """Why it is never available: the feature that Corral lacks.
 

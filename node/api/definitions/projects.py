@@ -6,6 +6,7 @@ from typing import Any, Literal
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.balances import BALANCE_OF_PROJECT
+from node.api.definitions.client_configs import CLIENT_CONFIG_ACTION
 from node.api.definitions.common import (
     DEFAULT_STATES,
     common_fields,
@@ -245,6 +246,7 @@ PROJECT = Definition(
             status=200,
         ),
         PROJECT_LOG_ACTION,
+        CLIENT_CONFIG_ACTION,
     ),
     acl={"admin": "crud", "project": "r", "user": "crud"},
     rows=_rows,

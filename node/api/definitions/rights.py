@@ -22,8 +22,8 @@ _GUARDED = (
     "composeProject",
 )  # fmt: skip
 """Types that restricted members can only read."""
-READING = ("images", "logs")
-"""Actions that change nothing."""
+READING = ("clientconfig", "images", "logs")
+"""Actions for every role: they change nothing, or make a key with the caller's own rights."""
 
 
 def strongest(roles: Iterable[MemberRole]) -> MemberRole | None:

@@ -67,6 +67,8 @@ class Request:
     is_local: bool = False
     """Whether it came over the unix socket, which only root can open."""
     scheme: str = "http"
+    certificate: bytes | None = field(default=None, repr=False)
+    """The client's, as DER; TLS has proven only that it has the private key."""
 
     @property
     def loggable_path(self) -> str:

@@ -21,7 +21,7 @@ from node.api.http_server.errors import http_error
 from node.api.http_server.framing import Body, Head, InvalidFraming, ReadBuffer, render_head
 from node.api.http_server.messages import Gate, Handler, HttpLimits, Relay, Relays, Request, Response, Tunnel, Tunneller
 from node.api.http_server.places import Places, Wait, count_down
-from node.api.http_server.tls import Contexts, TlsStream, begins_tls
+from node.api.http_server.tls import ClientIssuer, Contexts, TlsStream, begins_tls
 from node.api.http_server.websocket import (
     Socket,
     SocketServer,
@@ -63,6 +63,7 @@ async def serve(
     relays: Relays | None = None,
     limits: HttpLimits | None = None,
     contexts: Contexts | None = None,
+    client_issuer: ClientIssuer = lambda: None,
     gate: Gate | None = None,
     stop: trio.Event | None = None,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
@@ -75,7 +76,16 @@ async def serve(
     """
     bounds = limits or HttpLimits()
     pools = [
-        ConnectionPool(handler, bounds, upgrader, tunneller, relays=relays, contexts=contexts, gate=gate)
+        ConnectionPool(
+            handler,
+            bounds,
+            upgrader,
+            tunneller,
+            relays=relays,
+            contexts=contexts,
+            client_issuer=client_issuer,
+            gate=gate,
+        )
         for _ in listeners
     ]
     async with trio.open_nursery() as connections:
@@ -121,6 +131,7 @@ class ConnectionPool:
         *,
         relays: Relays | None = None,
         contexts: Contexts | None = None,
+        client_issuer: ClientIssuer = lambda: None,
         gate: Gate | None = None,
     ) -> None:
         self.handler = handler
@@ -129,6 +140,7 @@ class ConnectionPool:
         self.tunneller = tunneller
         self.relays = relays
         self.contexts = contexts
+        self.client_issuer = client_issuer
         self.gate = gate
         self.stopping = False
         self.buffered = 0
@@ -335,6 +347,7 @@ class _Connection:
             client=self.client,
             is_local=self._is_local,
             scheme="https" if isinstance(self._stream, TlsStream) else "http",
+            certificate=self._stream.certificate() if isinstance(self._stream, TlsStream) else None,
         )
         try:
             refusal = None if self._pool.gate is None else self._pool.gate(request)
@@ -393,7 +406,8 @@ class _Connection:
         await self._pool.turns.take()
         late = trio.BrokenResourceError("the handshake took too long")
         with self._pool.handshake(self), self._waiting(Wait.HEAD, self._limits.handshake_timeout, late):
-            self._stream = await TlsStream.accept(self._stream, begun, await self._pool.contexts(), self._pool.turns)
+            context, issuer = await self._pool.contexts(), self._pool.client_issuer()
+            self._stream = await TlsStream.accept(self._stream, begun, context, self._pool.turns, issuer)
 
     async def _read_body(self, head: Head) -> bytes:
         limit = self._limits.body_bytes

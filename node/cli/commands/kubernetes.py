@@ -2,6 +2,7 @@
 
 import click
 
+from node.cli.commands.client_configs import kubeconfig
 from node.cli.lazy import CliGroup
 from node.cli.orchestration import status_command
 
@@ -12,3 +13,4 @@ def command() -> None:
 
 
 command.add_command(status_command("kubernetes"))
+command.add_command(kubeconfig)

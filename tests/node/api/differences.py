@@ -55,6 +55,7 @@ DIFFERENCES = (
     (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
+    (r"type clientConfig|project actions extra clientconfig", "a key in the files of kubectl or Docker's client"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
     ("type (recoverInput|recoveryPlan)", "a cluster without a central server can lose its majority"),
     (r"\w+Upgrade\w* field extra abandonData", "an upgrade leaves data behind only with a person's word"),

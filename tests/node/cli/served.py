@@ -17,6 +17,7 @@ import trio
 from node.api.http_server.listeners import open_tcp_listeners, open_unix_listener
 from node.api.http_server.server import serve
 from node.api.routes import make_routes
+from node.api.serving import client_issuer, orchestrator_relay
 from node.api.sockets.feed import Feed
 from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.streaming import stream_routes
@@ -219,7 +220,7 @@ def serving(folder: Path) -> Iterator[Served]:
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
         audit_writer = AuditWriter(ME, replica)
         volumes = Volumes(ME, replica, engine, NoLink())
-        streams = Streams(ME, replica, engine, NoLink())
+        streams = Streams(ME, replica, engine, NoLink(), connect_orchestrator=lambda name: engine.connect())
         images = LocalImages(ME, replica, engine.local_images, NoLink(), streams.open, lambda: next(moments))
         streams.serve_images = images.serve
         context = context_of(
@@ -241,7 +242,8 @@ def serving(folder: Path) -> Iterator[Served]:
             "subscribe": SocketRoute(subscribing(feed)),
             **stream_routes(streams, replica),
         }
-        routes = make_routes(Api(context, sockets))
+        api = Api(context, sockets)
+        routes = make_routes(api, orchestrators=orchestrator_relay(context, api, streams))
         stop = trio.Event()
         served.token = trio.lowlevel.current_trio_token()
         handles.append((served.token, stop))
@@ -256,7 +258,9 @@ def serving(folder: Path) -> Iterator[Served]:
                     routes.handle,
                     listeners,
                     upgrader=routes.upgrade,
+                    relays=routes.relay,
                     contexts=shown.current,
+                    client_issuer=lambda: client_issuer(replica.state),
                     stop=stop,
                     task_status=task_status,
                 )

@@ -16,6 +16,7 @@ from node.api.routes import make_routes
 from node.api.serving import orchestrator_relay
 from node.api.sockets.orchestrator_proxy import CHECK_EVERY, MAX_PER_CALLER
 from node.commands import ReportOrchestrator
+from node.compose.syntax import parse_plain_yaml
 from node.engine.memory import MemoryEngine
 from node.model import OrchestratorStatus
 from node.orchestrators.keeper import OrchestratorError
@@ -25,7 +26,7 @@ from protocol.ids import NodeId
 from tests.fakes import states
 from tests.fakes.replica import ME, FakeReplica
 from tests.node.api.client import Client, context_of
-from tests.node.api.definitions.test_accounts import enabled, member
+from tests.node.api.definitions.test_accounts import enabled, logged_in, member, person
 
 SERVES = OrchestratorStatus(phase="ready", serves_api=True)
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -346,3 +347,21 @@ async def test_what_is_held_for_a_reader_is_bounded(
     monkeypatch.setattr("node.api.sockets.orchestrator_rules.MAX_SPECS_BYTES", 3)
     client = await swarm.ask("GET /tasks", by=await member(swarm.replica, swarm.admin, "ann", "readonly"))
     assert b"too long" in await swarm.answer(client, b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[1,2")
+
+
+@pytest.mark.parametrize("role", ["member", "restricted", "readonly"])
+async def test_key_of_a_kubeconfig_has_its_makers_role(kube: Scene, autojump_clock: MockClock, role: str) -> None:
+    makers = [await member(kube.replica, kube.admin, "ann", role)]
+    if role == "restricted":
+        made = await makers[0].make("/v1/projects/1a5/apikeys", {})
+        makers.append(Client(kube.replica, key=(made["publicValue"], made["secretValue"])))
+    for maker in makers:
+        config = (await maker.post("/v1/projects/1a5/?action=clientconfig")).body["files"]["config"]
+        token = parse_plain_yaml(config.encode())["users"][0]["user"]["token"]
+        await kube.ask("GET /api", by=token)
+        assert f"x-remote-group: corral:{role}\r\n".encode() in await kube.upstreams[-1].heard()
+        assert maker.audited[-1].event == "api.environment.clientconfig"
+        assert token.partition(":")[2] not in repr(maker.audited)
+    await person(kube.replica, kube.admin, "bob")
+    stranger = await logged_in(kube.replica, "bob", "pw of bob")
+    assert (await stranger.post("/v1/projects/1a5/?action=clientconfig")).status in (403, 404)

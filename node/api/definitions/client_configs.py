@@ -1,0 +1,128 @@
+"""The action `clientconfig` of a project: a new key, in the files that kubectl or Docker's client need for the proxy.
+
+A user gets a key of the own account, whose role follows the user's.  All others get a key of the environment.
+"""
+
+import base64
+import ssl
+from urllib.parse import urlsplit
+
+import msgspec
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.keys import url_for_hosts
+from node.auth.keys import hash_certificate, new_api_key
+from node.commands import CreateApiKey
+from node.config import api_url, client_context_name
+from node.model import Environment, host_of_node
+from node.plan.api_names import LOOPBACK, api_names
+from node.plan.authority import trusted_cas
+
+
+class ClientConfig(msgspec.Struct, frozen=True):
+    """What a client needs; it is shown once."""
+
+    name: str
+    url: str
+    key_id: int
+    files: dict[str, str]
+    id: None = None
+
+
+def _values(call: Call, row: ClientConfig) -> Values:
+    key_id = format_id("apiKey", row.key_id)
+    return {"name": row.name, "url": row.url, "keyId": key_id, "files": row.files, "state": None}
+
+
+CLIENT_CONFIG = Definition(
+    id="clientConfig",
+    plural="clientConfigs",
+    fields={
+        "files": define("map[string]", is_private=True, description="`config`; for Swarm, Docker's files for TLS"),
+        "keyId": define("string", description="the new API key; deleting it ends the access"),
+        "name": define("string"),
+        "url": define("string"),
+    },
+    acl={"admin": "r", "project": "r"},
+    values=_values,
+    is_fleeting=True,
+)
+
+
+def _find_server(call: Call, *, is_docker: bool) -> tuple[str, str, bool]:
+    """Return the URL for the client, the authority to trust if it is ours, and whether the certificate lacks the name.
+
+    Docker's client cannot be told another name, and its certificate does not pass a proxy that ends TLS.
+    """
+    asked = urlsplit(url_for_hosts(call) if call.caller.is_local else call.urls.base)
+    host, url = host_of_node(call.state, call.consensus.node), f"https://{asked.netloc}"
+    if call.is_forwarded and asked.scheme == "https" and not is_docker:
+        return url, "", False
+    is_ours = not call.node.has_own_certificate
+    lacks_name = is_ours and host is not None and asked.hostname not in api_names(call.state, host)
+    if host is not None and (call.is_forwarded or asked.port is None or (lacks_name and is_docker)) and is_ours:
+        url, lacks_name = api_url(host.address, host.api_port, "loopback"), False
+    return url, "".join(map(ssl.DER_cert_to_PEM_cert, trusted_cas(call.state.cluster) if is_ours else ())), lacks_name
+
+
+def _render_kubeconfig(name: str, url: str, authority: str, token: str, *, lacks_name: bool) -> str:
+    from node.compose.syntax import render_yaml
+
+    cluster = {
+        "server": url,
+        "certificate-authority-data": base64.b64encode(authority.encode()).decode(),
+        "tls-server-name": LOOPBACK[0] if lacks_name else "",
+    }
+    config = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": name, "cluster": {key: value for key, value in cluster.items() if value}}],
+        "users": [{"name": name, "user": {"token": token}}],
+        "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
+        "current-context": name,
+    }
+    return render_yaml(config)
+
+
+async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
+    from node.auth.client_certificates import new_client_certificate
+
+    is_docker, is_user, key = row.orchestration == "swarm", call.caller.kind == "user", new_api_key(call.rng)
+    base, authority, lacks_name = _find_server(call, is_docker=is_docker)
+    url = f"{base}/r/projects/{format_id('project', row.id)}/{row.orchestration}"
+    name = client_context_name(row.name)
+    if is_docker:
+        certificate, files = new_client_certificate(key.access)
+        stored, files = hash_certificate(certificate), files | ({"ca.pem": authority} if authority else {})
+    else:
+        config = _render_kubeconfig(name, url, authority, f"{key.access}:{key.secret}", lacks_name=lacks_name)
+        stored, files = key.stored, {"config": config}
+    command = CreateApiKey(
+        uuid=call.draw_uuid(),
+        environment_id=None if is_user else row.id,
+        account_id=call.caller.account_id if is_user else None,
+        name="docker" if is_docker else "kubectl",
+        description=f"for {url}"[:255],
+        public=key.access,
+        secret_hash=stored,
+        role=call.caller.role,
+    )
+    return ClientConfig(name, url, (await call.node.replica.submit(command)).id, files)
+
+
+def _why_forbidden(call: Call, row: Environment) -> str | None:
+    is_container = call.caller.container_id is not None
+    return "the key of a container makes no keys, which would outlive it: ask a member" if is_container else None
+
+
+CLIENT_CONFIG_ACTION = Action(
+    "clientconfig",
+    frozenset({"active"}),
+    output=CLIENT_CONFIG.id,
+    answer=_make,
+    when=lambda call, row: row.orchestration != "cattle",
+    why_forbidden=_why_forbidden,
+    status=200,
+)

@@ -1,0 +1,45 @@
+"""Certificates in place of a key's secret, for Docker's client, which has no other place for a secret of one daemon.
+
+The key's row has the certificate's digest, and TLS proves that the client has its private key.  The issuer proves
+nothing, and its key is no secret: it exists because `ssl` takes only certificates of an issuer that it knows.
+"""
+
+from datetime import UTC, datetime
+from functools import cache
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from protocol.pki import Certificate, PrivateKey, certificate_to_der, certificate_to_pem, key_to_pem, new_key
+
+_ISSUER = "Corral API keys"
+_ISSUER_KEY = ec.derive_private_key(1, ec.SECP256R1())
+
+
+@cache
+def issuer_pem() -> str:
+    """Return the certificate with which a server accepts those of `new_client_certificate`."""
+    return certificate_to_pem(_issue(_ISSUER, _ISSUER_KEY)).decode()
+
+
+def new_client_certificate(access_key: str) -> tuple[bytes, dict[str, str]]:
+    """Return a certificate as DER, and with its private key as the files that Docker expects."""
+    key = new_key()
+    made = _issue(access_key, key)
+    return certificate_to_der(made), {
+        "cert.pem": certificate_to_pem(made).decode(),
+        "key.pem": key_to_pem(key).decode(),
+    }
+
+
+def _issue(name: str, key: PrivateKey) -> Certificate:
+    """It does not expire: it ends with its key."""
+    issuer, subject = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, each)]) for each in (_ISSUER, name))
+    return (
+        x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number())
+        .not_valid_before(datetime(2000, 1, 1, tzinfo=UTC))
+        .not_valid_after(datetime(9999, 1, 1, tzinfo=UTC))
+        .add_extension(x509.BasicConstraints(ca=name == _ISSUER, path_length=None), critical=True)
+        .sign(_ISSUER_KEY, hashes.SHA256())
+    )
