@@ -56,7 +56,7 @@ from node.host.machines import CloudMachines
 from node.host.metadata import MetadataServer
 from node.host.names import Names
 from node.host.names_check import ask_names
-from node.host.orchestrator import Orchestrator
+from node.host.orchestrator import FOLDER, Orchestrator
 from node.host.overlay_loop import OverlayLoop
 from node.host.readmission import Readmission, Rejoiner
 from node.host.recovery import Recoverer
@@ -368,7 +368,7 @@ class Node:
 
     def _make_orchestrator(self, identity: Identity, folder: DataFolder) -> Orchestrator:
         adapters = self._adapters
-        outside = (folder.path / "orchestrator", identity.seal_private, adapters.now_ms, adapters.rng, adapters.offload)
+        outside = (folder.path / FOLDER, identity.seal_private, adapters.now_ms, adapters.rng, adapters.offload)
         return Orchestrator(self.me, self.consensus, adapters.engine, self.link, *outside)
 
     def _make_overlay_loop(self, identity: Identity) -> OverlayLoop | None:
@@ -516,6 +516,7 @@ class Node:
             describe_firewall=self._describe_firewall,
         )
         remove_overlay = [self._overlay_loop.remove] if self._overlay_loop else []
+        removals = [each.remove_all for each in (self._orchestrator, self._agent, self._balancers)]
         self.operations = NodeOperations(
             self.identity,
             consensus,
@@ -524,11 +525,7 @@ class Node:
             api_certificate=self._api_certificate.shown,
             copies=lambda: self.claims.findings,
             recoverer=self._recoverer,
-            cleanups=(
-                *(each.remove_all for each in (self._orchestrator, self._agent, self._balancers)),
-                *remove_overlay,
-                self._names.stop_server,
-            ),
+            cleanups=(*removals, *remove_overlay, self._names.stop_server),
             join_gossip=self._join_gossip,
             wake_leader=self._leader_loop.wakeup.set,
             now_ms=adapters.now_ms,

@@ -71,14 +71,18 @@ def name_left_data(session: ApiSession, services: Iterable[Mapping[str, Any]]) -
 
 def lose_data_option() -> Callable[[F], F]:
     """The option without which a host that holds data is not removed."""
-    return click.option("--lose-data", is_flag=True, help="Give up the volumes and folders that only this host has.")
+    return click.option("--lose-data", is_flag=True, help="Give up the data that only this host has.")
 
 
-def name_lost_data(session: ApiSession, host_path: str, name: str, *, lose_data: bool) -> None:
+def name_lost_data(
+    session: ApiSession, host_path: str, name: str, *, lose_data: bool, hands_over: bool = False
+) -> None:
     """Print the data that is lost with a host; CliError if there is some, and the user has not given it up."""
     if "localData" not in session.client.get(host_path)["links"]:
         return  # The node is of an earlier release.
     data = session.client.get(f"{host_path}/localdata")
+    if hands_over and data["isOnlyControl"]:
+        data = {"count": data["count"] - 1, "volumes": data["volumes"][1:]}
     if not data["count"]:
         return
     more = data["count"] - len(data["volumes"])

@@ -15,6 +15,7 @@ from node.engine.secret_folder import SecretFolder
 from node.installation.container import IS_IMAGE
 from node.joining.leftovers import LeftoversError
 from node.ports import EngineError
+from node.store.identity import Identity
 
 
 def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
@@ -29,7 +30,7 @@ def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bo
         what = f"its containers and its copy of the state of cluster {identity.cluster_id[:12]}"
         session.confirm(f"Remove from {identity.name} {what}? If it is the last host, the cluster ends.", yes=yes)
         try:
-            trio.run(_remove_traces, place)
+            trio.run(_remove_traces, place, identity)
         except (EngineError, LeftoversError, ControlError) as error:
             raise CliError("this host is not clean yet", str(error), "see to that, and run this again") from None
         # The data goes last: until then the command can be repeated.
@@ -39,13 +40,25 @@ def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bo
     click.echo(f"{identity.name} has left; {then}")
 
 
-async def _remove_traces(place: DaemonSettings) -> None:
+async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
+    """Take Kubernetes or Swarm off this host before its data folder goes, in which pods may have mounts."""
+    from node.engine.dockerd import DockerEngine
+    from node.host.orchestrator import remove_stopped
+
+    try:
+        await remove_stopped(folders.data, DockerEngine(cluster_id, resolv_dir=folders.data / "resolv"))
+    except EngineError as error:
+        raise CliError("this host is not clean yet", str(error), "see to that, and run this again") from None
+
+
+async def _remove_traces(place: DaemonSettings, identity: Identity) -> None:
     folders = place.folders
     await version_asker(place)()  # Without Docker it would seem that there are no containers.
     if (leftovers := await look_for_leftovers(place)) is not None:
         found = leftovers.check(folders.data, is_joining=True)
         if found is not None and found.level == "fail":
             raise CliError("nothing was removed", found.detail, found.try_)
+        await remove_orchestrator(folders, identity.cluster_id)
         await leftovers.remove()
     await end_server(folders.dns_socket)
     SecretFolder(folders.secrets).drop(besides=())

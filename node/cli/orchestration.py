@@ -1,4 +1,4 @@
-"""What `swarm` and `kubernetes` share: the check of the environment's choice, and `status`."""
+"""What `swarm` and `kubernetes` share: the check of the choice, `status`, and the leaving of a control host."""
 
 import time
 from collections.abc import Sequence
@@ -16,6 +16,7 @@ from node.cli.waiting import display_for
 
 Json = dict[str, Any]
 POLL_SECONDS = 0.5
+HAND_OVER_SECONDS = 300.0
 COLUMNS = (
     Column("ID", lambda row: row["id"]),
     Column("HOST", lambda row: row["host"]),
@@ -66,6 +67,35 @@ def _wait(session: ApiSession, name: str, seconds: float) -> list[Json]:
     finally:
         display.end()
     return rows
+
+
+def can_hand_over(session: ApiSession, host_path: str) -> bool:
+    """Whether a host is a manager or a control host, and another one can take its place."""
+    host = session.client.get(host_path)
+    if not (host.get("orchestration") or {}).get("control"):
+        return False
+    hosts = session.client.list(f"/v1/projects/{host['accountId']}/hosts")
+    others = (each for each in hosts if each["id"] != host["id"] and each["state"] == "active")
+    return any(host_status(each, "")["phase"] in ("starting", "ready") for each in others)
+
+
+def hand_over(session: ApiSession, host_path: str, name: str) -> None:
+    """Deactivate a host, and return when it is no manager or control host any more."""
+    display, end = display_for(session), time.monotonic() + HAND_OVER_SECONDS
+    try_ = f"`node leave` again, perhaps with --force; or `node host activate {name}` to stay"
+    try:
+        if session.client.get(host_path)["state"] == "active":
+            session.client.post(f"{host_path}/?action=deactivate")
+        while (status := host_status(session.client.get(host_path), ""))["control"]:
+            told = clean(status["message"])
+            display.show([f"{name} hands its control role to another host{told and f': {told}'}"])
+            if time.monotonic() > end:
+                raise NotConverged(f"{name} has not left: no other host has taken its control role", told, try_)
+            time.sleep(POLL_SECONDS)
+    except KeyboardInterrupt:
+        raise Interrupted(f"{name} has not left, and is inactive", try_=try_) from None
+    finally:
+        display.end()
 
 
 def status_command(name: str) -> click.Command:

@@ -6,12 +6,14 @@ Level-triggered.  A file says for which choice the host was set up; after anothe
 import importlib
 import logging
 import shutil
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, suppress
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from random import Random
+from random import Random, SystemRandom
+from typing import cast
 
 import msgspec
 import trio
@@ -34,6 +36,10 @@ from protocol.messages import Kind
 EVERY = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
 """Seconds between steps, by phase."""
 IDLE = 600.0
+STEP_TIMEOUT = 600.0
+REMOVE_TIMEOUT = 120.0
+FOLDER = "orchestrator"
+"""In the data folder."""
 ASK_TIMEOUT = 60.0
 CONTENTS = b"contents"
 """The one question that is not for `Keeper.answer`."""
@@ -41,6 +47,11 @@ CONTENTS_TIMEOUT = 20.0
 MAX_CONTENTS = 20
 
 log = logging.getLogger("corral.orchestrator")
+
+
+def _import_keeper(name: str, outside: KeeperOutside) -> Keeper:
+    keeper: Keeper = importlib.import_module(f"node.orchestrators.{name}.keeper").make_keeper(outside)
+    return keeper
 
 
 @dataclass(slots=True, eq=False)
@@ -56,10 +67,12 @@ class Orchestrator:
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
+    make_keeper: Callable[[str, KeeperOutside], Keeper] = _import_keeper
     _keeper: Keeper | None = None
     _choice: str | None = None
     """What this host is set up for; None until the file is read."""
     _has_left: bool = False
+    _stepping: trio.CancelScope = field(default_factory=trio.CancelScope)
     _lock: trio.Lock = field(default_factory=trio.Lock)
     _wakeup: Wakeup = field(default_factory=Wakeup)
 
@@ -80,9 +93,11 @@ class Orchestrator:
             async with self._lock:
                 state = self.consensus.state
                 host = None if self._has_left else host_of_node(state, self.me)
-                status = None if host is None else await self._step(state, host)
+                status, self._stepping = None, trio.CancelScope()
+                with self._stepping:
+                    status = None if host is None else await self._step(state, host)
             wait = IDLE if status is None else EVERY[status.phase]
-            if host is not None and status != host.orchestrator:
+            if host is not None and not self._has_left and status != host.orchestrator:
                 wait = min(wait, EVERY["problem"])
                 with suppress(RefusedError, Unavailable):
                     await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
@@ -91,11 +106,12 @@ class Orchestrator:
     async def remove_all(self) -> None:
         """Take the orchestrator off this host, which leaves the cluster; raises EngineError."""
         self._has_left = True
+        self._stepping.cancel()
         async with self._lock:
             try:
                 await self._remove()
-            except OrchestratorError as error:
-                raise EngineError("failed", str(error)) from None
+            except* (OrchestratorError, EngineError, OSError) as errors:
+                raise EngineError("failed", str(first_error(errors))) from None
 
     async def ask(self, host: Host, payload: bytes) -> bytes:
         """Return the answer of a host's keeper; raises OrchestratorError."""
@@ -151,8 +167,9 @@ class Orchestrator:
         before = host.orchestrator or OrchestratorStatus(phase="starting")
         status: OrchestratorStatus | None = before
         try:
-            status = await self._follow(state, host)
-        except* (OrchestratorError, EngineError) as errors:
+            with _limited(STEP_TIMEOUT, "a step"):
+                status = await self._follow(state, host)
+        except* (OrchestratorError, EngineError, OSError) as errors:
             message = str(first_error(errors))[:MAX_STATUS_MESSAGE]
             if message != before.message:
                 log.warning("%s", message)
@@ -168,6 +185,10 @@ class Orchestrator:
             # An old state, or that of a backup, may not know the choice that runs here.
             if not self.consensus.is_current or state.cluster.is_paused:
                 return OrchestratorStatus(phase="starting", message="waits for the cluster's current state")
+            name, _, chosen_at = self._read_choice().partition(" ")
+            if int(chosen_at or 0) > environment.chosen_at:  # As after the restore of a backup.
+                try_ = "to give it up, change the environment's orchestration, or `node leave`"
+                raise OrchestratorError(f"this host has a {name} that is newer than the cluster's state: {try_}")
             await self._remove()
             if wanted:
                 await self.offload(partial(_write_choice, self.folder, wanted))
@@ -182,7 +203,8 @@ class Orchestrator:
 
     async def _remove(self) -> None:
         if choice := self._read_choice():
-            await self._load(choice).remove()
+            with _limited(REMOVE_TIMEOUT, f"removing {choice.partition(' ')[0]}"):
+                await self._load(choice).remove()
             self._keeper = None
             await self.offload(partial(shutil.rmtree, self.folder))
             self._choice = ""
@@ -200,11 +222,25 @@ class Orchestrator:
                 offload=self.offload,
                 is_current=lambda: self.consensus.is_current,
             )
-            name = choice.partition(" ")[0]
-            self._keeper = importlib.import_module(f"node.orchestrators.{name}.keeper").make_keeper(outside)
+            self._keeper = self.make_keeper(choice.partition(" ")[0], outside)
         return self._keeper
 
 
+async def remove_stopped(data: Path, engine: StreamingEngine) -> None:
+    """Take the orchestrator off a host whose daemon does not run; raises EngineError."""
+    outside = (data / FOLDER, b"", lambda: time.time_ns() // 1_000_000, SystemRandom(), trio.to_thread.run_sync)
+    await Orchestrator(NodeId(""), cast(Consensus, None), engine, cast(Link, None), *outside).remove_all()
+
+
+@contextmanager
+def _limited(seconds: float, what: str) -> Iterator[None]:
+    with trio.move_on_after(seconds):
+        yield
+        return
+    raise OrchestratorError(f"{what} has not ended within {seconds:.0f} s: see this host's log")
+
+
 def _write_choice(folder: Path, choice: str) -> None:
+    shutil.rmtree(folder, ignore_errors=True)  # A removal may have been cut off after the file was gone.
     folder.mkdir(mode=0o700, exist_ok=True)
     write_private(folder / "choice", choice.encode())

@@ -42,11 +42,16 @@ class Keeper(Protocol):
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         """Look at everything, and act on the difference.
 
-        Called after changes of environments and hosts, and on a timer; also with a stale or a paused state.
+        Called after changes of environments and hosts, and on a timer; also with a stale or a paused state.  It is
+        cancelled when the host leaves.  A drain counts as done once the phase is not `starting`, and `node leave` waits
+        until an inactive host has given up `is_control`.
         """
 
     async def remove(self) -> None:
-        """Take the orchestrator off this host, but leave the volumes of users; it may never have been set up."""
+        """Take the orchestrator off this host, but leave the volumes of users; it may never have been set up.
+
+        Also called without a daemon: neither this nor `make_keeper` may use `replica`, `ask` or `is_current`.
+        """
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
         """Answer `KeeperOutside.ask` or the API of any host of the cluster; `payload` is untrusted."""

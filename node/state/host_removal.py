@@ -32,9 +32,24 @@ def _described(state: State, data: HostData) -> str:
     return f"{name} ({', '.join(users[:MAX_NAMED])})" if users else name
 
 
+def is_only_control(state: State, host: Host) -> bool:
+    """Whether no other host has the data of the environment's Kubernetes or Swarm."""
+    hosts = (each for each in state.hosts.values() if each.environment_id == host.environment_id and not each.removed)
+    return [each.id for each in hosts if each.orchestrator and each.orchestrator.is_control] == [host.id]
+
+
+def describe_host_data(state: State, host: Host) -> list[str]:
+    """Return all that is lost with a host, first the objects of its orchestrator."""
+    found = describe_data(state, data_on_host(state, host.id))
+    if not is_only_control(state, host):
+        return found
+    name = state.environments[host.environment_id].orchestration.capitalize()
+    return [f"all objects of {name} (`node host deactivate {host.name}` hands them to another active host)", *found]
+
+
 def summarize_data(state: State, host_id: int) -> str:
     """Return the data that is lost with a host in one line; empty if there is none."""
-    found = describe_data(state, data_on_host(state, host_id))
+    found = describe_host_data(state, state.hosts[host_id])
     more = f" and {len(found) - MAX_NAMED} more" if len(found) > MAX_NAMED else ""
     return ", ".join(found[:MAX_NAMED]) + more
 

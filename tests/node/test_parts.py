@@ -121,6 +121,7 @@ from tests.node.host.test_backups import BackingUp
 from tests.node.host.test_claims import make_claims
 from tests.node.host.test_machines import CloudSite
 from tests.node.host.test_names import METADATA, FakeServer
+from tests.node.host.test_orchestrator import READY, KeptHost
 from tests.node.host.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
@@ -749,6 +750,15 @@ async def keys_are_rotated(folder: Path) -> None:
             await until(lambda: (keys.applied.number, keys.applied.step) == (1, "done"))
 
 
+async def orchestrator_is_kept(folder: Path) -> None:
+    fault, host = Fault(), KeptHost(folder)
+    host.part.make_keeper = fault.before(host.part.make_keeper)
+    async with supervised("orchestrator", host.part.run):
+        fault.is_armed = True
+        host.choose("swarm")
+        await until(lambda: host.status == READY)
+
+
 async def catalog_is_refreshed(folder: Path) -> None:
     fault, site = Fault(), Site()
     site.apply(AddCatalogSource(uuid="s", name="shop", url="https://git.example/shop", username="ada", copy=COPY))
@@ -795,6 +805,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
 
 
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
+    "orchestrator": orchestrator_is_kept,
     "catalogs": catalog_is_refreshed,
     "confirmations": account_is_confirmed,
     "machines": machine_is_created,

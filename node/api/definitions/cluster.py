@@ -16,7 +16,7 @@ from node.api.derived.reach import describe_isolation, isolated_since, spare_vot
 from node.model import Cluster, Host
 from node.plan.engine_health import describe_engine, hosts_without_engine
 from node.plan.host.backups import state_backup_alarms
-from node.plan.host.problems import host_problems
+from node.plan.host.problems import host_problems, orchestrator_problem
 from node.plan.host.volume_backups import backup_alarms
 from node.plan.leader.machines import machine_alarms
 from node.plan.tunnel_health import describe_tunnel
@@ -80,6 +80,7 @@ def _alarms(call: Call) -> list[str]:
     hosts = host_problems(call.state, call.members, view.voters, view.node)
     engines = [host for host in hosts_without_engine(call.state) if is_admin or call.owns(host.environment_id)]
     tunnels = [host for host in call.state.hosts.values() if describe_tunnel(host)]
+    keepers = [host for host in call.state.hosts.values() if is_admin or call.owns(host.environment_id)]
     quotas = [each for each in call.node.quota_alarms() if is_admin or call.owns(each.share)]
     return [
         *filter(None, (describe_isolation(call),)),
@@ -88,6 +89,7 @@ def _alarms(call: Call) -> list[str]:
         *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
         *(f"{host.name}: {describe_engine(host)}" for host in engines),
         *(f"{host.name}: {describe_tunnel(host)}" for host in tunnels if is_admin or call.owns(host.environment_id)),
+        *(f"{host.name}: {problem}" for host in keepers if (problem := orchestrator_problem(host))),
         *(each.text for each in quotas),
         *(machine_alarms(call.state) if is_admin else ()),
         *backup_alarms(call.state, call.now, lambda environment_id: is_admin or call.owns(environment_id)),

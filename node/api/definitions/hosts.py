@@ -33,11 +33,10 @@ from node.api.http_server.errors import ApiError
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, describe_engine
-from node.plan.host.problems import problem_text
+from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
-from node.state.host_removal import describe_data, host_removal
+from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import amounts_of, reserved_on
-from node.state.resources.volumes import data_on_host
 from node.state.tables.machines import machine_under
 
 MAX_LISTED = 100
@@ -74,7 +73,7 @@ def _message(call: Call, row: Host) -> str | None:
     if row.removed is not None:
         return None
     absence = describe_isolation(call) if row.node == call.consensus.node else describe_absence(call, row)
-    keeper = row.orchestrator.message if row.orchestrator and row.orchestrator.phase == "problem" else None
+    keeper = orchestrator_problem(row)
     told = (absence, describe_engine(row), describe_tunnel(row), problem_text(call.members.get(row.node)), keeper)
     return "; ".join(each for each in told if each) or None
 
@@ -83,7 +82,9 @@ def _drain(call: Call, row: Host) -> Values | None:
     if row.drain is None:
         return None
     pods = pods_left(call.state, row)
-    return drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
+    values = drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
+    is_busy = row.up and row.orchestrator is not None and row.orchestrator.phase == "starting"
+    return values | {"state": "draining"} if is_busy else values
 
 
 def _values(call: Call, row: Host) -> Values:
@@ -136,8 +137,8 @@ def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
 
 
 def _data_values(call: Call, row: Host) -> Values:
-    found = describe_data(call.state, data_on_host(call.state, row.id)) if row.removed is None else []
-    return {"count": len(found), "volumes": found[:MAX_LISTED]}
+    found = describe_host_data(call.state, row) if row.removed is None else []
+    return {"count": len(found), "volumes": found[:MAX_LISTED], "isOnlyControl": is_only_control(call.state, row)}
 
 
 HOST_DATA = Definition(
@@ -145,6 +146,7 @@ HOST_DATA = Definition(
     plural="hostData",
     fields={
         "count": define("int", description="volumes and folders that only this host has"),
+        "isOnlyControl": define("boolean", description="then the objects of Kubernetes or Swarm are the first entry"),
         "volumes": define("array[string]", description=f"the first {MAX_LISTED}, each with its services in brackets"),
     },
     acl={"admin": "", "project": ""},

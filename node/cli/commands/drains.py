@@ -49,9 +49,15 @@ def _brief(each: Json) -> str:
     return _describe({**each, "why": each["why"].partition(": ")[0]} if each["progress"] == "waiting" else each)
 
 
+def _keeper_says(row: Json) -> str:
+    return clean((row.get("orchestration") or {}).get("message", ""))
+
+
 def describe_progress(name: str, row: Json, total: int) -> str:
     """Return one line about a host that is drained."""
     left = _left(row)
+    if not left and drain_of(row)["state"] == "draining":
+        return f"host {clean(name)}: {_keeper_says(row) or 'draining'}"
     if not left:
         return f"host {clean(name)}: drained"
     # What cannot move now comes first: someone may have to make room.
@@ -86,14 +92,15 @@ def wait_for_drains(
             ]
             display.show(lines)
             left, now = [_left(row) for row in rows], clock()
-            if not any(left):
+            if not any(left) and all(drain_of(row)["state"] != "draining" for row in rows):
                 return rows
             if left != before:
                 before, moved = left, now
             if now - max(moved, started + (deadline or 0)) >= session.settings.wait_timeout:
                 what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
                 try_ = f"it continues: see `node host ls`; `node host activate {names}` takes it back"
-                raise NotConverged(what, "; ".join(_describe(each) for rest in left for each in rest), try_)
+                why = "; ".join(_describe(each) for rest in left for each in rest)
+                raise NotConverged(what, why or "; ".join(lines), try_)
             sleep(POLL_SECONDS if now - started < SLOW_AFTER else SLOW_POLL_SECONDS)
     except KeyboardInterrupt:
         try_ = f"`node host ls` shows how far it is; `node host activate {names}` takes it back"

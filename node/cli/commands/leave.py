@@ -12,6 +12,7 @@ from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError, Interrupted, NotConverged, program
 from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
+from node.cli.orchestration import can_hand_over, hand_over
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 from node.config import DATA_DIR, Folders
 from node.installation.container import LEFT, read_membership
@@ -76,9 +77,13 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
     if is_last and not force:
         why = "this is the last host: the cluster would end, and its stacks would be forgotten"
         raise CliError(f"{name} does not leave", why, "`node leave --force` if you want that")
+    host_path = f"/v1/hosts/{own.get('hostId')}"
+    hands_over = bool(own.get("hostId")) and not force and can_hand_over(session, host_path)
     if own.get("hostId"):
-        name_lost_data(session, f"/v1/hosts/{own['hostId']}", name, lose_data=lose_data)
+        name_lost_data(session, host_path, name, lose_data=lose_data, hands_over=hands_over)
     session.confirm(f"Remove {name} from cluster {cluster['uuid'][:12]}, with all its containers?", yes=yes)
+    if hands_over:
+        hand_over(session, host_path, name)
     session.note(f"{name} leaves: its containers are removed, then its overlay and its names")
     daemon = _daemon_behind(path)
     try:

@@ -43,6 +43,8 @@ def command(session: ApiSession, yes: bool) -> None:
     """
     import trio
 
+    from node.cli.leaving import remove_orchestrator
+
     if (way := OTHERWISE.get(installed_by())) is not None:
         raise CliError(f"Corral came to this host as {way[0]}", None, f"`node leave`, then {way[1]}")
     if os.geteuid() != 0:
@@ -54,6 +56,7 @@ def command(session: ApiSession, yes: bool) -> None:
     names = [str(each) for each in (*paths, leftovers.describe() if leftovers else "") if each]
     if names:
         session.confirm(f"Remove {', '.join(names)}?", yes=yes)
+    trio.run(remove_orchestrator, folders)
     if leftovers is not None:
         trio.run(clear_leftovers, leftovers)
     is_managed = unit.UNIT in paths and unit.SYSTEMD.is_dir()

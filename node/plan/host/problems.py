@@ -102,6 +102,12 @@ def problem_text(member: MemberView | None) -> str | None:
     return ": ".join(_WORDS.get(problem, _UNKNOWN)) if problem else None
 
 
+def orchestrator_problem(host: Host) -> str | None:
+    """Return what a host that is up reports as the problem of its Kubernetes or Swarm."""
+    status = host.orchestrator
+    return status.message if host.up and status is not None and status.phase == "problem" else None
+
+
 def host_problems(
     state: State, members: Mapping[NodeId, MemberView], voters: Collection[NodeId], me: NodeId
 ) -> list[HostProblem]:

@@ -32,8 +32,10 @@ def changed_topics(node: NodeId, before: State | None, state: State, changes: Se
 
 
 def _is_reworded(before: State, after: State, change: Change) -> bool:
-    """Whether only the description of a row changed: no loop needs that."""
+    """Whether only the description of a row, or the message of its orchestrator, changed: no loop needs that."""
     old, new = (getattr(state, change.table).get(change.id) for state in (before, after))
     if old is None or new is None or not hasattr(new, "description"):
         return False
+    if change.table == "hosts" and old.orchestrator and new.orchestrator:
+        old = replace(old, orchestrator=replace(old.orchestrator, message=new.orchestrator.message))
     return bool(replace(old, description=new.description) == new)

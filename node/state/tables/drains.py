@@ -60,7 +60,11 @@ def drain_host(txn: Txn, command: DrainHost) -> Done:
             message = f"expected a deadline of at most 30 days, got {command.deadline_ms} ms"
             raise RefusedError("InvalidOption", message, "deadlineMillis")
         drain = msgspec.structs.replace(drain, until=txn.at + command.deadline_ms)
-    txn.put(msgspec.structs.replace(row, state="inactive", drain=drain))
+    status = row.orchestrator
+    if row.drain is None and status is not None and status.phase == "ready":
+        # The drain is not done before the host has seen it, and says so.
+        status = msgspec.structs.replace(status, phase="starting")
+    txn.put(msgspec.structs.replace(row, state="inactive", drain=drain, orchestrator=status))
     return Done("host", row.id)
 
 

@@ -148,7 +148,11 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         if (plane := control_plane_of(txn.view(), row.id)) is not None:
             txn.drop(ControlPlane, plane.id)
             drop_unused_keys(txn, row.id)
-        row = msgspec.structs.replace(row, orchestration=command.orchestration, chosen_at=txn.at, swarm=None)
+        chosen_at = max(txn.at, row.chosen_at + 1)
+        row = msgspec.structs.replace(row, orchestration=command.orchestration, chosen_at=chosen_at, swarm=None)
+        for host in list(txn.table(Host).values()):
+            if host.environment_id == row.id and host.orchestrator is not None:
+                txn.put(msgspec.structs.replace(host, orchestrator=None))
     txn.put(
         msgspec.structs.replace(
             row,

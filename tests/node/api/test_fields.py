@@ -71,6 +71,9 @@ async def test_change_to_a_good_value_of_any_field_is_made_and_shows_it(definiti
     tried = trial(world, definition)
     # These settings take no plain word.
     row = next(each for each in await rows_of(world, definition) if not each["id"].startswith("1s!acme."))
+    if definition.id == "project":  # Only an empty one changes its orchestration.
+        row = (await tried.caller.client.ask("POST", "/v1/projects", {"name": "empty"}, tried.caller.headers)).body
+        tried = trial(world, definition)
     await tried.take("PUT", row["links"]["self"], definition.id, "update", {})
     tried.check()
 
