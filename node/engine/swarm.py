@@ -20,6 +20,7 @@ READ_TIMEOUT = 20.0
 WRITE_TIMEOUT = 60.0
 BRIDGE = "/networks/docker_gwbridge"
 """Docker makes it for a swarm, and leaves it behind."""
+TASK_LABEL = "com.docker.swarm.task.id"
 NO_DOCKER = "Swarm needs Docker, and this host's engine is another (`--engine memory`)"
 
 
@@ -89,6 +90,10 @@ class DockerSwarm:
         """Name the services, secrets and configs."""
         kinds = ("service", "secret", "config")
         return [f"{kind} {each['Spec']['Name']}" for kind in kinds for each in await self._call("GET", f"/{kind}s")]
+
+    async def has_tasks(self) -> bool:
+        """Whether tasks run on this host."""
+        return bool(await self._call("GET", f"/containers/json?filters={quote(json.dumps({'label': [TASK_LABEL]}))}"))
 
     async def has_bridge(self) -> bool:
         return any(each["Name"] == "docker_gwbridge" for each in await self._call("GET", "/networks"))

@@ -26,6 +26,7 @@ from node.api.definitions.networking import all_labels, machine_of
 from node.api.definitions.orchestration import CHOICE_FIELDS, check_no_contents, choice_values, read_choice
 from node.api.definitions.storage import all_images, pool_of
 from node.api.definitions.streams import PROJECT_LINKS
+from node.api.definitions.swarm_recovery import SWARM_ACTIONS
 from node.api.definitions.volumes import volumes_of
 from node.api.derived.rows import (
     Derived,
@@ -247,6 +248,7 @@ PROJECT = Definition(
         ),
         PROJECT_LOG_ACTION,
         CLIENT_CONFIG_ACTION,
+        *SWARM_ACTIONS,
     ),
     acl={"admin": "crud", "project": "r", "user": "crud"},
     rows=_rows,

@@ -3,6 +3,7 @@
 import click
 
 from node.cli.commands.client_configs import docker_context
+from node.cli.commands.swarm_recovery import recover
 from node.cli.lazy import CliGroup
 from node.cli.orchestration import status_command
 
@@ -14,3 +15,4 @@ def command() -> None:
 
 command.add_command(status_command("swarm"))
 command.add_command(docker_context)
+command.add_command(recover)

@@ -28,7 +28,6 @@ ASK_TIMEOUT = 10.0
 ASK_EVERY_MS = 10_000
 PATIENCE_MS = 30_000
 """How long it may take to elect a leader, or to reach one, before that is a problem."""
-HANDOVER_TIMEOUT = 40.0
 
 FOREIGN = (
     "Docker is in a swarm that is not this environment's: if nobody needs it, run `docker swarm leave --force` there"
@@ -64,7 +63,6 @@ class SwarmKeeper:
         self._confirmed_at = 0
         """When the managers last listed this host as ready."""
         self._majority_at = 0
-        self._has_warned = False
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         environment = state.environments[host.environment_id]
@@ -78,7 +76,10 @@ class SwarmKeeper:
             if local.state == "locked" and move != "leave":
                 return self._status("problem", LOCKED)
             if move == "stay":
-                return await self._stay(state, host, local)
+                status = await self._stay(state, host, local)
+                if status.phase == "ready" and host.drain is not None and await self._docker.has_tasks():
+                    return replace(status, phase="starting", message="its tasks move to other hosts")
+                return status
             if not self._may_change:
                 return self._status("starting", "waits for the cluster's current state")
             if local.has_live_restore:
@@ -88,14 +89,8 @@ class SwarmKeeper:
             return self._status("problem", str(error))
 
     async def remove(self) -> None:
-        state, me = self._outside.replica.state, self._outside.replica.consensus.node
-        host = max((each for each in state.hosts.values() if each.node == me), key=lambda each: each.id, default=None)
-        if self._note is not None:
-            if membership.recognise(await self._docker.local(), self._note, "", None, ()) is not None:
-                if host is not None:
-                    await self._hand_over(state, host)
-                await self._docker.leave()
-            await self._write(None)
+        if self._note is not None and membership.recognise(await self._docker.local(), self._note, "", None, ()):
+            await self._leave()
         if self._made_bridge.exists() and (await self._docker.local()).state == "inactive":
             await self._docker.remove_bridge()
 
@@ -269,26 +264,6 @@ class SwarmKeeper:
                 await self._docker.remove_node(node.id)
         except EngineError as error:  # Mostly a node has changed since it was listed.
             log.info("a change of the swarm's nodes is repeated: %s", error)
-
-    async def _hand_over(self, state: State, host: Host) -> None:
-        """Wait until other hosts manage the swarm, if it goes on; the second call does not insist."""
-        note, environment = self._note, state.environments.get(host.environment_id)
-        others = [each for each in hosts_of(state, host.environment_id) if each.id != host.id]
-        if note is None or environment is None or environment.swarm is None or note.choice != _choice(environment):
-            return
-        if note.epoch != environment.swarm.epoch or not any(status_of(each).swarm_node for each in others):
-            return
-        with trio.move_on_after(0 if self._has_warned else HANDOVER_TIMEOUT):
-            while (await self._docker.local()).is_manager:
-                with suppress(EngineError):
-                    roster = nodes.make_roster(await self._docker.nodes(), others, note.epoch)
-                    if not any(nodes.is_in_charge(roster, each) for each in roster.hosts):
-                        await self._manage(roster)
-                await trio.sleep(0.5)
-            return
-        if not self._has_warned:
-            self._has_warned = True
-            raise OrchestratorError("no other host has taken over as the swarm's manager (`node swarm status`)")
 
     async def _survival(self, state: State, host: Host) -> Survival:
         local, note = await self._look(state, host)

@@ -1,0 +1,79 @@
+"""The actions of a project that plan and start the recovery of its swarm."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import msgspec
+import trio
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.commands import RecoverSwarm
+from node.model import Environment, Host, RefusedError
+from node.orchestrators.keeper import OrchestratorError
+
+if TYPE_CHECKING:
+    from node.orchestrators.swarm.recovery import SwarmRecovery
+
+ASK_TIMEOUT = 25.0
+_STATES = frozenset({"active"})
+
+
+async def _plan(call: Call, row: Environment, data: Input) -> "SwarmRecovery":
+    # Imported late: most clusters have no swarm.
+    from node.orchestrators.swarm.membership import hosts_of
+    from node.orchestrators.swarm.model import AskSurvival, Survival
+    from node.orchestrators.swarm.recovery import plan_recovery
+
+    hosts, said = hosts_of(call.state, row.id), dict[int, Survival]()
+
+    async def ask(host: Host) -> None:
+        with suppress(OrchestratorError, msgspec.DecodeError):
+            if call.node.orchestrator is not None:
+                answer = await call.node.orchestrator.ask(host, msgspec.json.encode(AskSurvival()))
+                said[host.id] = msgspec.json.decode(answer, type=Survival)
+
+    with trio.move_on_after(ASK_TIMEOUT):
+        async with trio.open_nursery() as nursery:
+            for host in hosts:
+                nursery.start_soon(ask, host)
+    return plan_recovery(row.swarm, hosts, said)
+
+
+def _recover(call: Call, row: Environment, data: Input) -> Deferred:
+    async def as_planned(access: object) -> RecoverSwarm:
+        plan, epoch = await _plan(call, row, data), row.swarm.epoch if row.swarm else 0
+        if (format_id("host", plan.founder.id), plan.is_empty) != (data["hostId"], bool(data.get("empty"))):
+            raise RefusedError("Conflict", "the plan has changed: look at it again, with `node swarm recover`")
+        return RecoverSwarm(host_id=plan.founder.id, chosen_at=row.chosen_at, epoch=epoch, is_empty=plan.is_empty)
+
+    return as_planned
+
+
+def _values(call: Call, plan: "SwarmRecovery") -> Values:
+    founder = {"hostId": format_id("host", plan.founder.id), "hostName": plan.founder.name}
+    return {**founder, "empty": plan.is_empty, "silent": [each.name for each in plan.silent]}
+
+
+def _has_swarm(call: Call, row: Environment) -> bool:
+    return row.orchestration == "swarm"
+
+
+SWARM_ACTIONS = (
+    Action("planswarmrecovery", _STATES, output="swarmRecovery", answer=_plan, status=200, when=_has_swarm),
+    Action("recoverswarm", _STATES, input="swarmRecovery", output="project", command=_recover, when=_has_swarm),
+)
+SWARM_RECOVERY = Definition(
+    id="swarmRecovery",
+    plural="swarmRecoveries",
+    fields={
+        "empty": define("boolean", "c", default=False, description="no manager survives: all services are lost"),
+        "hostId": define("string", "cR", max_length=32, description="the host that becomes the only manager"),
+        "hostName": define("string"),
+        "silent": define("array[string]", description="managers that do not answer; what only they know is lost"),
+    },
+    acl={"admin": "c", "project": "c", "user": "c"},
+    values=_values,
+    is_fleeting=True,
+)
