@@ -26,6 +26,7 @@ from node.store.files import write_private
 
 ASK_TIMEOUT = 10.0
 ASK_EVERY_MS = 10_000
+SPARE_MS = 3600_000
 PATIENCE_MS = 30_000
 """How long it may take to elect a leader, or to reach one, before that is a problem."""
 
@@ -59,6 +60,8 @@ class SwarmKeeper:
         self._note = msgspec.json.decode(self._file.read_bytes(), type=Note | None) if self._file.exists() else None
         self._ailing: dict[str, int] = {}
         """Since when each node is."""
+        self._promoted: dict[int, int] = {}
+        """When each host was promoted, until it is a voter."""
         self._waits_since: int | None = None
         self._confirmed_at = 0
         """When the managers last listed this host as ready."""
@@ -222,7 +225,7 @@ class SwarmKeeper:
         if local.is_manager and local.swarm_id:
             listed = await self._docker.nodes()
             self._majority_at = now
-            roster = nodes.make_roster(listed, hosts_of(state, host.environment_id), note.epoch)
+            roster = nodes.make_roster(listed, hosts_of(state, host.environment_id), note.epoch, self._promoted)
             if self._may_change and nodes.is_in_charge(roster, note.node_id):
                 await self._manage(roster)
             else:
@@ -251,12 +254,16 @@ class SwarmKeeper:
         now = self._outside.now_ms()
         self._ailing = {node: self._ailing.get(node, now) for node in roster.ailing}
         overdue = {node for node, since in self._ailing.items() if now - since >= nodes.GRACE_MS}
+        voters = {each.id for each in roster.nodes if each.is_voter}
+        tried = {host.id for node, host in roster.hosts.items() if node in voters or not host.up}
+        self._promoted = {host: at for host, at in self._promoted.items() if host not in tried and now - at < SPARE_MS}
         try:
             changed = {each.id: each for each in nodes.mirror(roster)}
             if (node := nodes.next_role(roster, overdue)) is not None:
                 log.info("the swarm's node %s becomes a %s", node.id, node.role)
-                changed[node.id] = replace(changed.pop(node.id, node), role=node.role)
-                self._ailing.pop(node.id, None)
+                await self._docker.update_node(replace(changed.pop(node.id, node), role=node.role))
+                if node.role == "manager":
+                    self._promoted[roster.hosts[node.id].id] = now
             for node in changed.values():
                 await self._docker.update_node(node)
             for node in nodes.to_remove(roster, overdue):

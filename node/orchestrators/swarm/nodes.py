@@ -30,6 +30,8 @@ class Roster:
     gone: frozenset[str]
     """Nodes that Corral has made, and that no host is any more."""
     epoch: int
+    spared: Collection[int] = ()
+    """Hosts that have not taken up the role of manager lately: another try would restart their tasks again."""
 
     @property
     def ailing(self) -> set[str]:
@@ -37,13 +39,13 @@ class Roster:
         return {each.id for each in self.nodes if each.role == "manager" and not each.is_reachable} | self.gone
 
 
-def make_roster(nodes: Sequence[SwarmNode], hosts: Sequence[Host], epoch: int) -> Roster:
+def make_roster(nodes: Sequence[SwarmNode], hosts: Sequence[Host], epoch: int, spared: Collection[int]) -> Roster:
     """Match nodes and hosts: by what a host reports, or by the node's label while its host reports none."""
     reported = {status_of(each).swarm_node: each for each in hosts}
     silent = {each.uuid: each for each in hosts if not status_of(each).swarm_node}
     found = {each.id: reported.get(each.id) or silent.get(each.labels.get(HOST_LABEL, "")) for each in nodes}
     gone = frozenset(each.id for each in nodes if found[each.id] is None and HOST_LABEL in each.labels)
-    return Roster(nodes, {node: host for node, host in found.items() if host is not None}, gone, epoch)
+    return Roster(nodes, {node: host for node, host in found.items() if host is not None}, gone, epoch, spared)
 
 
 def is_in_charge(roster: Roster, node_id: str) -> bool:
@@ -77,16 +79,16 @@ def _labels(node: SwarmNode, host: Host) -> dict[str, str]:
 
 def to_remove(roster: Roster, overdue: Collection[str]) -> list[SwarmNode]:
     """Return the nodes to take off the list; `overdue` are those that have been ailing for GRACE_MS."""
-    workers = (each for each in roster.nodes if each.id in roster.gone and each.role == "worker" and not each.is_voter)
-    return [each for each in workers if not each.is_ready or each.id in overdue]
+    # Docker does not demote a manager that is no voter, as after a recovery or a promotion that has failed.
+    ours = (each for each in roster.nodes if not each.is_voter and (each.id in roster.hosts or each.id in roster.gone))
+    return [each for each in ours if each.id in overdue or (each.id in roster.gone and not each.is_ready)]
 
 
 def next_role(roster: Roster, overdue: Collection[str]) -> SwarmNode | None:
     """Return the one node whose role changes next, as it should be."""
-    for node in roster.nodes:
-        if (node.role == "manager") != node.is_voter and (node.id in roster.hosts or node.id in roster.gone):
-            has_failed = node.role == "manager" and (node.id in overdue or not node.is_ready)
-            return replace(node, role="worker") if has_failed else None
+    ours = (each for each in roster.nodes if each.id in roster.hosts or each.id in roster.gone)
+    if any((each.role == "manager") != each.is_voter for each in ours):
+        return None
     voters = [each for each in roster.nodes if each.is_voter]
     dead = {each.id for each in voters if not each.is_reachable and each.id in overdue}
     wanted = _choose(roster, dead, besides=())
@@ -132,4 +134,4 @@ def _can_manage(roster: Roster, node: SwarmNode) -> bool:
         return False
     status = status_of(host)
     is_fit = node.is_ready and host.up and status.phase == "ready" and status.swarm_epoch == roster.epoch
-    return node.address == with_port(host.address) if node.is_voter else is_fit
+    return node.address == with_port(host.address) if node.is_voter else is_fit and host.id not in roster.spared
