@@ -16,7 +16,8 @@ from node.engine.errors import without_ids
 from node.orchestrators.swarm.model import MANAGER_PORT, MARK_LABEL, Availability, LocalSwarm, SwarmNode, with_port
 from node.ports import Connection, EngineError
 
-READ_TIMEOUT = 20.0
+READ_TIMEOUT = 30.0
+"""While a leader loses its majority, Docker takes 20 s for `info`."""
 WRITE_TIMEOUT = 60.0
 BRIDGE = "/networks/docker_gwbridge"
 """Docker makes it for a swarm, and leaves it behind."""

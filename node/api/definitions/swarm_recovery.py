@@ -16,7 +16,7 @@ from node.orchestrators.keeper import OrchestratorError
 if TYPE_CHECKING:
     from node.orchestrators.swarm.recovery import SwarmRecovery
 
-ASK_TIMEOUT = 25.0
+ASK_TIMEOUT = 35.0
 _STATES = frozenset({"active"})
 
 

@@ -245,6 +245,7 @@ async def test_without_a_manager_only_a_person_gets_a_new_swarm(tmp_path: Path) 
     assert world.recorded != before
 
 
+@pytest.mark.usefixtures("autojump_clock")
 async def test_engine_in_memory_is_named() -> None:
     with pytest.raises(EngineError, match="--engine memory"):
         await DockerSwarm(MemoryEngine(lambda: 0).connect).local()
