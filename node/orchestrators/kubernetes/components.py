@@ -38,7 +38,8 @@ _APISERVER = {
     "service-account-issuer": f"https://kubernetes.default.svc.{layout.DOMAIN}",
     "service-cluster-ip-range": layout.SERVICE_NETWORK,
     "authorization-mode": "Node,RBAC",
-    "enable-admission-plugins": "NodeRestriction",
+    # By `externalIPs`, a restricted member could take the traffic to any address.
+    "enable-admission-plugins": "NodeRestriction,DenyServiceExternalIPs",
     "allow-privileged": "true",
     "encryption-provider-config": inside(ENCRYPTION),
     "requestheader-client-ca-file": inside(layout.FRONT_PROXY_CA),

@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TypeVar
 
-from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, State
+from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State
 from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
 from node.orchestrators.kubernetes.authorities import open_authorities
 from node.orchestrators.kubernetes.care import Care
@@ -54,6 +54,10 @@ class KubernetesKeeper:
 
     async def remove(self) -> None:
         if self._worker.is_set_up:
+            # Before the agent gets to it: kube-proxy would put its rules back, and etcd writes to the folder.
+            for container in await self._outside.engine.list_containers():
+                if container.given_name.startswith((f"{SYSTEM_STACK}_kube-proxy-1h", f"{SYSTEM_STACK}_etcd-1h")):
+                    await self._outside.engine.remove(container.external_id)
             await self._work(self._worker.remove)
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
