@@ -54,6 +54,8 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     description: str | None = None
     orchestration: Annotated[Orchestration | None, Since(4)] = None
     """Changes only while the environment is empty."""
+    kubernetes_version: Annotated[str | None, Since(4)] = None
+    kubernetes_image_prefix: Annotated[str | None, Since(4)] = None
 
 
 class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -246,7 +246,9 @@ class SwarmWorld:
         there = on.keys() | self.strangers
         leader = min((each.id for each in group.nodes.values() if each.is_voter and each.id in there), default="")
         return [
-            replace(each, is_ready=name in there, is_reachable=each.is_voter and name in there, is_leader=name == leader)
+            replace(
+                each, is_ready=name in there, is_reachable=each.is_voter and name in there, is_leader=name == leader
+            )
             for name, each in group.nodes.items()
         ]
 

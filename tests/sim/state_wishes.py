@@ -119,7 +119,8 @@ OTHERS_SAY = (
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
 """Made by the planners and agents of the scene, and by a confused leader: people do not ask for them."""
 _ELSEWHERE = (
-    *("authority", "backups", "catalogs", "cluster_upgrades", "domain_certificates", "key_rotations"),
+    *("authority", "backups", "catalogs", "cluster_upgrades", "control_plane", "domain_certificates"),
+    "key_rotations",
     *("login_providers", "machines", "redeploys", "second_factors", "volume_backups", "volume_moves"),
 )
 ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)

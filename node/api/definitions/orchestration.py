@@ -3,7 +3,7 @@
 from node.api.calls.call import Call
 from node.api.definitions.definition import Input, Values, define
 from node.api.http_server.errors import ApiError
-from node.model import Environment, Host, Orchestration, RefusedError
+from node.model import Environment, Host, Orchestration, RefusedError, State
 from node.orchestrators.keeper import OrchestratorError
 
 MAX_NAMED = 5
@@ -12,12 +12,24 @@ _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
 CHOICE_FIELDS = {
     **dict.fromkeys(_FLAGS, define("boolean", "cu", default=False)),
     "orchestration": define("enum", "cu", options=("cattle", *_FLAGS), description="changes only while it is empty"),
+    "kubernetesVersion": define("string", "uN", description="such as 1.34.3; a change upgrades the control plane"),
+    "kubernetesImagePrefix": define("string", "uN", description="where its images are; at first registry.k8s.io"),
 }
 
 
 def choice_values(row: Environment) -> Values:
     """Return the choice as Rancher's two flags, and by its name."""
     return {"orchestration": row.orchestration, **{name: row.orchestration == name for name in _FLAGS}}
+
+
+def release_values(state: State, row: Environment) -> Values:
+    """Return the version that Kubernetes is to have, and where its images are."""
+    if row.orchestration != "kubernetes":
+        return {}
+    from node.orchestrators.kubernetes.release import release_of, wanted_release
+
+    wanted = wanted_release(row, release_of(state, row.id))
+    return {"kubernetesVersion": wanted.version, "kubernetesImagePrefix": wanted.image_prefix}
 
 
 def read_choice(data: Input, current: Orchestration) -> Orchestration | None:

@@ -23,7 +23,13 @@ from node.api.definitions.local_images import LIST_IMAGES
 from node.api.definitions.logs import PROJECT_LOG_ACTION
 from node.api.definitions.members import members_of
 from node.api.definitions.networking import all_labels, machine_of
-from node.api.definitions.orchestration import CHOICE_FIELDS, check_no_contents, choice_values, read_choice
+from node.api.definitions.orchestration import (
+    CHOICE_FIELDS,
+    check_no_contents,
+    choice_values,
+    read_choice,
+    release_values,
+)
 from node.api.definitions.storage import all_images, pool_of
 from node.api.definitions.streams import PROJECT_LINKS
 from node.api.definitions.swarm_recovery import SWARM_ACTIONS
@@ -119,7 +125,7 @@ def _may_change(call: Call, row: Environment) -> bool:
 def _values(call: Call, row: Environment) -> Values:
     values = common_values(row, kind="project", owner=row.id, state=row.state)
     values["accountId"] = None
-    return values | choice_values(row)
+    return values | choice_values(row) | release_values(call.state, row)
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -140,7 +146,14 @@ def _create(call: Call, data: Input) -> Creation:
 
 def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | Deferred:
     choice, description = read_choice(data, row.orchestration), text_or_keep(data, "description")
-    command = UpdateEnvironment(id=row.id, name=data.get("name"), description=description, orchestration=choice)
+    command = UpdateEnvironment(
+        id=row.id,
+        name=data.get("name"),
+        description=description,
+        orchestration=choice,
+        kubernetes_version=data.get("kubernetesVersion"),
+        kubernetes_image_prefix=data.get("kubernetesImagePrefix"),
+    )
 
     async def if_empty(access: object) -> UpdateEnvironment:
         await check_no_contents(call, row)

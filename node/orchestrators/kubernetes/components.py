@@ -40,6 +40,7 @@ _APISERVER = {
     "authorization-mode": "Node,RBAC",
     # By `externalIPs`, a restricted member could take the traffic to any address.
     "enable-admission-plugins": "NodeRestriction,DenyServiceExternalIPs",
+    "shutdown-watch-termination-grace-period": "1s",
     "allow-privileged": "true",
     "encryption-provider-config": inside(ENCRYPTION),
     "requestheader-client-ca-file": inside(layout.FRONT_PROXY_CA),

@@ -151,7 +151,8 @@ def plan_own(
         return RecordHosts(tuple(each for each in picture.plane.hosts if each is not entry))
     if entry.step == "founding" and entry.release != picture.wanted:
         return _with(picture, replace(entry, release=picture.wanted))
-    return PrepareEtcd(entry) if may_start_empty(picture.plane, entry, file) else None
+    is_late = entry.step == "learning" and picture.now - entry.since > JOIN_MS  # Perhaps the record is from a backup.
+    return PrepareEtcd(entry) if may_start_empty(picture.plane, entry, file) and not is_late else None
 
 
 def _found(picture: ControlPicture) -> RecordHosts | None:

@@ -1,11 +1,13 @@
 """Asks the etcd of this host, through its JSON gateway; only with paths that etcd 3.4 and 3.6 both have."""
 
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit
 
 import msgspec
+import trio
 
 from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import layout
@@ -55,14 +57,11 @@ class Etcd:
         return None if status.leader == "0" else "leader" if status.leader == status.header.member_id else "follower"
 
     async def answers_at(self, address: str) -> bool:
-        """Whether another member answers its peers."""
-        try:
-            await self._client(address, layout.ETCD_PEER_PORT).call(
-                "GET", "/version", into=msgspec.Raw, timeout=TIMEOUT
-            )
-        except FAILURES:
-            return False
-        return True
+        """Whether another member answers its peers.  The head is enough: the connection may end seconds later."""
+        with trio.move_on_after(TIMEOUT), suppress(*FAILURES):
+            async with self._client(address, layout.ETCD_PEER_PORT).open("GET", "/version"):
+                return True
+        return False
 
     async def members(self) -> list[EtcdMember]:
         """The list is a local one: a read that needs the quorum brings it up to date first."""

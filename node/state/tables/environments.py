@@ -33,6 +33,7 @@ from node.model import (
 from node.state.handlers import handles
 from node.state.resources.addresses import parse_subnet
 from node.state.rules.configs import check_free_name
+from node.state.rules.kubernetes import with_release
 from node.state.secrets import check_secret, drop_unused_keys, remove_secrets
 from node.state.tables.members import account_member, check_members, is_member, put_members, remove_members
 from node.state.tables.system_stacks import end_system_stack
@@ -153,6 +154,7 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         for host in list(txn.table(Host).values()):
             if host.environment_id == row.id and host.orchestrator is not None:
                 txn.put(msgspec.structs.replace(host, orchestrator=None))
+    row = with_release(txn.view(), row, command.kubernetes_version, command.kubernetes_image_prefix)
     txn.put(
         msgspec.structs.replace(
             row,

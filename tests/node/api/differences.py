@@ -115,6 +115,7 @@ DIFFERENCES = (
         r"|host field extra volumeMoves|volume field extra copy",
         "volumes move to other hosts",
     ),
+    (r"project field extra kubernetes(Version|ImagePrefix)", "Rancher's release fixes the version of Kubernetes"),
     (
         r"(host|project) field extra orchestration",
         "the choice by name, and how Kubernetes or Swarm stands on a host",

@@ -68,6 +68,7 @@ JUDGED: dict[str, Any] = {
 """Fields of a launch config that can give privileges on the host, each with a value that does."""
 UNPRIVILEGED = {
     "is_balancer": "no client sets it, and balancers are protected as such",
+    "is_system": "no client sets it, and all that have it are on the network of their host",
     "image_uuid": "an image says nothing that a launch config could not",
     "registry_credential_id": "the state takes only logins of the environment",
     "secret_references": "values of secrets that it could mount, in texts that give no privileges",

@@ -71,6 +71,7 @@ VALUES: Mapping[str, Any] = {
 
 NOT_FOR_DOCKER = {
     "is_balancer": "the host adds the command and the folder of a balancer",
+    "is_system": "it tells the planner and the state whose it is",
     "network_mode": "each test has another",
     "data_volumes_from_launch_configs": "the spec has the ids of those containers",
     "network_launch_config": "the spec has the id of that container",

@@ -280,6 +280,7 @@ DECIDED = {
     *("dataVolumesFromLaunchConfigs", "networkLaunchConfig", "networkMode", "ports", "secrets", "secretReferences"),
     *(
         "isBalancer",
+        "isSystem",
         "registryCredentialId",
         "requestedHostId",
         "startOnCreate",

@@ -1564,6 +1564,8 @@ export interface Project extends Resource {
   readonly description: string | null;
   readonly kind: string | null;
   readonly kubernetes: boolean;
+  readonly kubernetesImagePrefix: string | null;
+  readonly kubernetesVersion: string | null;
   readonly members: readonly ProjectMember[] | null;
   readonly name: string | null;
   readonly orchestration: "cattle" | "kubernetes" | "swarm";
