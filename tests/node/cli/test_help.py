@@ -167,16 +167,29 @@ def test_interrupt_while_a_command_is_imported_is_told_in_words(
     assert "nothing was sent to the cluster" in capsys.readouterr().err
 
 
-def test_interrupt_that_python_drops_in_a_finalizer_is_repeated(tmp_path: Path) -> None:
-    (tmp_path / "interrupted_command.py").write_text(
-        "import signal\n\n"
-        "class Lock:\n"
-        "    def __del__(self) -> None:\n"
-        "        signal.raise_signal(signal.SIGINT)\n\n"
-        "Lock()\n"
-        "while True:\n"
-        "    pass\n"
-    )
+IN_FINALIZER = """
+import signal
+
+class Lock:
+    def __del__(self) -> None:
+        signal.raise_signal(signal.SIGINT)
+
+Lock()
+while True:
+    pass
+"""
+SWALLOWING = """
+import contextlib, signal
+
+with contextlib.suppress(BaseException):
+    signal.raise_signal(signal.SIGINT)
+"""
+
+
+@pytest.mark.parametrize("code", [IN_FINALIZER, "import swallowing"], ids=["finalizer", "library"])
+def test_interrupt_is_not_lost_while_code_is_loaded(tmp_path: Path, code: str) -> None:
+    (tmp_path / "swallowing.py").write_text(SWALLOWING)
+    (tmp_path / "interrupted_command.py").write_text(code)
     program = (
         f"import sys; sys.path.append({str(tmp_path)!r})\n"
         "from node.cli import lazy, main, root\n"
