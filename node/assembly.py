@@ -551,8 +551,10 @@ class Node:
         return ContainerPath(adapters.stand_in, lambda: self.consensus.state, adapters.find_firewall)
 
     async def _describe_firewall(self) -> tuple[Finding, ...]:
-        me = self.identity.current
-        return await check_host_firewall(self._adapters.find_firewall, me.api_port, me.peer_port, me.overlay_port)
+        me, find = self.identity.current, self._adapters.find_firewall
+        row = self.consensus.state.environments.get(me.environment_id)
+        ports = (me.api_port, me.peer_port, me.overlay_port)
+        return await check_host_firewall(find, *ports, row.orchestration if row else "")
 
     def _make_api_certificate(self, identity: Identity, folder: DataFolder) -> SignedByCluster | OwnFiles:
         if identity.api_tls.certificate is not None and identity.api_tls.key is not None:

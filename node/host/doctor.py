@@ -16,7 +16,15 @@ from node.consensus.driver import Consensus, Transport
 from node.host import container_path
 from node.host.container_path import ContainerPath
 from node.host.overlay_loop import OverlayLoop
-from node.joining.preflight import ProbeTarget, ask_docker, check_certificate, merge_ways, no_firewall, probe_pair
+from node.joining.preflight import (
+    ProbeTarget,
+    ask_docker,
+    check_certificate,
+    merge_ways,
+    no_firewall,
+    probe_orchestrator,
+    probe_pair,
+)
 from node.joining.probes import ProbeService
 from node.logs import describe_error
 from node.model import Host, host_of_node
@@ -25,7 +33,7 @@ from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.engine_health import explain_engine, hosts_without_engine
 from node.plan.host import firewall_advice
 from node.plan.host.firewall_advice import advise_ports
-from node.plan.host.problems import host_problems
+from node.plan.host.problems import host_problems, orchestrator_problem
 from node.ports import Engine
 from node.store.identity import Identity
 from protocol.errors import DecodeError, ProtocolError
@@ -159,6 +167,11 @@ class Doctor:
             for alarm in self.consensus.snapshot_alarms
         ]
         findings += [Finding("quota", "warn", each.detail, each.advice) for each in self.consensus.quotas.alarms]
+        findings += [
+            Finding(f"{host.name}: orchestrator", "fail", problem)
+            for host in self.consensus.state.hosts.values()
+            if (problem := orchestrator_problem(host))
+        ]
         findings += await self._examine_names()
         findings += [Finding("names", "fail", alarm[:1000], "see the daemon's log") for alarm in self.names_alarms()]
         findings += [Finding("daemon", "fail", alarm, "see the daemon's log") for alarm in self.part_alarms()]
@@ -237,9 +250,15 @@ class Doctor:
         mine = await probe_pair(self.identity().name, self._target(host), key)
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
         ports = [each for each in reply.findings if each.check != firewall_advice.CHECK]
-        there = advise_ports(mine.findings, reply.findings, host.name)
+        there = advise_ports((*mine.findings, *await self._examine_orchestrator(host)), reply.findings, host.name)
         back = advise_ports(ports, firewall, self.identity().name)
         return _named(host, (*merge_ways(there, back), *await self._examine_path(host), clock))
+
+    async def _examine_orchestrator(self, host: Host) -> list[Finding]:
+        if (me := self._me_as_neighbour(host)) is None:
+            return []
+        environment = self.consensus.state.environments[me.environment_id]
+        return await probe_orchestrator(me.name, host, environment.orchestration)
 
     async def _examine_path(self, host: Host) -> tuple[Finding, ...]:
         """Have a host send to this one's bridge, and then send to its.  A failure gets the advice of both hosts."""

@@ -155,12 +155,13 @@ class CloudMachines:
             expires=now + plan.JOIN_MS,
             quiet_ms=plan.QUIET_MS,
         )
+        ports = plan.ports_of(self.replica.state, row)
         await self.replica.submit(claim)
 
         def create() -> None:
             if self.now_ms() > now + CLAIM_MS:
                 raise CloudError("the leader was held up, and has not asked the provider", is_refusal=True)
-            cloud.create(row.uuid, row.name, user_data, plan.ports_of(row))
+            cloud.create(row.uuid, row.name, user_data, ports)
 
         try:
             await self._call(create)

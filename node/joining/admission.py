@@ -16,7 +16,7 @@ from node.auth.ring import ring_of
 from node.commands import AdmitHost, SealCaKey
 from node.config import VERSION
 from node.consensus.driver import Consensus, Transport
-from node.joining.preflight import PairReport, ProbeTarget, no_firewall, probe_pair, target_of
+from node.joining.preflight import ORCHESTRATION, PairReport, ProbeTarget, no_firewall, probe_pair, target_of
 from node.joining.probes import ProbeService
 from node.logs import describe_error
 from node.model import AuditEntry, HostFacts, JoinToken, NextCa, RefusedError, State, host_of_node
@@ -176,12 +176,14 @@ class Admission:
         key = derive_probe_key(request.token.secret.encode(), request.nonce)
         if not self.probes.expect(key, PROBE_SECONDS):
             return encode_join(JoinRefused("busy", "too many hosts are joining just now", "try again in a minute"))
+        choice = describe_choice(self.consensus.state, int(request.token.environment_id.removeprefix("1a")))
         async with self.limit:
             findings = check_facts(request.facts, self._facts(), self.now())
             if not any(each.check == "address" and not each.ok for each in findings):
                 # Probe only if the address is usable.
                 findings += (await self.probe(self.identity.name, target_of(request.facts), key)).findings
             findings += await self.describe_firewall()
+        findings += choice
         log.info("pre-flight of %s at %s", request.facts.name, caller.address)
         return encode_join(PreflightReply(self.identity.name, findings, self.overlay_port))
 
@@ -304,6 +306,16 @@ class Admission:
     def _gossip_addresses(self) -> list[Address]:
         alive = [m for m in self.consensus.members.values() if m.status == "alive"]
         return [Address(member.address, member.peer_port) for member in alive[:MAX_ENDPOINTS]]
+
+
+def describe_choice(state: State, environment_id: int) -> tuple[Finding, ...]:
+    """Tell a joining host what it has to check itself for: node.orchestrators.checks."""
+    choice: str = state.environments[environment_id].orchestration
+    if choice == "kubernetes":
+        from node.orchestrators.kubernetes.release import release_of
+
+        choice += f" {release_of(state, environment_id).version}"
+    return () if choice == "cattle" else (Finding(ORCHESTRATION, "ok", choice),)
 
 
 def _no_leader(why: str) -> JoinRefused:

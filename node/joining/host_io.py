@@ -76,6 +76,12 @@ class JoinHostIO:
         """Run the checks that need only this host."""
         return await check_local(replace(local, find_firewall=find_firewall), ask_version)
 
+    async def look_for_orchestrator(self, choice: str, overlay_network: str) -> tuple[Finding, ...]:
+        """Run the checks for Kubernetes or Swarm."""
+        from node.orchestrators.checks import check_for
+
+        return await check_for(choice, overlay_network)
+
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
         """Return a verified connection to the first member that answers; DecodeError when none does."""
         return await _connect(peers, ca_pem)

@@ -19,7 +19,7 @@ import trio
 from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, ApiTls, Folders
 from node.joining import nat
 from node.joining.host_io import THIS_HOST, Conversation, JoinHostIO
-from node.joining.preflight import Local, PairReport, ProbeTarget, ask_docker, merge_ways
+from node.joining.preflight import ORCHESTRATION, Local, PairReport, ProbeTarget, ask_docker, merge_ways
 from node.peers.outbox import NETWORK_ERRORS
 from node.plan.host import firewall_advice
 from node.plan.host.firewall_advice import advise_ports
@@ -159,6 +159,9 @@ async def join_cluster(
     # Trust only the certificate that the digest covers: a man in the middle could have appended a CA of its own.
     talk = partial(_conversation, host_io, info, certificate_to_pem(ca).decode(), own)
     found = await attempt.settle_address(talk, proof_of(token), info)
+    choice = next((each.detail for each in found if each.check == ORCHESTRATION), None)
+    if choice is not None and joining.has_overlay:
+        found += await host_io.look_for_orchestrator(choice, info.overlay_network)
     say(found)
     _stop_if_refused(refusal_of(found), found)
     if joining.leftovers is not None and (cleared := await _clear(joining.leftovers)) is not None:

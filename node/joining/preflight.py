@@ -21,12 +21,13 @@ from dns.listen import bind_socket
 from dns.upstream import parse_server
 from node.joining.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
 from node.logs import describe_error
-from node.plan.host.firewall_advice import Firewall, describe_firewall
+from node.plan.host.firewall_advice import CONTROL_PORTS, Firewall, describe_firewall, ports_for
 from node.ports import EngineVersion
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
 from protocol.join import Finding, JoinFacts, KernelFeatures
 
 if TYPE_CHECKING:
+    from node.model import Host
     from protocol.pki import Certificate
 
 DISK_FAIL_BYTES = 64 * 2**20
@@ -36,6 +37,8 @@ DOCKER_TIMEOUT = 5.0
 ALARM_DAYS = 14
 """Certificates are renewed 30 days before they expire; fewer than these days left means that renewal fails."""
 DAY_SECONDS = 86400.0
+ORCHESTRATION = "orchestration"
+"""The check by which a member names the choice of the environment, unless it is Cattle."""
 _PATH_MTU = "path MTU"
 
 AskVersion = Callable[[], Awaitable[EngineVersion]]
@@ -99,10 +102,10 @@ async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, .
 
 
 async def check_host_firewall(
-    find: FindFirewall, api_port: int, peer_port: int, overlay_port: int
+    find: FindFirewall, api_port: int, peer_port: int, overlay_port: int, orchestration: str = ""
 ) -> tuple[Finding, ...]:
     """Name this host's firewall, if it has one, with the commands that open its ports to other hosts."""
-    return describe_firewall(await find(), api_port, peer_port, overlay_port)
+    return describe_firewall(await find(), api_port, peer_port, overlay_port, orchestration)
 
 
 async def no_firewall() -> tuple[Finding, ...]:
@@ -282,6 +285,18 @@ async def probe_pair(me: str, target: ProbeTarget, key: bytes, *, timeout: float
         if target.overlay_port is not None:
             nursery.start_soon(try_overlay, target.overlay_port)
     return PairReport(tuple(found[each] for each in ("tcp", "udp", "overlay", "mtu") if each in found), mtus[0])
+
+
+async def probe_orchestrator(me: str, host: "Host", orchestration: str) -> list[Finding]:
+    """Connect to the TCP ports of Kubernetes or Swarm on which a host should listen now."""
+    if (status := host.orchestrator) is None:
+        return []
+    findings, target = [], ProbeTarget(host.name, host.address, host.peer_port, None)
+    for port, kind in ports_for(orchestration):
+        if kind == "tcp" and (status.is_control or port not in CONTROL_PORTS):
+            got = await probe_tcp(host.address, port, None)
+            findings.append(_judge_port(me, target, "orchestrator port", "TCP", port, got))
+    return findings
 
 
 def _judge_port(me: str, target: ProbeTarget, what: str, kind: str, port: int, got: Reached) -> Finding:

@@ -20,7 +20,7 @@ from node.api.definitions.definition import Action, Definition, Field, define
 from node.api.definitions.launch import CONFIG_FIELDS
 
 _COMPOSE_AGENT = "Swarm's services are read with Docker's API, at /r/projects/ID/swarm"
-_KUBERNETES = "Corral runs its own scheduler only"
+_KUBERNETES = "Kubernetes has its own API, behind /r/projects/ID/kubernetes"
 _VIRTUAL = "virtual machines are not built"
 _AGENTS = "Corral has no agents apart from its nodes: see clusterMember"
 _SNAPSHOTS = "snapshots of volumes are not built"

@@ -4,7 +4,7 @@ Corral never opens a port to the outside itself.  A host tells others of its fir
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal
 
 import msgspec
@@ -16,12 +16,33 @@ Firewall = Literal["ufw", "firewalld", "iptables"]
 
 CHECK = "firewall"
 _COMMANDS = re.compile(r"`.+`")
-_PORT_CHECK = re.compile(r"(peer|overlay) port ")
+_PORT_CHECK = re.compile(r"(peer|overlay|orchestrator) port ")
+Protocol = Literal["tcp", "udp"]
+SWARM_DATA_PORT = 4790
+"""Plain VXLAN: whoever reaches it can send packets into Swarm's networks."""
+CONTROL_PORTS = frozenset({2377, 2380, 6443})
+"""Only managers and control hosts listen on these."""
+_PORTS: Mapping[str, Sequence[tuple[int, Protocol]]] = {
+    "kubernetes": ((2380, "tcp"), (6443, "tcp"), (10250, "tcp")),
+    "swarm": ((2377, "tcp"), (7946, "tcp"), (7946, "udp"), (SWARM_DATA_PORT, "udp")),
+}
 
 
-def describe_firewall(firewall: Firewall | None, api: int, peer: int, overlay: int) -> tuple[Finding, ...]:
+def ports_for(orchestration: str) -> Sequence[tuple[int, Protocol]]:
+    """Return the ports that the hosts of an environment need of each other besides Corral's."""
+    return _PORTS.get(orchestration, ())
+
+
+def describe_firewall(
+    firewall: Firewall | None, api: int, peer: int, overlay: int, orchestration: str = ""
+) -> tuple[Finding, ...]:
     """Return the finding that names the firewall and the commands that open these ports; none without a firewall."""
-    ports = [(api, "tcp"), (peer, "tcp"), (peer, "udp"), (overlay, "udp")]
+    own = [(api, "tcp"), (peer, "tcp"), (peer, "udp"), (overlay, "udp")]
+    return describe_ports(firewall, [*own, *ports_for(orchestration)])
+
+
+def describe_ports(firewall: Firewall | None, ports: Sequence[tuple[int, str]]) -> tuple[Finding, ...]:
+    """The same for any ports."""
     match firewall:
         case None:
             return ()

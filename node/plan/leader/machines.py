@@ -13,6 +13,7 @@ from node.clouds.cloud import CloudError, Instance, OpenPort
 from node.commands import ReportMachine
 from node.config import OVERLAY_PORTS, PEER_PORT
 from node.model import CloudMachine, MachineInstance, State
+from node.plan.host.firewall_advice import SWARM_DATA_PORT, ports_for
 from node.state.tables.machines import host_on, live_machines
 
 QUIET_MS = 10 * 60_000
@@ -38,10 +39,12 @@ def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCal
     return "find" if row.state == "bootstrapping" or row.instance is None else None
 
 
-def ports_of(row: CloudMachine) -> list[OpenPort]:
-    """Return the ports that the provider's firewall lets in; the API's is not among them."""
-    udp = (OpenPort(PEER_PORT, "udp"), OpenPort(OVERLAY_PORTS["wireguard"], "udp"))
-    return [*(OpenPort(number, "tcp") for number in sorted({PEER_PORT, *row.open_ports})), *udp]
+def ports_of(state: State, row: CloudMachine) -> list[OpenPort]:
+    """Return the ports that the provider's firewall lets in from anywhere; the API's is not among them."""
+    more = ports_for(state.environments[row.joins].orchestration)
+    tcp = {PEER_PORT, *row.open_ports, *(port for port, kind in more if kind == "tcp")}
+    udp = {PEER_PORT, OVERLAY_PORTS["wireguard"], *(port for port, kind in more if kind == "udp")} - {SWARM_DATA_PORT}
+    return [*(OpenPort(port, "tcp") for port in sorted(tcp)), *(OpenPort(port, "udp") for port in sorted(udp))]
 
 
 def _report(row: CloudMachine, **changes: Any) -> ReportMachine | None:

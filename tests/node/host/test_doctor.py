@@ -12,7 +12,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.commands import CreateStack, SetSetting
+from node.commands import CreateStack, SetSetting, UpdateEnvironment
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
@@ -22,7 +22,7 @@ from node.host.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest
 from node.host.overlay_loop import OverlayLoop
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
 from node.joining.probes import ProbeListener, ProbeService
-from node.model import State
+from node.model import OrchestratorStatus, State
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import OverlayReport, PeerReport
@@ -306,6 +306,19 @@ async def test_port_that_fails_gets_the_commands_of_the_firewall_of_its_own_host
             failed = [each for each in await hosts.doctor(number).examine() if not each.ok]
             assert failed
             assert all(each.try_.startswith("on h3: `ufw allow 1/tcp && ufw allow 2/tcp") for each in failed)
+
+
+async def test_problem_and_closed_ports_of_a_swarm_are_named() -> None:
+    async with ward() as hosts:
+        state = done(hosts.doctor(1).consensus.state, UpdateEnvironment(id=5, orchestration="swarm"))
+        state = with_host(state, "h1", subnet="10.42.0.0/24")
+        for number, is_control in ((2, True), (3, False)):
+            status = OrchestratorStatus(phase="problem", message="it is locked", is_control=is_control)
+            state = with_host(state, f"h{number}", subnet=f"10.42.{number}.0/24", orchestrator=status)
+        hosts.doctor(1).consensus = cast(Consensus, FakeReplica(state))
+        told = {each.check: each.detail for each in await hosts.doctor(1).examine() if "orchestrator" in each.check}
+    assert (told.pop("h2: orchestrator"), told.pop("h3: orchestrator")) == ("it is locked",) * 2
+    assert [(check[:2], check[-4:]) for check in told] == [("h2", "2377"), ("h2", "7946"), ("h3", "7946")]
 
 
 async def test_nearly_full_host_is_named() -> None:

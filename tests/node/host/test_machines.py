@@ -229,3 +229,12 @@ async def test_machines_are_bounded(autojump_clock: MockClock) -> None:
         await site.wish(f"web-{number}")
     with pytest.raises(RefusedError, match="at most"):
         await site.wish()
+
+
+async def test_provider_lets_in_the_ports_of_swarm_except_that_without_authentication() -> None:
+    site = CloudSite()
+    await site.wish()
+    before = {(each.number, each.protocol) for each in plan.ports_of(site.state, site.machine)}
+    state = replace(site.state, environments={DEV: replace(site.state.environments[DEV], orchestration="swarm")})
+    after = {(each.number, each.protocol) for each in plan.ports_of(state, site.machine)}
+    assert after - before == {(2377, "tcp"), (7946, "tcp"), (7946, "udp")}

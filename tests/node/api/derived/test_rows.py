@@ -149,7 +149,7 @@ async def test_type_of_which_there_is_none_lists_nothing_and_refuses_with_the_re
     assert (listed["data"], listed["resourceType"]) == ([], "kubernetesService")
     answer = await client.post("/v1/kubernetesservices", {"name": "lb", "environmentId": "1e1"})
     assert (answer.status, answer.body["code"]) == (405, "Method not allowed")
-    assert "its own scheduler only" in answer.body["detail"]
+    assert "Kubernetes has its own API" in answer.body["detail"]
     assert (await client.get("/v1/kubernetesservices/1s1")).status == 404
     schema = (await client.get("/v1/schemas/kubernetesService")).body
     assert (schema["collectionMethods"], schema["links"]["collection"]) == (["GET"], f"{BASE}/v1/kubernetesservices")
