@@ -258,6 +258,13 @@ export interface ChangeSecretInput extends Resource {
   readonly secondFactor: string | null;
 }
 
+export interface ClientConfig extends Resource {
+  readonly files: Readonly<Record<string, string>>;
+  readonly keyId: string;
+  readonly name: string;
+  readonly url: string;
+}
+
 export interface CloudOffers extends Resource {
   readonly images: readonly unknown[];
   readonly regions: readonly unknown[];
@@ -907,6 +914,7 @@ export interface HostAccess extends Resource {
 
 export interface HostData extends Resource {
   readonly count: number;
+  readonly isOnlyControl: boolean;
   readonly volumes: readonly string[];
 }
 
@@ -2173,6 +2181,13 @@ export interface StoragePool extends Resource {
 
 export interface Subscribe extends Resource {
   readonly eventNames: readonly string[];
+}
+
+export interface SwarmRecovery extends Resource {
+  readonly empty: boolean;
+  readonly hostId: string;
+  readonly hostName: string;
+  readonly silent: readonly string[];
 }
 
 export interface ToServiceUpgradeStrategy extends Resource {
