@@ -15,7 +15,7 @@ with data, are `voting` while the other programs start, also in an upgrade, and 
 removed it, and it has yet to drop its data."""
 
 
-class KubernetesRelease(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class KubernetesRelease(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """Which images a control host runs."""
 
     version: str
@@ -24,7 +24,7 @@ class KubernetesRelease(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     etcd_tag: str
 
 
-class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """A host that runs etcd and the programs of the control plane, or is on its way in or out."""
 
     host_id: int

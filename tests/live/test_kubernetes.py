@@ -63,6 +63,10 @@ mv a.yaml templates
 helm --kubeconfig /etc/owner.conf install --wait charted .
 helm --kubeconfig /etc/owner.conf uninstall charted
 """
+ETCD_STATUS = """
+cd /var/lib/corral/orchestrator/pki/corral
+curl -sSm 5 --cacert etcd-ca.crt --cert etcd-client.pem -d {} https://127.0.0.1:2379/v3/maintenance/status
+"""
 OF_KUBERNETES = """
 grep -E 'kubelet/|corral-containerd|orchestrator' /proc/mounts
 ps ax -o args | grep -E '[k]ubelet|[c]orral-containerd|[o]rchestrator|[/]pause|[n]ginx|[c]oredns'
@@ -173,6 +177,31 @@ def test_no_pod_restarts_with_corral_containerd_or_the_kubelet(kube: Kube) -> No
     eventually(lambda: len({*kube.sh("h2", look).split()} - {*programs}) == 2, "both run again")
     kube.is_served_in_box("web")
     assert kube.containers() == before
+
+
+def test_three_control_hosts_go_on_when_the_leading_one_loses_power(kube: Kube) -> None:
+    def roles() -> set[tuple[bool, str]]:
+        return {(row["control"], row["phase"]) for row in json.loads(kube.sh("h1", "node kubernetes status --json"))}
+
+    def leads(host: str) -> bool:
+        status = json.loads(kube.sh(host, ETCD_STATUS))
+        return bool(status["leader"] == status["header"]["member_id"])
+
+    eventually(lambda: roles() == {(True, "ready")}, "all three are control hosts", timeout=SLOW)
+    dead = eventually(lambda: next(filter(leads, HOSTS), None), "etcd has a leader")
+    other = next(host for host in HOSTS if host != dead)
+    kube.sh(other, "node kubernetes config >/etc/other.conf")
+    kube.cluster.lab.kill(dead)
+    kubectl = "kubectl --kubeconfig=/etc/other.conf --cache-dir=/run/kubectl"
+    make = f"{kubectl} create deployment later --image=nginx:1.9-alpine --replicas=3 --dry-run=client -o yaml"
+    eventually(lambda: kube.sh(other, f"{make} | {kubectl} apply -f -"), "Kubernetes takes a change", timeout=SLOW)
+    ready = f"{kubectl} get deployment later -o jsonpath={{.status.readyReplicas}}"
+    eventually(lambda: kube.sh(other, ready) == "3", "its pods run", timeout=SLOW)
+    kube.cluster.lab.start(dead)
+    kube.cluster.start(dead)
+    eventually(lambda: roles() == {(True, "ready")}, "it is a control host again", timeout=SLOW)
+    kube.sh(other, f"{kubectl} delete deployment later")
+    kube.sh("h1", "node kubernetes config >/etc/owner.conf")
 
 
 def test_a_host_that_leaves_keeps_nothing_but_the_data_of_users(kube: Kube) -> None:

@@ -25,7 +25,8 @@ def choice_values(row: Environment) -> Values:
 def release_values(state: State, row: Environment) -> Values:
     """Return the version that Kubernetes is to have, and where its images are."""
     if row.orchestration != "kubernetes":
-        return {}
+        version, prefix = row.kubernetes_version or None, row.kubernetes_image_prefix or None
+        return {"kubernetesVersion": version, "kubernetesImagePrefix": prefix}
     from node.orchestrators.kubernetes.release import release_of, wanted_release
 
     wanted = wanted_release(row, release_of(state, row.id))

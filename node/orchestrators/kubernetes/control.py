@@ -177,7 +177,7 @@ class Control:
                 await self._etcd.add_learner(action.address)
                 log.info("etcd: add %s", action.address)
                 action = action.then
-            elif isinstance(action, plan.ChangeMember):
+            elif isinstance(action, plan.ChangeEtcd):
                 await self._etcd.change(action)
                 log.info("etcd: %s %s, since %s", action.verb, action.member.address, action.why)
         except FAILURES as error:

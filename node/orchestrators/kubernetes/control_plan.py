@@ -97,7 +97,7 @@ class AddLearner:
 
 
 @dataclass(frozen=True, slots=True)
-class ChangeMember:
+class ChangeEtcd:
     """Ask etcd for a change; it refuses those that would endanger its quorum."""
 
     verb: Literal["promote", "remove", "update", "lead"]
@@ -207,7 +207,7 @@ def waits_for(picture: ControlPicture) -> str:
 
 
 _Pair = tuple[EtcdMember, ControlHost | None]
-Lead = RecordHosts | AddLearner | ChangeMember | None
+Lead = RecordHosts | AddLearner | ChangeEtcd | None
 
 
 def plan_members(picture: ControlPicture, members: Sequence[EtcdMember], calm_ms: int) -> Lead:
@@ -220,7 +220,7 @@ def plan_members(picture: ControlPicture, members: Sequence[EtcdMember], calm_ms
     for member, entry in pairs:
         if (host := _host_of(picture, entry)) is not None and host.address != member.address:
             moved = replace(member, address=host.address)
-            return ChangeMember("update", moved, f"{host.name} has another address")
+            return ChangeEtcd("update", moved, f"{host.name} has another address")
     voters = [pair for pair in pairs if not pair[0].is_learner]
     wanted = 3 if sum(host.state == "active" for host in picture.hosts.values()) >= 3 else 1
     good = sum(_is_active(picture, entry) for _, entry in voters)
@@ -268,18 +268,18 @@ def _followed(picture: ControlPicture, pairs: Sequence[_Pair]) -> tuple[ControlH
 
 def _plan_learner(picture: ControlPicture, member: EtcdMember, entry: ControlHost | None, *, is_needed: bool) -> Lead:
     if entry is None or not is_needed or not is_fit(_host_of(picture, entry)) or picture.now - entry.since > JOIN_MS:
-        return ChangeMember("remove", member, "it is not needed, or has not come")
+        return ChangeEtcd("remove", member, "it is not needed, or has not come")
     is_there = entry.step != "learning" and member.silent_ms is None
-    return ChangeMember("promote", member, "it has started") if is_there else None
+    return ChangeEtcd("promote", member, "it has started") if is_there else None
 
 
 def _plan_silent(picture: ControlPicture, member: EtcdMember, entry: ControlHost | None, *, is_surplus: bool) -> Lead:
     """etcd adds no member while one is silent.  A host that is fit can take its own place, with new data."""
     host = _host_of(picture, entry)
     if entry is not None and host is None:
-        return ChangeMember("remove", member, "its host was removed")
+        return ChangeEtcd("remove", member, "its host was removed")
     if (member.silent_ms or 0) >= GRACE_MS and (is_surplus or picture.spares or is_fit(host)):
-        return ChangeMember("remove", member, "it does not answer")
+        return ChangeEtcd("remove", member, "it does not answer")
     return None
 
 
@@ -309,5 +309,5 @@ def _shrink(picture: ControlPicture, voters: Sequence[_Pair], size: int) -> Lead
     if any(is_coming(each) for _, each in ranked[:size]):
         return None
     if entry is not None and entry.host_id == picture.me:
-        return ChangeMember("lead", ranked[0][0], "this host gives up the role")
-    return ChangeMember("remove", member, "its host is inactive, or one too many")
+        return ChangeEtcd("lead", ranked[0][0], "this host gives up the role")
+    return ChangeEtcd("remove", member, "its host is inactive, or one too many")

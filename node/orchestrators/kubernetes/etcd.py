@@ -13,7 +13,7 @@ from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import layout
 from node.orchestrators.kubernetes.client import JsonClient
 from node.orchestrators.kubernetes.components import peer_url
-from node.orchestrators.kubernetes.control_plan import ChangeMember, EtcdMember
+from node.orchestrators.kubernetes.control_plan import ChangeEtcd, EtcdMember
 from node.orchestrators.kubernetes.finder import TlsDialer
 from node.ports import EngineError
 
@@ -78,7 +78,7 @@ class Etcd:
         body = {"peerURLs": [peer_url(address)], "isLearner": True}
         await self.client.call("POST", "/v3/cluster/member/add", body, into=msgspec.Raw)
 
-    async def change(self, change: ChangeMember) -> None:
+    async def change(self, change: ChangeEtcd) -> None:
         body: dict[str, object] = {"ID": change.member.id}
         path = f"/v3/cluster/member/{change.verb}"
         if change.verb == "lead":

@@ -73,6 +73,7 @@ SAMPLES: dict[str, Any] = {
     "networkMode": "bridge",
     "password.secretValue": PASSWORD,
     "ports": ["8081:80/tcp"],
+    "project.kubernetesVersion": "1.34.3",
     "project.members": [{"externalId": "1a1", "role": "owner"}],
     "rancherCompose": "added: {scale: 2}",
     "registrationToken.accountId": "1a5",
