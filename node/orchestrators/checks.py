@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 from functools import partial
-from pathlib import Path
 
 import trio
 
-from node.engine.dockerd import DockerEngine
+from node.engine.dockerd import DEFAULT_URL
+from node.engine.raw import connect_raw
 from node.engine.swarm import DockerSwarm
 from node.joining.preflight import check_port
 from node.orchestrators.kubernetes.checks import check_kubernetes
@@ -27,7 +27,7 @@ async def check_for(choice: str, overlay_network: str) -> tuple[Finding, ...]:
         found: Iterable[Finding] = await trio.to_thread.run_sync(check)
     elif name == "swarm":
         try:
-            found = check_swarm(await DockerSwarm(DockerEngine("", resolv_dir=Path()).connect).local())
+            found = check_swarm(await DockerSwarm(partial(connect_raw, DEFAULT_URL)).local())
         except EngineError as error:
             found = [Finding("Swarm", "fail", str(error)[:1000], "see to that, and join again")]
     else:

@@ -10,7 +10,8 @@ MAX_NAMED = 5
 _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
 
 CHOICE_FIELDS = {
-    **dict.fromkeys(_FLAGS, define("boolean", "cu", default=False)),
+    "kubernetes": define("boolean", "cu", default=False),
+    "swarm": define("boolean", "cu", default=False),
     "orchestration": define("enum", "cu", options=("cattle", *_FLAGS), description="changes only while it is empty"),
     "kubernetesVersion": define("string", "uN", description="such as 1.34.3; a change upgrades the control plane"),
     "kubernetesImagePrefix": define("string", "uN", description="where its images are; at first registry.k8s.io"),

@@ -1,6 +1,7 @@
 """What a host is told that joins an environment with Kubernetes or Swarm."""
 
 import socket
+from pathlib import Path
 
 import pytest
 
@@ -22,6 +23,12 @@ async def test_host_without_kubelet_is_told_what_to_install(monkeypatch: pytest.
     failed = {each.check: each.try_ for each in await check_for(choice.detail, "10.42.0.0/16") if not each.ok}
     assert "Kubernetes 1.34" in failed["kubelet"]
     assert failed["runc"] == "`apt-get install runc`"
+
+
+async def test_docker_that_does_not_answer_is_a_finding(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr("node.orchestrators.checks.DEFAULT_URL", f"unix://{tmp_path}/none")
+    found = (await check_for("swarm", "10.42.0.0/16"))[0]
+    assert (found.check, found.ok) == ("Swarm", False)
 
 
 def test_swarm_needs_its_ports_and_no_live_restore_and_tells_of_another_swarm() -> None:
