@@ -15,6 +15,7 @@ from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.serving import orchestrator_relay
 from node.api.sockets.orchestrator_proxy import CHECK_EVERY, MAX_PER_CALLER
+from node.auth.container_keys import container_secret
 from node.commands import ReportOrchestrator
 from node.compose.syntax import parse_plain_yaml
 from node.engine.memory import MemoryEngine
@@ -22,11 +23,13 @@ from node.model import OrchestratorStatus
 from node.orchestrators.keeper import OrchestratorError
 from node.peers.link import LinkDownError
 from node.peers.streams import Streams
+from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL
 from protocol.ids import NodeId
 from tests.fakes import states
 from tests.fakes.replica import ME, FakeReplica
-from tests.node.api.client import Client, context_of
+from tests.node.api.client import Client, context_of, make_service
 from tests.node.api.definitions.test_accounts import enabled, logged_in, member, person
+from tests.node.api.resources.test_methods import add_container
 
 SERVES = OrchestratorStatus(phase="ready", serves_api=True)
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -365,3 +368,15 @@ async def test_key_of_a_kubeconfig_has_its_makers_role(kube: Scene, autojump_clo
     await person(kube.replica, kube.admin, "bob")
     stranger = await logged_in(kube.replica, "bob", "pw of bob")
     assert (await stranger.post("/v1/projects/1a5/?action=clientconfig")).status in (403, 404)
+
+
+async def test_key_of_a_container_is_a_member_and_makes_no_key(kube: Scene, autojump_clock: MockClock) -> None:
+    launch = {"labels": {AGENT_LABEL: "true", AGENT_ROLE_LABEL: "environment"}}
+    stack = await kube.admin.make("/v1/projects/1a5/environments", {"name": "a"})
+    service = await make_service(kube.admin, stack, startOnCreate=True, launchConfig=launch)
+    number = add_container(kube.replica, int(service["id"][2:]), 1)
+    row = kube.replica.state.containers[number]
+    key = f"container-1i{number}", container_secret(b"l" * 32, row.uuid)
+    await kube.ask("GET /api", by=":".join(key))
+    assert b"x-remote-group: corral:member\r\n" in await kube.upstreams[0].heard()
+    assert (await Client(kube.replica, key=key).post("/v1/projects/1a5/?action=clientconfig")).status == 403
