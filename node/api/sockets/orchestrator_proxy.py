@@ -80,7 +80,7 @@ class OrchestratorProxy:
             self.node.audit(entry)
 
     async def _serve(self, passage: Passage, hosts: list[Host], client: trio.abc.Stream, trailing: bytes) -> None:
-        exchange = _Exchange(passage, client, trailing, partial(self._audit, passage), self.node.offload)
+        transfer = _Transfer(passage, client, trailing, partial(self._audit, passage), self.node.offload)
         holder = str(passage.caller.account_id or (passage.caller.environment_id, passage.role))
         error: ApiError | None = ApiError("Forbidden", "your key, session or role has ended")
         self._open[holder] += 1
@@ -91,13 +91,13 @@ class OrchestratorProxy:
             else:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._end_with_role, passage, nursery.cancel_scope)
-                    error = await self._try_hosts(exchange, hosts)
+                    error = await self._try_hosts(transfer, hosts)
                     nursery.cancel_scope.cancel()
         finally:
             count_down(self._open, holder)
-            if exchange.is_sent and exchange.status is None:
+            if transfer.is_sent and transfer.status is None:
                 self._audit(passage, 502)  # It may have taken effect.
-        await exchange.finish(error)
+        await transfer.finish(error)
 
     async def _end_with_role(self, passage: Passage, scope: trio.CancelScope) -> None:
         with suppress(ApiError):
@@ -109,9 +109,9 @@ class OrchestratorProxy:
                     break
         scope.cancel()
 
-    async def _try_hosts(self, exchange: "_Exchange", hosts: list[Host]) -> ApiError | None:
+    async def _try_hosts(self, transfer: "_Transfer", hosts: list[Host]) -> ApiError | None:
         """Pass the request to the first host that connects; never to a second, since it may have taken effect."""
-        name, reasons = exchange.passage.target.name, []
+        name, reasons = transfer.passage.target.name, []
         for host in hosts:
             why = f"no answer in {CONNECT_TIMEOUT:g} s"
             try:
@@ -119,11 +119,11 @@ class OrchestratorProxy:
                     async with self.streams.open(host.id, ReachOrchestrator(name)) as stream:
                         await _receive(stream)
                         connecting.deadline = float("inf")
-                        return await exchange.run(stream)
+                        return await transfer.run(stream)
             except* (StreamFailed, InvalidAnswer) as errors:
                 why = str(first_error(errors))
             reasons.append(why if why.startswith(f"host {host.name}") else f"host {host.name}: {why}")
-            if exchange.is_sent:
+            if transfer.is_sent:
                 break
         return rules.unavailable(name, "does not answer", reasons)
 
@@ -146,7 +146,7 @@ async def _read_whole(stream: StreamEnd, answer: AnswerHead) -> bytes:
 
 
 @dataclass(slots=True, eq=False)
-class _Exchange:
+class _Transfer:
     """One request and its answer."""
 
     passage: Passage

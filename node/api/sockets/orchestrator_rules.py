@@ -52,7 +52,7 @@ _OF_ANSWERS = frozenset({
 _INERT = (("Content-Security-Policy", "sandbox; default-src 'none'"), ("X-Content-Type-Options", "nosniff"))
 
 
-class Target(msgspec.Struct, frozen=True):
+class ProxyPath(msgspec.Struct, frozen=True):
     """The parts of `/r/projects/ID/NAME/PATH`."""
 
     prefix: str
@@ -71,7 +71,7 @@ class Passage:
     """A request of a known caller with a role in the environment."""
 
     request: Request
-    target: Target
+    target: ProxyPath
     caller: Caller
     who: str
     environment_id: int
@@ -108,11 +108,11 @@ class Passage:
         return self.is_docker_reader and is_spec
 
 
-def parse_target(path: str) -> Target:
+def parse_target(path: str) -> ProxyPath:
     """Return the parts of a path, or raise ApiError."""
     if (found := _PATH.match(path)) is None:
         raise ApiError("Not Found", "expected /r/projects/ID/kubernetes/… or /r/projects/ID/swarm/…")
-    return Target(found[1], found[2], found[3], found[4] or "/")
+    return ProxyPath(found[1], found[2], found[3], found[4] or "/")
 
 
 def with_basic_key(request: Request) -> Request:
@@ -133,7 +133,7 @@ def check_site(request: Request) -> None:
         raise ApiError("Forbidden", "a page of another site may not lead here")
 
 
-def find_role(caller: Caller, target: Target, state: State) -> tuple[int, str]:
+def find_role(caller: Caller, target: ProxyPath, state: State) -> tuple[int, str]:
     """Return the environment and the caller's role in it, or raise ApiError."""
     scope = scope_of(target.project, None, caller, state)
     environment = state.environments[scope.environment_id or 0]

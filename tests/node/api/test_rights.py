@@ -111,7 +111,8 @@ def test_what_is_foreign_is_not_there(caller: str) -> None:
 
 
 def test_readonly_member_changes_nothing_and_reads_logs() -> None:
-    assert changes("readonly") == {("project", "create")}
+    """The key in a config for kubectl or Docker is one of the own account."""
+    assert changes("readonly") == {("project", "create"), ("project", "?clientconfig")}
     assert ("container", "?logs") in let_through("readonly")
 
 

@@ -242,3 +242,11 @@ async def test_new_message_wakes_no_loop_and_no_report_makes_history(autojump_cl
         after = apply(before, ReportOrchestrator(node=node_id(1), status=status), at=before.last_at + 1)
         assert [change.table for change in after.changes] == ["hosts"]
         assert ("hosts" in changed_topics(node_id(2), before, after.state, after.changes)) == wakes
+
+
+async def test_request_for_kubernetes_never_reaches_the_docker_of_a_swarm(
+    autojump_clock: MockClock, host: KeptHost
+) -> None:
+    async with host.running():
+        with pytest.raises(OrchestratorError, match="kubernetes is not set up"):
+            host.part.connect("kubernetes")
