@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from node.commands import RemoveHost
-from node.model import Host, RefusedError, State
+from node.model import Host, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
 
 MAX_NAMED = 10
@@ -59,6 +59,18 @@ def check_has_no_data(state: State, host: Host) -> None:
     if data := summarize_data(state, host.id):
         safe = "keep the host, or move its data first (Volumes in docs/services.md)"
         raise RefusedError("Conflict", f"only {host.name} has {data}: {safe}; to give it up, add loseData=true")
+    if _is_needed_by_etcd(state, host):
+        safe = f"`node host deactivate {host.name}`, and wait until `node kubernetes status` shows it as a worker"
+        message = f"etcd has no quorum without {host.name}: {safe}; to give Kubernetes up, add loseData=true"
+        raise RefusedError("Conflict", message)
+
+
+def _is_needed_by_etcd(state: State, host: Host) -> bool:
+    """Members of hosts that were just removed count until etcd has removed them, too."""
+    plane = control_plane_of(state, host.environment_id)
+    voters = {each.host_id for each in plane.hosts if each.step in ("started", "voting", "member")} if plane else set()
+    others = sum(each in state.hosts and state.hosts[each].up for each in voters - {host.id})
+    return host.id in voters and 2 * others <= len(voters)
 
 
 def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> RemoveHost:

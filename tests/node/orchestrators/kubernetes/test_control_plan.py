@@ -267,3 +267,12 @@ def test_a_backup_from_before_the_first_etcd_starts_no_second_one() -> None:
     for world.plane in early:
         world.run(GRACE_MS)
         assert [(each.host_id, each.step) for each in world.plane.hosts] == [(3 - first, "member")]
+
+
+def test_etcd_is_told_the_new_address_of_a_member() -> None:
+    world = world_of(1)
+    world.run(GRACE_MS)
+    world.change(1, address="elsewhere")
+    action = control_plan.plan_members(world.picture(1), world.members, 0)
+    assert isinstance(action, control_plan.ChangeEtcd)
+    assert (action.verb, action.member.address) == ("update", "elsewhere")

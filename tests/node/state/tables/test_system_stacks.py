@@ -50,7 +50,7 @@ def settled(state: State, now: int = 10**9) -> State:
 
 
 def running() -> State:
-    state = done(grown(2), c.UpdateEnvironment(id=DEV, orchestration="kubernetes"))
+    state = done(grown(3), c.UpdateEnvironment(id=DEV, orchestration="kubernetes"))
     copies = {host.seal_name: b"copy" for host in state.hosts.values()}
     key = c.AddEnvironmentKey(uuid="k", environment_id=DEV, after=0, public=bytes(32), copies=copies)
     for command in (key, ADD, replace(SET, revision=0), KEEP):
@@ -133,11 +133,19 @@ def test_another_image_replaces_the_container_also_on_a_drained_host() -> None:
     assert [(row.host_id, row.launch) for row in living(state)] == [(1, newer)]
 
 
-@pytest.mark.parametrize("command", [replace(KEEP, services={}), c.RemoveHost(id=1)])
+@pytest.mark.parametrize("command", [replace(KEEP, services={}), c.RemoveHost(id=1, lose_data=True)])
 def test_a_service_ends_with_its_role_or_host_and_leaves_no_folder_in_the_state(command: c.SingleCommand) -> None:
     state = settled(done(running(), command))
     assert not [*living(state), *(row for row in state.services.values() if row.removed is None)]
     assert not any(host.volumes for host in state.hosts.values())
+
+
+def test_a_host_that_the_quorum_needs_is_removed_only_with_consent() -> None:
+    three = tuple(replace(MEMBER, host_id=number) for number in (1, 2, 3))
+    state = done(done(running(), replace(SET, hosts=three)), c.RemoveHost(id=3))
+    assert isinstance(apply(state, c.RemoveHost(id=2), at=1).result, Refused)
+    done(state, c.RemoveHost(id=2, lose_data=True))
+    done(done(state, replace(SET, revision=2)), c.RemoveHost(id=2))
 
 
 def test_all_of_it_ends_with_the_choice() -> None:
