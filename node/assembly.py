@@ -16,6 +16,7 @@ from dns.messages import VERSION as DNS_PROTOCOL
 from node.adapters import Adapters, Options
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
+from node.api.derived.problems import ProblemList
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
@@ -477,6 +478,7 @@ class Node:
         """Create what the API uses besides the state."""
         me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
         self._feed = Feed(adapters.now_ms, lambda: consensus.applied_index)
+        self.problems = ProblemList(consensus, adapters.now_ms, lambda: self._names.lost)
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
         self._counters = BalancerCounters(me, self._balancers.status_of, link, adapters.offload)
         self._volumes = Volumes(me, consensus, adapters.engine, link)
@@ -599,6 +601,7 @@ class Node:
             plain_http=identity.api_tls.plain_http,
             alarms=lambda: self.parts.alarms(),
             quota_alarms=lambda: consensus.quotas.alarms,
+            problems=self.problems,
             refusals=self._invalid_inputs.counts,
             lost=lambda: self._names.lost,
             usages=self._usages,

@@ -12,6 +12,7 @@ import trio
 from node.api.calls.access import Access
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery
+from node.api.derived.problems import ProblemList
 from node.auth.access import Caller
 from node.auth.ring import Signing
 from node.backups.file import BackupHeader
@@ -241,6 +242,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     offload: Offload = trio.to_thread.run_sync
     alarms: Callable[[], Sequence[str]] = tuple
     """The current problems of this node."""
+    problems: ProblemList | None = None
     refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
     usages: HostUsages | None = None

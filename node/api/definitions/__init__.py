@@ -54,6 +54,7 @@ from node.api.definitions.networking import NETWORKING
 from node.api.definitions.payloads import PAYLOADS
 from node.api.definitions.placements import SERVICE_PLACEMENT
 from node.api.definitions.preferences import USER_PREFERENCE
+from node.api.definitions.problems import PROBLEM
 from node.api.definitions.process_instances import PROCESS_INSTANCE
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.pull_tasks import PULL_TASK
@@ -110,7 +111,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     *BACKUP_REPOSITORIES, VOLUME_TASK,
     COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, DNS_LOOKUP, DNS_LOOKUP_INPUT, SERVICE_PLACEMENT, PULL_TASK, PROCESS_INSTANCE,
     *VOLUME_MOVES, *LOCAL_IMAGES, *MACHINES,
-    DEVICE_REQUEST, CLIENT_CONFIG, SWARM_RECOVERY,
+    DEVICE_REQUEST, CLIENT_CONFIG, SWARM_RECOVERY, PROBLEM,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE,
     *STATE_BACKUPS, *CATALOG_SOURCES,
     WEBHOOK, REDEPLOY, REDEPLOY_STEP, UPGRADE_PACE, *SECOND_FACTORS, LOGIN_APPROVAL,

@@ -1549,6 +1549,21 @@ export interface PortRule extends Resource {
   readonly targetPort: number;
 }
 
+export interface Problem extends Resource {
+  readonly accountId: string | null;
+  readonly advice: string | null;
+  readonly affects: readonly string[];
+  readonly cause: string | null;
+  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "open-access" | "alarm";
+  readonly severity: "critical" | "warning";
+  readonly since: string | null;
+  readonly sinceTS: number | null;
+  readonly subjectId: string | null;
+  readonly subjectName: string;
+  readonly subjectType: string;
+  readonly what: string;
+}
+
 export interface ProcessInstance extends Resource {
   readonly endTime: string | null;
   readonly endTimeTS: number | null;

@@ -1,0 +1,61 @@
+"""`problem`, a type of Corral's own: all that is wrong now (node.plan.problems), as far as the caller may know it."""
+
+from collections.abc import Sequence
+from typing import get_args
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Definition, Values, define
+from node.plan.problems.problem import Problem, ProblemKind, Severity
+
+
+def may_see_problem(call: Call, row: Problem) -> bool:
+    return row.concerns(call.scope, is_admin=call.caller.kind == "admin")
+
+
+async def fetch_problems(call: Call) -> Sequence[Problem]:
+    return () if call.node.problems is None else await call.node.problems.current()
+
+
+def _values(call: Call, row: Problem) -> Values:
+    subject = row.subject
+    return {
+        "accountId": format_id("project", row.environment_id),
+        "advice": row.advice or None,
+        "affects": list(row.affects),
+        "cause": row.cause,
+        "kind": row.kind,
+        "severity": row.severity,
+        "since": row.since,
+        "subjectId": format_id(subject.type, subject.id),
+        "subjectName": subject.name,
+        "subjectType": subject.type,
+        "what": row.what,
+    }
+
+
+PROBLEM = Definition(
+    id="problem",
+    plural="problems",
+    fields={
+        "accountId": define("reference[project]", "N", description="null: a problem of the cluster"),
+        "advice": define("string", "N", is_filter=False, description="what to try, with commands in backticks"),
+        "affects": define("array[string]", description="names of services or domains"),
+        "cause": define("string", "N", description="the id of the problem from which it follows"),
+        "id": define("string", description="the same on every host, for as long as it lasts"),
+        "kind": define("enum", options=get_args(ProblemKind)),
+        "severity": define("enum", options=get_args(Severity)),
+        "since": define("date"),
+        "subjectId": define("string", "N"),
+        "subjectName": define("string"),
+        "subjectType": define("string"),
+        "what": define("string", is_filter=False),
+    },
+    acl={"admin": "r", "project": "r"},
+    fetch=fetch_problems,
+    rows=lambda call: call.fetched,
+    find=lambda call, text: next((row for row in call.fetched if row.key == text), None),
+    identify=lambda row: row.key,
+    may_see=may_see_problem,
+    values=_values,
+)
