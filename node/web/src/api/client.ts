@@ -45,7 +45,15 @@ export interface Answer<T> {
   readonly index: number;
 }
 
-type Method = "GET" | "POST" | "PUT" | "DELETE";
+type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
+
+interface Extras {
+  readonly isLogin?: boolean;
+  readonly key?: string | undefined;
+  /** That of a body that is text already; others are sent as JSON. */
+  readonly type?: string;
+  readonly signal?: AbortSignal;
+}
 
 /**
  * Send a request; `path` may be a link or an action of a resource.  Throws ApiError.
@@ -58,15 +66,17 @@ export async function request<T>(
   isLogin = false,
   key?: string,
 ): Promise<Answer<T>> {
-  const response = await accepted(method, path, body, isLogin, key);
+  const response = await accepted(method, path, body, { isLogin, key });
   return { body: (await contentOf(response)) as T, index: Number(response.headers.get("X-Corral-Index") ?? 0) };
 }
 
-async function accepted(method: Method, path: string, body: unknown, isLogin = false, key?: string): Promise<Response> {
+/** Return the answer to a request before its body is read.  Throws ApiError. */
+export async function accepted(method: Method, path: string, body: unknown, extras: Extras = {}): Promise<Response> {
   for (;;) {
-    const response = await send(method, localPath(path), body, key);
+    const response = await send(method, localPath(path), body, extras);
     if (response.ok) return response;
-    if (response.status !== 401 || isLogin) throw marked(errorOf(response, await contentOf(response)), method, path);
+    if (response.status !== 401 || extras.isLogin)
+      throw marked(errorOf(response, await contentOf(response)), method, path);
     isSignedOut.value = true;
     await new Promise<void>((resolve) => waiting.push(resolve));
   }
@@ -81,9 +91,14 @@ const contentOf = (response: Response): Promise<unknown> =>
 /** Have the browser save the answer to an action, under the name that the node gives it. */
 export async function download(path: string, body: unknown): Promise<void> {
   const response = await accepted("POST", path, body);
+  save(await response.blob(), /filename="(.*)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "");
+}
+
+/** Have the browser save a file. */
+export function save(content: Blob, name: string): void {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(await response.blob());
-  link.download = /filename="(.*)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "";
+  link.href = URL.createObjectURL(content);
+  link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
@@ -101,14 +116,15 @@ export function localPath(link: string): string {
   return url.pathname + url.search;
 }
 
-async function send(method: Method, path: string, body: unknown, key?: string): Promise<Response> {
+async function send(method: Method, path: string, body: unknown, { key, type, signal }: Extras): Promise<Response> {
   const headers: Record<string, string> = { Accept: "application/json", "X-API-No-Challenge": "true" };
-  if (body !== undefined) headers["Content-Type"] = "application/json";
+  if (body !== undefined) headers["Content-Type"] = type ?? "application/json";
   if (key) headers["Authorization"] = `Basic ${btoa(key)}`;
   const cookie = /(?:^|; )CSRF=([^;]*)/.exec(document.cookie)?.[1];
   if (cookie) headers["X-API-CSRF"] = cookie;
   try {
-    return await fetch(path, { method, headers, body: body === undefined ? null : JSON.stringify(body) });
+    const text = body === undefined ? null : type ? String(body) : JSON.stringify(body);
+    return await fetch(path, { method, headers, body: text, signal: signal ?? null });
   } catch {
     throw marked(new ApiError(0, "Unreachable", `${location.host} does not answer`), method, path);
   }
@@ -125,8 +141,16 @@ function marked(error: ApiError, method: Method, path: string): ApiError {
 }
 
 function errorOf(response: Response, content: unknown): ApiError {
-  const said = (content ?? {}) as { code?: string; detail?: string; message?: string; fieldName?: string };
+  const said = (content ?? {}) as {
+    code?: string | number;
+    reason?: string;
+    detail?: string;
+    message?: string;
+    fieldName?: string;
+  };
   const wait = Number(response.headers.get("Retry-After")) || null;
   const detail = said.detail || said.message || response.statusText || `HTTP ${response.status}`;
-  return new ApiError(response.status, said.code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
+  // The code of Kubernetes is the status again.
+  const code = typeof said.code === "number" ? said.reason : said.code;
+  return new ApiError(response.status, code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
 }

@@ -11,29 +11,52 @@ export interface LogStanding {
   readonly isOver: boolean;
 }
 
+/**
+ * Connects to a log, and passes on what is newer than `after`: first nothing, to say that it is open.
+ * Returns, once the connection has ended, whether the log is gone for good.
+ */
+export type LogSource = (
+  after: Readonly<Record<string, string>>,
+  take: (frames: readonly LogFrame[]) => void,
+  signal: AbortSignal,
+) => Promise<boolean>;
+
 const FIRST_WAIT = 500;
 const LONGEST_WAIT = 10_000;
 const GONE = 1008;
+
+/** `action` is the URL of the action `logs`; `first` is how many lines of each container to begin with. */
+export const actionSource =
+  (action: string, first: number): LogSource =>
+  async (after, take, signal) => {
+    const wish = { follow: true, lines: first, ...(Object.keys(after).length > 0 && { after }) };
+    const { url, token } = await post<{ url: string; token: string }>(action, wish);
+    signal.throwIfAborted();
+    const socket = new WebSocket(
+      `${location.origin.replace(/^http/, "ws")}${localPath(url)}?token=${token}&format=json`,
+    );
+    signal.onabort = () => socket.close();
+    socket.onopen = () => take([]);
+    socket.onmessage = (event: MessageEvent<string>) => take(JSON.parse(event.data) as LogFrame[]);
+    return new Promise((resolve) => {
+      socket.onclose = (event) => resolve(event.code === GONE);
+    });
+  };
 
 export class LogStream {
   readonly log = new LogLines();
   /** Grows when there are new lines: once for each picture that the browser draws. */
   readonly version = signal(0);
   readonly standing = signal<LogStanding>({ isOpen: false, problem: null, isOver: false });
-  readonly #action: string;
-  readonly #first: number;
-  #socket: WebSocket | null = null;
+  readonly #source: LogSource;
+  #connection = new AbortController();
   #wait = FIRST_WAIT;
   #timer = 0;
-  /** Counts connections: the answer for an earlier one is of no use. */
-  #turn = 0;
   #isScheduled = false;
   #isClosed = false;
 
-  /** `action` is the URL of the action `logs`; `first` is how many lines of each container to begin with. */
-  constructor(action: string, first: number) {
-    this.#action = action;
-    this.#first = first;
+  constructor(source: LogSource) {
+    this.#source = source;
     void this.#connect();
   }
 
@@ -51,33 +74,21 @@ export class LogStream {
 
   async #connect(): Promise<void> {
     this.#drop();
-    const turn = ++this.#turn;
-    const after = this.log.after();
-    const wish = { follow: true, lines: this.#first, ...(Object.keys(after).length > 0 && { after }) };
-    try {
-      const { url, token } = await post<{ url: string; token: string }>(this.#action, wish);
-      if (this.#isClosed || turn !== this.#turn) return;
-      this.#listen(`${location.origin.replace(/^http/, "ws")}${localPath(url)}?token=${token}&format=json`);
-    } catch (problem) {
-      if (turn === this.#turn) this.#lose(problem as Error);
-    }
-  }
-
-  #listen(url: string): void {
-    const socket = new WebSocket(url);
-    this.#socket = socket;
-    socket.onopen = () => {
+    this.#connection = new AbortController();
+    const { signal } = this.#connection;
+    const take = (frames: readonly LogFrame[]) => {
+      if (signal.aborted) return;
       this.#wait = FIRST_WAIT;
-      this.standing.value = { isOpen: true, problem: null, isOver: false };
-    };
-    socket.onmessage = (event: MessageEvent<string>) => {
-      this.log.add(JSON.parse(event.data) as LogFrame[]);
+      if (!this.standing.value.isOpen) this.standing.value = { isOpen: true, problem: null, isOver: false };
+      this.log.add(frames);
       this.#schedule();
     };
-    socket.onclose = (event) => {
-      if (event.code === GONE) this.standing.value = { isOpen: false, problem: null, isOver: true };
-      else this.#lose(null);
-    };
+    try {
+      const isOver = await this.#source(this.log.after(), take, signal);
+      if (!signal.aborted) this.#lose(null, isOver);
+    } catch (problem) {
+      if (!signal.aborted) this.#lose(problem as Error, problem instanceof ApiError && problem.status === 404);
+    }
   }
 
   #schedule(): void {
@@ -94,17 +105,10 @@ export class LogStream {
 
   #drop(): void {
     clearTimeout(this.#timer);
-    const socket = this.#socket;
-    if (socket === null) return;
-    this.#socket = null;
-    socket.onopen = socket.onmessage = socket.onclose = null;
-    socket.close();
+    this.#connection.abort();
   }
 
-  #lose(problem: Error | null): void {
-    if (this.#isClosed) return;
-    this.#drop();
-    const isOver = problem instanceof ApiError && problem.status === 404;
+  #lose(problem: Error | null, isOver: boolean): void {
     this.standing.value = { isOpen: false, problem, isOver };
     if (isOver) return;
     this.#timer = setTimeout(() => void this.#connect(), this.#wait * (0.5 + Math.random() / 2));

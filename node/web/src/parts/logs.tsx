@@ -4,9 +4,9 @@
  */
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { localPath } from "../api/client.ts";
+import { localPath, save } from "../api/client.ts";
 import type { LogLine } from "../api/loglines.ts";
-import { type LogStanding, LogStream } from "../api/logstream.ts";
+import { actionSource, type LogSource, type LogStanding, LogStream } from "../api/logstream.ts";
 import { listUrl, store } from "../context.ts";
 import { inBrowser } from "../memory.ts";
 import { queryOf, setQuery } from "../router.ts";
@@ -82,14 +82,31 @@ const MOST_DOWNLOADED = 100_000;
 
 export function Logs({ list, id }: Props) {
   const url = `${listUrl(list)}/${id}`;
-  const stream = useStream(url, FIRST[list]);
+  const source = actionSource(`${url}/?action=logs`, FIRST[list]);
+  return <LogsOf url={url} name={id} source={source} hasNames={list !== "containers"} file={`${url}/logfile`} />;
+}
+
+interface SourceProps {
+  /** Tells one source from another. */
+  readonly url: string;
+  readonly name: string;
+  readonly source: LogSource;
+  readonly hasNames: boolean;
+  /** Errors cannot be told from other output. */
+  readonly isMixed?: boolean;
+  /** Where more lines can be downloaded than the page keeps. */
+  readonly file?: string;
+}
+
+export function LogsOf({ url, name, source, hasNames, isMixed = false, file }: SourceProps) {
+  const stream = useStream(url, source);
   const [hasTimes, setTimes] = useKept("corral.log.times", false);
   const [isWrapped, setWrapped] = useKept("corral.log.wrap", true);
   const frame = useRef<HTMLElement>(null);
   useRest(frame);
   const wanted = queryOf("find");
   const output = queryOf("output");
-  const download = `${url}/logfile?lines=${MOST_DOWNLOADED}&timestamps=${hasTimes}`;
+  const textOf = (line: LogLine) => `${hasTimes ? `${line.time} ` : ""}${hasNames ? `${line.name} ` : ""}${line.raw}\n`;
   return (
     <section ref={frame} class="logs" aria-label={common.logs}>
       <div class="line log-tools">
@@ -103,6 +120,7 @@ export function Logs({ list, id }: Props) {
           onInput={(event) => setQuery("find", event.currentTarget.value)}
         />
         <select
+          hidden={isMixed}
           aria-label={words.stream}
           value={output}
           onChange={(event) => setQuery("output", event.currentTarget.value)}
@@ -113,9 +131,23 @@ export function Logs({ list, id }: Props) {
         </select>
         <Check label={words.times} isOn={hasTimes} onChange={setTimes} />
         <Check label={words.wrap} isOn={isWrapped} onChange={setWrapped} />
-        <a class="push" href={localPath(download)} download={`${id}.log`}>
-          {words.download}
-        </a>
+        {file ? (
+          <a
+            class="push"
+            href={localPath(`${file}?lines=${MOST_DOWNLOADED}&timestamps=${hasTimes}`)}
+            download={`${name}.log`}
+          >
+            {words.download}
+          </a>
+        ) : (
+          <button
+            type="button"
+            class="link push"
+            onClick={() => save(new Blob(stream?.log.lines.map(textOf)), `${name}.log`)}
+          >
+            {words.download}
+          </button>
+        )}
       </div>
       {stream && (
         <LogView
@@ -124,7 +156,8 @@ export function Logs({ list, id }: Props) {
           wanted={wanted}
           output={output}
           hasTimes={hasTimes}
-          hasNames={list !== "containers"}
+          hasNames={hasNames}
+          hasFile={file !== undefined}
           isWrapped={isWrapped}
         />
       )}
@@ -151,11 +184,11 @@ function useKept(name: string, first: boolean): [boolean, (value: boolean) => vo
   return [value, keep];
 }
 
-function useStream(url: string, first: number): LogStream | null {
+function useStream(url: string, source: LogSource): LogStream | null {
   const [stream, setStream] = useState<LogStream | null>(null);
   const isLost = (store.value?.live.standing.value.lostSince ?? null) !== null;
   useEffect(() => {
-    const opened = new LogStream(`${url}/?action=logs`, first);
+    const opened = new LogStream(source);
     setStream(opened);
     return () => opened.close();
   }, [url]);
@@ -172,6 +205,7 @@ interface ViewProps {
   readonly output: string;
   readonly hasTimes: boolean;
   readonly hasNames: boolean;
+  readonly hasFile: boolean;
   readonly isWrapped: boolean;
 }
 
@@ -241,7 +275,7 @@ function LogView(props: ViewProps) {
       <p class="line log-foot" role="status">
         <span>
           {wanted || output ? words.matches(shown.length, lines.length) : words.lines(lines.length)}
-          {dropped > 0 && ` · ${words.dropped(dropped)}`}
+          {dropped > 0 && props.hasFile && ` · ${words.dropped(dropped)}`}
         </span>
         <span class="push">{standingWord(standing, isFollowing, lines.length)}</span>
       </p>

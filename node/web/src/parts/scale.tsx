@@ -24,35 +24,47 @@ const words = speak(
 );
 
 export function Scale({ service }: { service: Service }) {
+  const set = (scale: number) => put(service.links["self"] ?? "", { scale });
+  return <Counter name={service.name ?? ""} value={service.scale} set={set} isFixed={!service.actions["update"]} />;
+}
+
+interface Props {
+  readonly name: string;
+  readonly value: number;
+  readonly set: (scale: number) => Promise<unknown>;
+  readonly isFixed?: boolean;
+}
+
+export function Counter({ name, value, set, isFixed = false }: Props) {
   const [typed, setTyped] = useState<string | null>(null);
   const [isAsked, error, run] = useAction(async (text: string) => {
     const scale = countOf(text);
     if (scale === null) throw new Error(words.digits(text));
-    if (scale !== service.scale) await put(service.links["self"] ?? "", { scale });
+    if (scale !== value) await set(scale);
   });
   // Not while it is asked: a disabled element loses the focus of the keyboard.
-  const isOff = isReadOnly.value || !service.actions["update"];
+  const isOff = isReadOnly.value || isFixed;
   const change = async (scale: number | string) => {
     setTyped(null);
     if (scale !== "") await run(String(scale));
   };
   const why = (text: string) => (isReadOnly.value ? actionWords.noChanges : text);
-  const isLast = service.scale <= 1;
+  const isLast = value <= 1;
   return (
     <>
-      <span class="scale" role="group" aria-label={`${common.scale}: ${service.name}`}>
+      <span class="scale" role="group" aria-label={`${common.scale}: ${name}`}>
         <button
           type="button"
           aria-label={words.less}
           title={why(isLast ? words.last : words.less)}
           disabled={isOff || isLast}
           aria-disabled={isAsked}
-          onClick={() => void change(service.scale - 1)}
+          onClick={() => void change(value - 1)}
         >
           −
         </button>
         <input
-          value={typed ?? service.scale}
+          value={typed ?? value}
           inputMode="numeric"
           aria-label={common.scale}
           disabled={isOff}
@@ -66,7 +78,7 @@ export function Scale({ service }: { service: Service }) {
           title={why(words.more)}
           disabled={isOff}
           aria-disabled={isAsked}
-          onClick={() => void change(service.scale + 1)}
+          onClick={() => void change(value + 1)}
         >
           +
         </button>

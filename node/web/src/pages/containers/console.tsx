@@ -1,58 +1,20 @@
 /** A shell in one container, whose name is always in sight: `?instanceId=1i5`. */
-import { useEffect, useRef, useState } from "preact/hooks";
-import { type Ending, Shell } from "../../api/shell.ts";
+import { Shell } from "../../api/shell.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { Power } from "../../parts/power.tsx";
-import { useRest } from "../../parts/rest.ts";
+import { ShellPage } from "../../parts/shell.tsx";
 import { State } from "../../parts/state.tsx";
-import { type OpenTerminal, openTerminal } from "../../parts/terminal.ts";
-import { isDark } from "../../parts/theme.ts";
-import { useLastName, useTitle } from "../../parts/title.ts";
+import { useLastName } from "../../parts/title.ts";
 import { queryId } from "../../router.ts";
 import { common } from "../../words/common.ts";
-import { speak } from "../../words/index.ts";
-
-const words = speak(
-  {
-    again: "New shell",
-    broken: "The connection broke, and the shell has ended with it.",
-    connecting: "Connecting…",
-    ended: (code: number) => `The shell has ended with exit code ${code}.`,
-    link: (url: string) => `A program in the container wrote this link. Open it?\n\n${url}`,
-    none: "There is no shell in this container: its image has no /bin/sh.",
-    title: "Shell",
-  },
-  {
-    again: "新建命令行",
-    broken: "连接已中断，命令行也随之结束。",
-    connecting: "连接中…",
-    ended: (code: number) => `命令行已结束，退出代码 ${code}。`,
-    link: (url: string) => `此链接由容器中的程序写出。要打开吗？\n\n${url}`,
-    none: "该容器没有命令行：镜像中没有 /bin/sh。",
-    title: "命令行",
-  },
-);
-
-/** The best shell that there is. */
-const COMMAND = ["/bin/sh", "-c", "export TERM=xterm-256color; exec $(command -v bash || echo sh)"];
-/** What Docker and its runtimes say if a program is missing. */
-const NO_SHELL = /\/bin\/sh.*(no such file|not found)/is;
-const COMPLAINT = 1000;
-const CANNOT_RUN: ReadonlySet<number | null> = new Set([126, 127]);
 
 export default function Console() {
   const id = queryId("instanceId");
   const row = store.value?.row("containers", id);
   const name = useLastName(id, row?.name);
-  useTitle(`${name} – ${words.title}`);
-  const [turn, setTurn] = useState(0);
-  const frame = useRef<HTMLDivElement>(null);
-  useRest(frame);
-  const place = useRef<HTMLDivElement>(null);
-  const [ending, error] = useShell(place, id, turn);
+  const action = `${listUrl("containers")}/${id}/?action=execute`;
   return (
-    <div ref={frame} class="shell">
+    <ShellPage id={id} name={name} open={(...given) => Shell.open(action, ...given)}>
       <div class="page-head">
         <h1>
           <a href={inEnvironment(`infra/containers/${id}`)}>{name}</a>
@@ -65,80 +27,6 @@ export default function Console() {
           </a>
         </div>
       </div>
-      <Problem error={error} />
-      {(ending || error) && (
-        <p class="card line shell-end" role="status">
-          {ending && <span>{endingText(ending)}</span>}
-          <button type="button" class="button is-main push" onClick={() => setTurn(turn + 1)}>
-            {words.again}
-          </button>
-        </p>
-      )}
-      <div ref={place} class="card shell-place" />
-    </div>
+    </ShellPage>
   );
-}
-
-function endingText({ code, reason }: Ending): string {
-  if (NO_SHELL.test(reason)) return words.none;
-  return code === null ? reason || words.broken : words.ended(code);
-}
-
-/** Keep a terminal in an element, and a shell behind it: another one for each turn. */
-function useShell(
-  place: { current: HTMLElement | null },
-  id: string,
-  turn: number,
-): readonly [Ending | null, Error | null] {
-  const [ending, setEnding] = useState<Ending | null>(null);
-  const [error, setError] = useState<Error | null>(null);
-  const opened = useRef<OpenTerminal | null>(null);
-  useEffect(() => {
-    if (!place.current) return;
-    const open = openTerminal(place.current, words.link);
-    opened.current = open;
-    return open.close;
-  }, [id]);
-  useEffect(() => opened.current?.paint(), [isDark.value]);
-  useEffect(() => {
-    const terminal = opened.current?.terminal;
-    if (!terminal) return;
-    let shell: Shell | null = null;
-    let isLeft = false;
-    setEnding(null);
-    setError(null);
-    terminal.focus();
-    // What is typed while the shell connects; null from then on.
-    let typedAhead: string | null = "";
-    const typed = terminal.onData((text) => {
-      if (typedAhead === null) shell?.write(text);
-      else typedAhead += text;
-    });
-    const resized = terminal.onResize(({ cols, rows }) => shell?.resize(cols, rows));
-    // The host's complaint comes as if the shell had written it.
-    let said = "";
-    const show = (bytes: Uint8Array) => {
-      if (said.length < COMPLAINT) said += new TextDecoder().decode(bytes);
-      terminal.write(bytes);
-    };
-    const end = ({ code, reason }: Ending) => {
-      shell = null;
-      setEnding({ code, reason: reason || (CANNOT_RUN.has(code) ? said : "") });
-    };
-    const action = `${listUrl("containers")}/${id}/?action=execute`;
-    Shell.open(action, COMMAND, show, end).then((made) => {
-      if (isLeft) return made.close();
-      shell = made;
-      made.resize(terminal.cols, terminal.rows);
-      if (typedAhead) made.write(typedAhead);
-      typedAhead = null;
-    }, setError);
-    return () => {
-      isLeft = true;
-      typed.dispose();
-      resized.dispose();
-      shell?.close();
-    };
-  }, [id, turn]);
-  return [ending, error];
 }

@@ -87,7 +87,7 @@ interface FileProps {
 }
 
 /** One file, pasted or chosen.  An error such as `docker-compose.yml:3:5: …` selects its line. */
-function FileField({ value, onChange, rows, ...field }: FileProps) {
+export function FileField({ value, onChange, rows, ...field }: FileProps) {
   const area = useRef<HTMLTextAreaElement>(null);
   const { error, name } = field;
   useEffect(() => {
