@@ -4,7 +4,6 @@ import gzip
 import re
 from collections.abc import Iterator
 from functools import cache
-from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -48,7 +47,10 @@ ENGLISH = """() => {
     return found.filter((text) => /^[A-Z][a-z]+$|[A-Za-z]+ [a-z]+/.test(text) && !/[\\u4e00-\\u9fff]/.test(text));
 }"""
 """Finds texts that look like English words or sentences."""
-NAMES = {"Corral", "Compose", "Default", "Docker", "Hetzner"}
+NAMES = {"Corral", "Compose", "Default", "Docker", "Hetzner", "Cattle", "Kubernetes", "Swarm"}
+STATIC = r'(?:from|import)\s*"\./([^"]+\.js)"'
+ANY = r'(?:from|import)[\s(]*"\./([^"]+\.js)"'
+"""Imports in a script; the second also finds those that wait until they are needed."""
 LONG = "a-name-that-is-as-long-as-people-really-make-them-in-the-end"
 
 
@@ -144,18 +146,26 @@ def test_page_can_be_used_by_everybody(
     assert not faults
 
 
-def test_scripts_before_the_first_picture_are_small() -> None:
-    dist = WEB / "dist"
-    sizes = {path.name: path.stat().st_size for path in dist.glob("*.js.gz")}
-    text = (dist / "index.html").read_text()
-    first = sum(size for name, size in sizes.items() if name.removesuffix(".gz") in text) + _shared(dist, text)
-    assert first <= 80_000
-    assert sum(sizes.values()) <= 350_000
+def test_scripts_are_small() -> None:
+    sizes = {path.name.removesuffix(".gz"): path.stat().st_size for path in (WEB / "dist").glob("*.js.gz")}
+    main = next(name for name in sizes if name in (WEB / "dist" / "index.html").read_text())
+    first = _needed(main, STATIC, set())
+    assert sum(sizes[name] for name in first) <= 80_000
+    pages = _imported(first, ANY) - first
+    assert len(pages) > 30
+    assert max(sum(sizes[name] for name in _needed(page, ANY, first)) for page in pages) <= 350_000
+    assert sum(sizes.values()) <= 410_000
 
 
-def _shared(dist: Path, text: str) -> int:
-    """Return the size of the files that the first script needs at once."""
-    main = next(path for path in dist.glob("main-*.js.gz") if path.name.removesuffix(".gz") in text)
-    script = gzip.decompress(main.read_bytes()).decode()
-    needed = set(re.findall(r'(?:from|import)\s*"\./([^"]+\.js)"', script))
-    return sum((dist / f"{name}.gz").stat().st_size for name in needed)
+def _imported(names: set[str], pattern: str) -> set[str]:
+    scripts = (gzip.decompress((WEB / "dist" / f"{name}.gz").read_bytes()).decode() for name in names)
+    return {found for script in scripts for found in re.findall(pattern, script)}
+
+
+def _needed(name: str, pattern: str, loaded: set[str]) -> set[str]:
+    """Return the scripts that a browser has after it has loaded one more, with all that this one imports."""
+    new = {name}
+    while new:
+        loaded = loaded | new
+        new = _imported(new, pattern) - loaded
+    return loaded

@@ -126,6 +126,13 @@ export const mayUse = (type: string, action: string): boolean =>
 /** The id of the open environment, for addresses. */
 export const projectId = computed(() => store.value?.projectId ?? "");
 
+/** What runs the containers of the open environment; nothing until that is known. */
+export const orchestration = computed(() => projects.value?.find((each) => each.id === projectId.value)?.orchestration);
+
+/** Return the address of the page that an environment opens on. */
+export const homeOf = ({ id, orchestration }: Project): string =>
+  `/env/${id}/${orchestration === "cattle" ? "apps/stacks" : orchestration}`;
+
 /** Return the address of a page in the open environment: `inEnvironment("infra/hosts")`. */
 export const inEnvironment = (path: string): string => `/env/${projectId.value}/${path}`;
 

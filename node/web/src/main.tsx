@@ -2,7 +2,16 @@
 import { batch, effect, signal } from "@preact/signals";
 import { type ComponentType, render } from "preact";
 import { ApiError, isSignedOut } from "./api/client.ts";
-import { defaultEnvironment, openAny, openEnvironment, projects, readMe, readProjects, store } from "./context.ts";
+import {
+  defaultEnvironment,
+  homeOf,
+  openAny,
+  openEnvironment,
+  projects,
+  readMe,
+  readProjects,
+  store,
+} from "./context.ts";
 import { Problem } from "./parts/action.tsx";
 import { Frame } from "./parts/frame.tsx";
 import { Login } from "./parts/login.tsx";
@@ -59,7 +68,10 @@ async function show(path: string): Promise<void> {
   }
   problem.value = null;
   const rest = Object.entries(FIRST_PAGES).find(([beginning]) => matchPath(beginning, path))?.[1];
-  if (rest) go(`${path.replace(/\/$/, "")}/${rest}`, true);
+  const named = matchPath("/env/:projectId", path)?.["projectId"];
+  const project = named && (projects.peek() ?? (await readProjects())).find((each) => each.id === named);
+  if (project) go(homeOf(project), true);
+  else if (rest) go(`${path.replace(/\/$/, "")}/${rest}`, true);
   else if (path === "/" || path === "/login") await showFirst();
   else put(path, { page: NotFound, params: {} });
 }
@@ -74,7 +86,7 @@ function put(path: string, next: Shown): void {
 async function showFirst(): Promise<void> {
   const known = (store.peek()?.isRefused.peek() ? null : projects.value) ?? (await readProjects());
   const project = defaultEnvironment(known);
-  if (project) go(`/env/${project.id}/apps/stacks`, true);
+  if (project) go(homeOf(project), true);
   else problem.value = new Error(words.noEnvironment);
 }
 

@@ -52,6 +52,13 @@ export const routes: readonly Route[] = [
   { path: "/admin/audit-logs", load: () => import("./pages/admin/audit.tsx") },
   { path: "/admin/processes", load: () => import("./pages/admin/processes.tsx") },
   { path: "/admin/cluster", load: () => import("./pages/admin/cluster.tsx") },
+  { path: "/env/:projectId/swarm", load: () => import("./pages/orchestrators/swarm.tsx") },
+  { path: "/env/:projectId/swarm/deploy", load: () => import("./pages/orchestrators/swarm-deploy.tsx") },
+  { path: "/env/:projectId/swarm/logs", load: () => import("./pages/orchestrators/swarm-logs.tsx") },
+  { path: "/env/:projectId/kubernetes", load: () => import("./pages/orchestrators/kubernetes.tsx") },
+  { path: "/env/:projectId/kubernetes/apply", load: () => import("./pages/orchestrators/kubernetes-apply.tsx") },
+  { path: "/env/:projectId/kubernetes/logs", load: () => import("./pages/orchestrators/kubernetes-logs.tsx") },
+  { path: "/env/:projectId/kubernetes/shell", load: () => import("./pages/orchestrators/kubernetes-shell.tsx") },
   { path: "/env/:projectId/timeline", load: () => import("./pages/environments/timeline.tsx") },
   { path: "/env/:projectId/help", load: () => import("./pages/environments/help.tsx") },
   { path: "/env/:projectId/apps/welcome", load: () => import("./pages/environments/help.tsx") },
@@ -82,6 +89,7 @@ const words = speak(
     environments: "Environments",
     hosts: "Hosts",
     infrastructure: "Infrastructure",
+    kubernetes: "Kubernetes",
     processes: "Processes",
     registries: "Registries",
     secrets: "Secrets",
@@ -89,6 +97,7 @@ const words = speak(
     map: "Map",
     sources: "Sources",
     stacks: "Stacks",
+    swarm: "Swarm",
     templates: "Templates",
     timeline: "Timeline",
     volumes: "Volumes",
@@ -107,6 +116,7 @@ const words = speak(
     environments: "环境",
     hosts: "主机",
     infrastructure: "基础架构",
+    kubernetes: "Kubernetes",
     processes: "进程",
     registries: "镜像仓库",
     secrets: "密文",
@@ -114,6 +124,7 @@ const words = speak(
     map: "地图",
     sources: "来源",
     stacks: "应用栈",
+    swarm: "Swarm",
     templates: "模板",
     timeline: "时间线",
     volumes: "卷",
@@ -132,10 +143,14 @@ export interface Section {
   readonly label: Word;
   /** Where its other pages are, which have no entry. */
   readonly folder?: string;
+  /** It is shown only in environments that have chosen it. */
+  readonly isOrchestrator?: boolean;
   readonly entries: readonly MenuEntry[];
 }
 
 export const sections: readonly Section[] = [
+  { label: "kubernetes", isOrchestrator: true, entries: [{ label: "kubernetes", path: "kubernetes" }] },
+  { label: "swarm", isOrchestrator: true, entries: [{ label: "swarm", path: "swarm" }] },
   {
     label: "applications",
     folder: "apps",

@@ -16,6 +16,7 @@ export interface Template {
   readonly maintainer: string;
   readonly license: string;
   readonly projectURL: string;
+  readonly templateBase?: string;
   readonly problem: string;
   readonly defaultVersion: string;
   readonly defaultTemplateVersionId: string;

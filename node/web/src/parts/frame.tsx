@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { remove } from "../api/client.ts";
-import { forgetAll, inEnvironment, me, projects, schemas, store } from "../context.ts";
+import { forgetAll, homeOf, inEnvironment, me, orchestration, projects, schemas, store } from "../context.ts";
 import { go, place } from "../router.ts";
 import { labelOf, type MenuEntry, type Section, sections } from "../routes.ts";
 import { language, setLanguage, speak } from "../words/index.ts";
@@ -55,6 +55,7 @@ const isOpen = (entry: MenuEntry): boolean => `${place.value.path}/`.startsWith(
 
 export function Frame({ children }: { children: ComponentChildren }) {
   const shown = sections
+    .filter((section) => !section.isOrchestrator || section.label === orchestration.value)
     .map((section) => ({ ...section, entries: section.entries.filter(isVisible) }))
     .filter((section) => section.entries.length > 0);
   const open =
@@ -166,7 +167,7 @@ function Environments() {
     label: project.name || project.id,
     isChecked: project === current,
     isLocal: true,
-    act: () => go(`/env/${project.id}/apps/stacks`),
+    act: () => go(homeOf(project)),
   }));
   return (
     <Menu label={`${words.environment}: ${name}`} items={items} class="bar-button">

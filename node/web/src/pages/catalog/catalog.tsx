@@ -1,12 +1,13 @@
 /** The templates of all sources as cards.  They are read once, and searched in the browser. */
 import { matching, TEMPLATES, type Template } from "../../api/catalog.ts";
-import { schemas } from "../../context.ts";
+import { orchestration, schemas } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { useLoaded, useTurn } from "../../parts/loaded.ts";
 import { useTitle } from "../../parts/title.ts";
 import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { count, speak } from "../../words/index.ts";
+import { choiceWords } from "../environments/choice.tsx";
 import { Icon } from "./icon.tsx";
 import { catalogWords, templatePath } from "./origin.tsx";
 
@@ -49,14 +50,18 @@ const categoriesOf = (template: Template) => new Set(template.categories.map((na
 export default function Catalog() {
   useTitle(catalogWords.catalog);
   type Listed = { data: Template[]; problems: Record<string, string> };
-  const { value, error } = useLoaded<Listed>(TEMPLATES, [useTurn(60_000)]);
+  const isSwarm = orchestration.value === "swarm";
+  const base = isSwarm ? queryOf("base", "swarm") : "";
+  const { value, error } = useLoaded<Listed>(base === "swarm" ? `${TEMPLATES}?templateBase=swarm` : TEMPLATES, [
+    useTurn(60_000),
+  ]);
   const [source, category] = [queryOf("source"), queryOf("category")];
   const sources = [...new Set(value?.data.map((each) => each.catalogId))];
   const found = matching(value?.data ?? [], queryOf("q")).filter((each) => !source || each.catalogId === source);
   const shown = found.filter((each) => !category || categoriesOf(each).has(category));
   return (
     <>
-      <Head sources={sources} says={value ? words.count(shown.length) : common.loading} />
+      <Head base={base} sources={sources} says={value ? words.count(shown.length) : common.loading} />
       <div class="stack">
         <Problem error={error} />
         {Object.entries(value?.problems ?? {}).map(([name, why]) => (
@@ -89,7 +94,8 @@ export default function Catalog() {
   );
 }
 
-function Head({ sources, says }: { sources: readonly string[]; says: string }) {
+/** `base` is empty where there is only one kind of templates. */
+function Head({ base, sources, says }: { base: string; sources: readonly string[]; says: string }) {
   return (
     <div class="page-head catalog-head">
       <h1>{catalogWords.catalog}</h1>
@@ -102,6 +108,16 @@ function Head({ sources, says }: { sources: readonly string[]; says: string }) {
         value={queryOf("q")}
         onInput={(event) => setQuery("q", event.currentTarget.value)}
       />
+      {base && (
+        <select
+          aria-label={choiceWords.orchestration}
+          value={base}
+          onChange={(event) => setQuery("base", event.currentTarget.value, "swarm")}
+        >
+          <option value="swarm">Swarm</option>
+          <option value="cattle">Cattle</option>
+        </select>
+      )}
       {sources.length > 1 && <Narrow name="source" label={words.source} none={words.allSources} options={sources} />}
       <span class="soft push" role="status">
         {says}

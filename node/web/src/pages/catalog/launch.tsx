@@ -27,6 +27,7 @@ const words = speak(
     busy: "Wait until the last upgrade is finished or rolled back",
     notAsked: "The stack has this variable, but this version does not ask for it.",
     once: "Passwords are sealed and not shown again. Copy the generated ones that you need.",
+    notKept: "Corral does not keep the answers. Copy the generated passwords that you need.",
     grant: "I trust this template with these privileges",
     needsGrant: "Confirm the privileges first",
     kept: "The old containers are kept until you finish the upgrade, so you can roll back.",
@@ -41,13 +42,16 @@ const words = speak(
     busy: "请等待上一次升级完成或回滚结束",
     notAsked: "应用栈有此变量，但此版本不再询问它。",
     once: "密码会加密保存，不会再次显示。请复制你需要的已生成密码。",
+    notKept: "Corral 不保存这些答案。请复制你需要的已生成密码。",
     grant: "我信任此模板并授予这些特权",
     needsGrant: "请先确认特权",
     kept: "旧容器会保留到你完成升级为止，因此可以回滚。",
   },
 );
 
-interface Props {
+export { words as launchWords };
+
+export interface LaunchProps {
   readonly version: TemplateVersion;
   /** False while another version is read. */
   readonly isCurrent: boolean;
@@ -71,7 +75,7 @@ function freeName(folder: string): string {
 }
 
 /** The questions with their answers: typed, else kept, else the default.  Passwords are no part of the draft. */
-function useAnswers(version: TemplateVersion, stack: Environment | undefined) {
+export function useAnswers(version: TemplateVersion, stack: Environment | undefined) {
   const first = { name: freeName(version.folderName), typed: {} as Answers };
   const draft = useDraft(`${projectId.value}/catalog/${version.catalogId}/${version.folderName}/${stack?.id}`, first);
   const [passwords, setPasswords] = useState<Answers>({});
@@ -97,13 +101,13 @@ function useAnswers(version: TemplateVersion, stack: Environment | undefined) {
   return { draft: { ...draft, drop }, questions, answers, answer };
 }
 
-function findLack(name: string, questions: readonly Question[], answers: Answers): string | null {
+export function findLack(name: string, questions: readonly Question[], answers: Answers): string | null {
   const [open, token] = [findUnanswered(questions, answers), findUnsigned(questions, answers)];
   if (!name || open) return words.needs(open?.label ?? words.name);
   return token ? words.unsigned(token.variable, token.signedWith ?? "") : null;
 }
 
-export function LaunchForm({ version, isCurrent, stack, about, choice }: Props) {
+export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchProps) {
   const { draft, questions, answers, answer } = useAnswers(version, stack);
   const [abandonData, setAbandonData] = useState(false);
   const [granted, setGranted] = useState("");

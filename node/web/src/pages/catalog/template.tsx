@@ -21,6 +21,7 @@ import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { Icon } from "./icon.tsx";
 import { LaunchForm } from "./launch.tsx";
+import { SwarmLaunchForm } from "./launch-swarm.tsx";
 import { catalogWords, originsUrl } from "./origin.tsx";
 
 const words = speak(
@@ -97,10 +98,12 @@ function Versions({ template, versions, usual, stack }: Props) {
   const about = <About template={template} />;
   const problem = error ?? (template.problem ? new Error(template.problem) : null);
   if (!version && !problem) return <p class="loading">{common.loading}</p>;
+  const [Form, type] =
+    template.templateBase === "swarm" ? [SwarmLaunchForm, "composeProject"] : [LaunchForm, "environment"];
   return (
     <div class="template-page">
-      {version && !problem && mayCreate("environment") ? (
-        <LaunchForm version={version} isCurrent={version === value} stack={stack} about={about} choice={choice} />
+      {version && !problem && mayCreate(type) ? (
+        <Form version={version} isCurrent={version === value} stack={stack} about={about} choice={choice} />
       ) : (
         <>
           <header class="page-head">

@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { get, post, put } from "../../api/client.ts";
 import { changedFields, withChanges } from "../../api/edits.ts";
 import type { Identity, Project, ProjectMember } from "../../api/types.ts";
-import { me, readProjects } from "../../context.ts";
+import { homeOf, me, readProjects } from "../../context.ts";
 import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { Finder, keyOf, nameOf } from "../../parts/identities.tsx";
@@ -14,13 +14,11 @@ import { useTitle } from "../../parts/title.ts";
 import { go, type PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { OrchestrationChoice } from "./choice.tsx";
 
 const words = speak(
   {
     add: "Add environment",
-    kind: "Containers are run by",
-    ours: "Corral's own scheduler, in the manner of Rancher's Cattle",
-    others: "Kubernetes and Swarm: Corral runs its own scheduler only.",
     members: "Members",
     open: "Access control is off: everybody may do everything here. Members matter once it is on.",
     find: "Add a member: a person or a group",
@@ -36,9 +34,6 @@ const words = speak(
   },
   {
     add: "添加环境",
-    kind: "容器调度",
-    ours: "Corral 自带的调度器，与 Rancher 的 Cattle 类似",
-    others: "Kubernetes 和 Swarm：Corral 只使用自带的调度器。",
     members: "成员",
     open: "访问控制已关闭：任何人都可以在此执行任何操作。开启后成员设置才会生效。",
     find: "添加成员：人或组",
@@ -91,14 +86,16 @@ function Head({ title }: { title: string }) {
 function New() {
   const [name, setName] = useState("");
   const [description, setDescription] = useState("");
+  const [orchestration, setOrchestration] = useState<Project["orchestration"]>("cattle");
   const [members, setMembers] = useState<readonly Wanted[] | null>(null);
   // Who makes an environment owns it, unless other members are chosen.
   const own = useLoaded<{ data: Identity[] }>("/v1/identities").value?.data[0];
   const shown = members ?? (own && me.value?.accountId ? [wanted(own, "owner")] : []);
   const [isAsked, error, run] = useAction(async () => {
-    await post<Project>("/v1/projects", { name: name.trim(), description, members: shown });
-    await readProjects();
-    go("/settings/env");
+    const made = await post<Project>("/v1/projects", { name: name.trim(), description, orchestration, members: shown });
+    const known = await readProjects();
+    // Its page says what to do next.
+    go(orchestration !== "cattle" && known.some((each) => each.id === made.id) ? homeOf(made) : "/settings/env");
   });
   const submit = (event: Event) => {
     event.preventDefault();
@@ -110,11 +107,7 @@ function New() {
       <section class="card stack">
         <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
         <TextField label={common.description} value={description} onChange={setDescription} />
-        <div class="field">
-          <span>{words.kind}</span>
-          <p>{words.ours}</p>
-          <p class="soft">{words.others}</p>
-        </div>
+        <OrchestrationChoice value={orchestration} onChange={setOrchestration} />
       </section>
       <Members value={shown} onChange={setMembers} />
       <Problem error={error} />
@@ -166,11 +159,12 @@ function Known({ id }: { id: string }) {
 function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise<unknown> }) {
   const [name, setName] = useState(project.name ?? "");
   const [description, setDescription] = useState(project.description ?? "");
-  const [saved, setSaved] = useState({ name, description });
-  const changed = changedFields(saved, { name: name.trim(), description });
+  const [orchestration, setOrchestration] = useState(project.orchestration);
+  const [saved, setSaved] = useState({ name, description, orchestration });
+  const changed = changedFields(saved, { name: name.trim(), description, orchestration });
   const [isAsked, error, run] = useAction(async () => {
     await put(project.links["self"] ?? "", changed);
-    setSaved({ name: name.trim(), description });
+    setSaved({ name: name.trim(), description, orchestration });
     await Promise.all([readProjects(), onSaved()]);
   });
   const isChanged = Object.keys(changed).length > 0;
@@ -184,6 +178,7 @@ function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise
       <fieldset class="stack" disabled={!mayChange}>
         <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
         <TextField label={common.description} value={description} onChange={setDescription} />
+        <OrchestrationChoice value={orchestration} onChange={setOrchestration} />
       </fieldset>
       <Problem error={error} />
       {mayChange && (

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { remove } from "../../api/client.ts";
 import type { Project, Schema } from "../../api/types.ts";
-import { openAny, projects, readProjects, store } from "../../context.ts";
+import { homeOf, openAny, projects, readProjects, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
@@ -12,6 +12,7 @@ import { type Column, Table } from "../../parts/table.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { choiceWords, ORCHESTRATIONS } from "./choice.tsx";
 
 const words = speak(
   {
@@ -113,6 +114,12 @@ const columns = (onDelete: (row: Project) => void): readonly Column<Project>[] =
     ),
   },
   { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} /> },
+  {
+    id: "orchestration",
+    head: choiceWords.orchestration,
+    by: (row) => row.orchestration,
+    cell: (row) => ORCHESTRATIONS[row.orchestration],
+  },
   { id: "description", head: common.description, cell: (row) => row.description },
   {
     id: "tools",
@@ -122,7 +129,7 @@ const columns = (onDelete: (row: Project) => void): readonly Column<Project>[] =
       <RowMenu
         name={row.name ?? row.id}
         items={[
-          row.state === "active" && { label: words.open, href: `/env/${row.id}/apps/stacks` },
+          row.state === "active" && { label: words.open, href: homeOf(row) },
           "update" in row.actions && { label: `${common.edit}…`, href: `/settings/env/${row.id}` },
           ...(isLast(row) ? [] : activation(row, readAgain)),
           "remove" in row.actions &&
