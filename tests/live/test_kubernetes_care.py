@@ -241,6 +241,9 @@ async def test_only_a_host_whose_kubelet_is_silent_too_is_out_of_service(
         await hosts.step()
         return "out-of-service" in json.dumps(plane.node(2)["spec"])
 
+    for name in ("ending", "tolerant"):
+        plane.add_pod(name)
+    plane.admin("delete pod ending --wait=false")
     hosts.replica.apply(MarkHostDown(id=2, why=""))
     for second in range(3):
         lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "host-1h2"}}
@@ -250,7 +253,10 @@ async def test_only_a_host_whose_kubelet_is_silent_too_is_out_of_service(
     hosts.replica.leaderless_since = 1
     assert not await is_out_after(100)
     hosts.replica.leaderless_since = None
-    assert [await is_out_after(seconds) for seconds in (1, 20, 10)] == [False, False, True]
+    assert [await is_out_after(seconds) for seconds in (1, 20)] == [False, False]
+    assert "ending" in plane.admin("get pods -o name")
+    assert await is_out_after(10)
+    assert plane.admin("get pods -o name") == "pod/tolerant\n"
     hosts.replica.apply(MarkHostUp(id=2, why=""))
     assert not await is_out_after(0)
 

@@ -27,6 +27,8 @@ from node.ports import Connection, EngineError
 
 APPLY_EVERY = 300.0
 """Seconds after which add-ons that a person has changed are put right."""
+HURRY_FOR = 120.0
+"""Seconds of a kubelet's silence after which Kubernetes is as fast at forgetting its pods as Corral."""
 MAX_NAMED = 5
 """Of each kind, in `contents`."""
 
@@ -147,6 +149,15 @@ class Care:
             is_patched = patch and await self._api.attempt("PATCH", path, patch, unless=_RACES, kind=_MERGE)
             if patch and is_patched and "taints" in patch["spec"]:
                 log.info("host %s is %s", host.name, "dead: its pods move" if is_out else "back: it takes pods again")
+            if is_out and trio.current_time() - self._watches[host.id].since < HURRY_FOR:
+                await self._forget_pods(host)
+
+    async def _forget_pods(self, host: Host) -> None:
+        """Drop the pods that a dead kubelet is to stop, since a StatefulSet waits for that."""
+        for pod in await self._names("/api/v1/pods", fieldSelector=f"spec.nodeName={node_name(host)}"):
+            if pod.metadata.deletion_timestamp:
+                options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
+                await self._api.attempt("DELETE", _path_of(pod), options, unless=_RACES)
 
     async def _is_dead(self, state: State, host: Host, node: KubeObject, before: LeaseWatch | None) -> bool:
         lease = await self._find(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node_name(host)}")
@@ -168,7 +179,7 @@ class Care:
     async def _evict(self, host: Host, pod: KubeObject, fate: LeftPod) -> LeftPod:
         # A StatefulSet's next pod has the same name.
         name, options = pod.metadata.name, {"preconditions": {"uid": pod.metadata.uid}}
-        path = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{name}"
+        path = _path_of(pod)
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options}
         try:
             if host.drain is not None and host.drain.is_over:
@@ -199,3 +210,7 @@ class Care:
         """Return objects without their contents, which may be large or secret."""
         found = await self._api.call("GET", f"{path}?{urlencode(query)}", into=KubeList, headers=_ONLY_METADATA)
         return found.items or ()
+
+
+def _path_of(pod: KubeObject) -> str:
+    return f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}"
