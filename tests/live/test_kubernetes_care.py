@@ -40,7 +40,7 @@ class Plane:
 
     def attempt(self, line: str, *more: str, role: str = "owner", body: object = None) -> tuple[bool, str]:
         own = self.folder / "pki" / "corral" / role
-        argv = [kubernetes.programs() / "kubectl", f"--kubeconfig={own}", f"--cache-dir={self.folder}", *line.split()]
+        argv = [f"{kubernetes.programs()}/kubectl", f"--kubeconfig={own}", f"--cache-dir={self.folder}", *line.split()]
         done = subprocess.run([*argv, *more], input=json.dumps(body), capture_output=True, text=True, check=False)
         return done.returncode == 0, done.stderr if done.returncode else done.stdout
 
