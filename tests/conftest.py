@@ -92,6 +92,6 @@ class ByLab(LoadScopeScheduling):  # type: ignore[misc]
     def _split_scope(self, nodeid: str) -> str:
         path = Path(nodeid.partition("::")[0])
         folder = path.parent.name
-        if folder == "e2e" and path.name != "test_chaos.py":  # That has hosts of its own.
+        if folder == "e2e" and path.name not in ("test_chaos.py", "test_swarm.py"):  # Those have hosts of their own.
             return "e2e-2" if path.name in SECOND_LAB else "e2e-1"
         return folder if folder in ("live", "ui") else str(path)

@@ -27,6 +27,10 @@ def record_swarm(txn: Txn, command: RecordSwarm) -> Done:
         raise RefusedError("InvalidFormat", f"the id of a swarm has 1 to {MAX_SWARM_ID} characters", "swarmId")
     if row.swarm is None or row.swarm.founder != command.node or row.swarm.id not in ("", command.swarm_id):
         raise RefusedError("Conflict", f"{row.name} has another swarm, or another founder")
+    for host in list(txn.table(Host).values()):  # Also hosts that are away are no managers any more.
+        status = host.orchestrator if host.environment_id == row.id and host.node != command.node else None
+        if status is not None and status.swarm_epoch < command.epoch:
+            txn.put(replace(host, orchestrator=replace(status, is_control=False, serves_api=False)))
     return _put(txn, row, replace(row.swarm, id=command.swarm_id, is_formed=True))
 
 

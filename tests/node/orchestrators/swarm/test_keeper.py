@@ -224,6 +224,7 @@ async def test_recovery_keeps_the_swarm_and_a_returning_majority_gives_way(tmp_p
     assert not await world.recover()
     await world.run(30)
     assert (world.managers, world.recorded) == ([survivor], before)
+    assert [each.id for each in world.hosts if status_of(each).is_control] == [survivor]
     for number in lost:
         world.power(number, True)
     await world.run(150)
