@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -28,18 +28,24 @@ services:
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.labels.disk == ssd]}}
 volumes: {pages: {}}
 """
+LATER = """
+version: "3.8"
+services:
+  box: {image: busybox, command: sleep 1d, stop_signal: KILL, deploy: {replicas: 2, endpoint_mode: dnsrr}}
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Swarm:
-    """Three hosts that have chosen Swarm; the client is on h2."""
+    """Three hosts that have chosen Swarm."""
 
     cluster: Cluster
     before: set[str]
     """What was on h3 before it joined."""
+    client: str = "h2"
 
     def docker(self, *words: str, context: str = "owner", text: str | None = None) -> str:
-        return self.cluster.lab.exec("h2", ["docker", "--context", context, *words], input=text).stdout.strip()
+        return self.cluster.lab.exec(self.client, ["docker", "--context", context, *words], input=text).stdout.strip()
 
     def deploy(self, name: str, text: str) -> None:
         self.docker("stack", "deploy", "--resolve-image", "never", "-c", "-", name, text=text)
@@ -57,10 +63,6 @@ class Swarm:
 
     def tasks(self, host: str, service: str = "shop") -> list[str]:
         return sorted(self.cluster.lab.exec(host, ["docker", "ps", "-q", "--filter", f"name={service}"]).stdout.split())
-
-    def boot(self, host: str) -> None:
-        self.cluster.lab.start(host)
-        self.cluster.start(host)
 
 
 @pytest.fixture
@@ -111,7 +113,10 @@ def reach_and_scale(swarm: Swarm) -> None:
 
 def be_refused_as_readonly(swarm: Swarm) -> None:
     cluster, lab = swarm.cluster, swarm.cluster.lab
-    for login, words in (("root", ("access-control", "enable", "local", "--username")), ("carol", ("account", "create"))):
+    for login, words in (
+        ("root", ("access-control", "enable", "local", "--username")),
+        ("carol", ("account", "create")),
+    ):
         lab.exec("h2", ["node", *words, login, "--password-stdin"], input=f"pw of {login}\n")
     cluster.node("h2", "env", "add-member", "Default", "carol", "--role", "readonly")
     account = next(row for row in cluster.api("h2", "GET", "/v1/accounts").body["data"] if row["name"] == "carol")
@@ -121,7 +126,7 @@ def be_refused_as_readonly(swarm: Swarm) -> None:
     assert "shop_box" in swarm.docker("service", "ls", context="carol")
     refused = lab.exec("h2", ["docker", "--context", "carol", "service", "rm", "shop_box"], check=False)
     assert refused.returncode
-    assert "owners and members" in refused.stderr
+    assert "your role only reads" in refused.stderr
 
 
 def restart_corral(swarm: Swarm) -> None:
@@ -135,13 +140,19 @@ def restart_corral(swarm: Swarm) -> None:
 
 
 def lose_the_leader(swarm: Swarm) -> None:
-    assert swarm.docker("node", "inspect", "h1", "--format", "{{.ManagerStatus.Leader}}") == "true"
-    swarm.cluster.lab.kill("h1")
-    swarm.wait_for_managers("h2", "h3")
-    swarm.deploy("shop", SHOP.replace("deploy: {endpoint_mode", "deploy: {replicas: 3, endpoint_mode"))
-    swarm.wait_for("shop_box", "3/3")
-    swarm.boot("h1")
+    rows = swarm.docker("node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}").split()
+    leader = rows[rows.index("Leader") - 1]
+    others = [host for host in HOSTS if host != leader]
+    swarm = replace(swarm, client=others[0])
+    swarm.cluster.node(swarm.client, "swarm", "context", "--install", "--name", "owner", "--replace")
+    swarm.cluster.lab.kill(leader)
+    swarm.wait_for_managers(*others)
+    swarm.deploy("later", LATER)
+    swarm.wait_for("later_box", "2/2")
+    swarm.cluster.lab.start(leader)
+    swarm.cluster.start(leader)
     swarm.wait_for_managers(*HOSTS)
+    swarm.cluster.node(swarm.client, "swarm", "status", "--wait")
 
 
 def remove_a_host(swarm: Swarm) -> None:
@@ -161,7 +172,7 @@ def remove_a_host(swarm: Swarm) -> None:
 @pytest.mark.tier(4)
 def test_both_majorities_are_lost_and_recovered_in_the_order_that_is_told(swarm: Swarm) -> None:
     cluster, lab = swarm.cluster, swarm.cluster.lab
-    recover, before = ["node", "swarm", "recover", "--yes"], swarm.tasks("h2")
+    recover = ["node", "swarm", "recover", "--yes"]
     assert "have their majority" in lab.exec("h2", recover, check=False).stderr
     eventually(lambda: len(cluster.cluster("h2")["voters"]) == 3, "three hosts vote")
     lab.kill("h1")
@@ -174,6 +185,5 @@ def test_both_majorities_are_lost_and_recovered_in_the_order_that_is_told(swarm:
     eventually(lambda: cluster.node("h2", "recover", "--confirm", cluster.cluster("h2")["uuid"]), "Corral is recovered")
     assert "h2 becomes the only manager" in lab.exec("h2", recover, timeout=PATIENCE).stderr
     swarm.wait_for_managers("h2")
-    assert swarm.tasks("h2") == before
     swarm.docker("service", "scale", "--detach", "shop_box=2")
     swarm.wait_for("shop_box", "2/2")

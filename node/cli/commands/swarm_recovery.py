@@ -59,6 +59,6 @@ def _describe(plan: dict[str, Any]) -> str:
         first = f"{name} founds a new, empty swarm. All services, networks, secrets and configs are lost, and all tasks"
         first += " stop; volumes stay."
     else:
-        first = f"{name} becomes the only manager. Changes that have not reached it are lost; the tasks of other"
-        first += " managers start anew."
+        first = f"{name} becomes the only manager. Changes that have not reached it are lost; the tasks on all"
+        first += " managers restart."
     return first + (f"\nNo answer from {silent}: a manager that returns gives up its data." if silent else "")

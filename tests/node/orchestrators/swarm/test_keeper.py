@@ -148,7 +148,8 @@ async def test_labels_and_availability_follow_the_host_and_labels_of_people_stay
 
 async def test_removed_host_goes_with_the_tokens_that_it_knew_and_a_stranger_stays(tmp_path: Path) -> None:
     world = await formed(tmp_path, 3)
-    assert (group := world.group) is not None
+    group = world.group
+    assert group is not None
     group.nodes["stranger"], token = SwarmNode(id="stranger"), group.token
     world.strangers.add("stranger")
     remove(world, 3)
@@ -259,7 +260,8 @@ def test_port_and_pool_avoid_what_hosts_and_the_overlay_use() -> None:
 
 
 def check_settled(world: SwarmWorld) -> None:
-    assert (group := world.group) is not None, "no swarm with a majority"
+    group = world.group
+    assert group is not None, "no swarm with a majority"
     assert all(world.dockers[each.id].group is group for each in world.hosts), "more than one swarm"
     assert {status_of(each).phase for each in world.hosts} == {"ready"}
     listed = sorted(each.labels[HOST_LABEL] for each in group.nodes.values() if each.labels)
