@@ -213,18 +213,18 @@ class SwarmWorld:
         (self.folder / str(number)).mkdir(parents=True)
         self.restart(number)
 
-    def restart(self, number: int) -> None:
-        async def ask(host: Host, payload: bytes) -> bytes:
-            try:
-                return await self.keepers[host.id].answer(self.replica.state.hosts[number], payload)
-            except EngineError as error:
-                raise OrchestratorError(str(error)) from None
+    async def ask(self, host: Host, payload: bytes) -> bytes:
+        try:
+            return await self.keepers[host.id].answer(host, payload)
+        except EngineError as error:
+            raise OrchestratorError(str(error)) from None
 
+    def restart(self, number: int) -> None:
         outside = KeeperOutside(
             replica=cast(Any, _OwnReplica(self.replica, number)),
             engine=cast(Any, None),
             folder=self.folder / str(number),
-            ask=ask,
+            ask=self.ask,
             seal_private=b"",
             now_ms=self.replica.now_ms,
             rng=self.rng,

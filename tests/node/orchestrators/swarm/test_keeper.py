@@ -8,6 +8,7 @@ from types import ModuleType
 import msgspec
 import pytest
 from msgspec.structs import replace
+from trio.testing import MockClock
 
 from node.commands import (
     ClaimSwarm,
@@ -29,6 +30,7 @@ from node.orchestrators.swarm.model import HOST_LABEL, AskStanding, SwarmNode
 from node.ports import EngineError
 from tests.fakes.states import admit, grown, node_id
 from tests.fakes.swarm import SwarmWorld
+from tests.node.api.client import Client
 from tests.tiers import variants
 
 
@@ -247,8 +249,22 @@ async def test_without_a_manager_only_a_person_gets_a_new_swarm(tmp_path: Path) 
     assert world.recorded != before
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_engine_in_memory_is_named() -> None:
+async def test_api_recovers_only_as_planned(tmp_path: Path, autojump_clock: MockClock) -> None:
+    world = await formed(tmp_path, 2)
+    (lost,), client = world.managers, Client(world.replica, is_local=True)
+    client.api._node = replace(client.api._node, orchestrator=world)
+    plan_url, url = (f"/v1/projects/1a5?action={name}" for name in ("planswarmrecovery", "recoverswarm"))
+    assert (await client.post(plan_url)).status == 409
+    world.power(lost, False)
+    plan = (await client.post(plan_url)).body
+    assert (plan["hostId"], plan["empty"], plan["silent"]) == (f"1h{3 - lost}", True, [f"h{lost}"])
+    assert (await client.post(url, {"hostId": plan["hostId"]})).status == 409
+    assert world.recorded
+    assert (await client.post(url, {"hostId": plan["hostId"], "empty": True})).status == 202
+    assert not world.recorded
+
+
+async def test_engine_in_memory_is_named(autojump_clock: MockClock) -> None:
     with pytest.raises(EngineError, match="--engine memory"):
         await DockerSwarm(MemoryEngine(lambda: 0).connect).local()
 
