@@ -87,6 +87,7 @@ def swarm() -> Iterator[Swarm]:
 def test_from_the_first_stack_to_a_host_that_leaves_nothing(swarm: Swarm) -> None:
     reach_and_scale(swarm)
     be_refused_as_readonly(swarm)
+    paste_a_file(swarm)
     restart_corral(swarm)
     lose_the_leader(swarm)
     remove_a_host(swarm)
@@ -127,6 +128,18 @@ def be_refused_as_readonly(swarm: Swarm) -> None:
     refused = lab.exec("h2", ["docker", "--context", "carol", "service", "rm", "shop_box"], check=False)
     assert refused.returncode
     assert "your role only reads" in refused.stderr
+
+
+def paste_a_file(swarm: Swarm) -> None:
+    url, text = "/v1/projects/1a5/composeprojects", LATER.replace("busybox,", "busybox, environment: [PASSWORD],")
+    body = {"name": "pasted", "templates": {"docker-compose.yml": text}, "environment": {"PASSWORD": "canary"}}
+    made = swarm.cluster.api("h3", "POST", url, body)
+    assert made.status == 201, made.body
+    swarm.wait_for("pasted_box", "2/2")
+    assert [row["name"] for row in swarm.cluster.api("h2", "GET", url).body["data"]] == ["pasted", "shop"]
+    assert "canary" in swarm.docker("service", "inspect", "pasted_box")
+    assert "canary" not in swarm.docker("service", "inspect", "pasted_box", context="carol")
+    assert swarm.cluster.api("h2", "DELETE", f"{url}/pasted").body["state"] == "removed"
 
 
 def restart_corral(swarm: Swarm) -> None:
