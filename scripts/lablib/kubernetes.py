@@ -175,7 +175,7 @@ def _images(source: Path, work: Path) -> list[Image]:
     multi = Path(shutil.which("iptables", path="/usr/sbin:/sbin") or "").resolve()
     _copy(multi, iptables, str(multi))
     for extension in Path("/usr/lib").glob("*/xtables/*.so"):
-        _copy(extension, iptables, str(extension), with_libraries=False)
+        _copy(extension, iptables, str(extension), with_libraries=extension.name == "libxt_statistic.so")
     for name in ("iptables", "ip6tables"):
         for ending in ("", "-save", "-restore"):
             (iptables / "usr/sbin" / f"{name}{ending}").symlink_to(multi)
