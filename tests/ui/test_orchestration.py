@@ -7,6 +7,7 @@ from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
 from tests.ui.conftest import NETWORK, address_of, findings_of
+from tests.ui.test_access import Admin
 
 
 def test_new_environment_opens_on_its_orchestrator_and_can_choose_again(page: Page, cluster: LightCluster) -> None:
@@ -48,3 +49,13 @@ def test_start_shows_what_a_host_lacks(page: Page, tmp_path: Path) -> None:
         page.set_viewport_size({"width": 360, "height": 740})
         assert page.evaluate("document.documentElement.scrollWidth") == 360
         assert not findings_of(page)
+
+
+def test_administrator_sees_the_orchestrator_of_others(page: Page, tmp_path: Path) -> None:
+    with LightCluster(tmp_path, network=NETWORK) as cluster:
+        admin = Admin(cluster.found())
+        owner = {"externalId": admin.add_user("bob"), "externalIdType": "rancher_id", "role": "owner"}
+        made = admin.ask("POST", "/v1/projects", {"name": "of-bob", "swarm": True, "members": [owner]})
+        assert made["id"] not in [each["id"] for each in admin.ask("GET", "/v1/projects")["data"]]
+        admin.open(page, f"/env/{made['id']}/swarm")
+        expect(page.get_by_role("heading", name="No hosts yet")).to_be_visible()

@@ -126,8 +126,21 @@ export const mayUse = (type: string, action: string): boolean =>
 /** The id of the open environment, for addresses. */
 export const projectId = computed(() => store.value?.projectId ?? "");
 
+const listed = computed(() => projects.value?.find((each) => each.id === projectId.value));
+/** Administrators also open environments that are not among their own. */
+const unlisted = signal<Project | null>(null);
+effect(() => {
+  if (!projects.value || !projectId.value || listed.value) return;
+  void get<Project>(`/v1/projects/${projectId.value}`).then(
+    (found) => (unlisted.value = found),
+    () => {},
+  );
+});
+
 /** What runs the containers of the open environment; nothing until that is known. */
-export const orchestration = computed(() => projects.value?.find((each) => each.id === projectId.value)?.orchestration);
+export const orchestration = computed(
+  () => [listed.value, unlisted.value].find((each) => each?.id === projectId.value)?.orchestration,
+);
 
 /** Return the address of the page that an environment opens on. */
 export const homeOf = ({ id, orchestration }: Project): string =>
