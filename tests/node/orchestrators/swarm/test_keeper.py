@@ -8,6 +8,7 @@ from types import ModuleType
 import msgspec
 import pytest
 from msgspec.structs import replace
+from trio.testing import MockClock
 
 from node.commands import (
     ClaimSwarm,
@@ -29,6 +30,7 @@ from node.orchestrators.swarm.model import HOST_LABEL, AskStanding, SwarmNode
 from node.ports import EngineError
 from tests.fakes.states import admit, grown, node_id
 from tests.fakes.swarm import SwarmWorld
+from tests.node.api.client import Client
 from tests.tiers import variants
 
 
@@ -148,7 +150,8 @@ async def test_labels_and_availability_follow_the_host_and_labels_of_people_stay
 
 async def test_removed_host_goes_with_the_tokens_that_it_knew_and_a_stranger_stays(tmp_path: Path) -> None:
     world = await formed(tmp_path, 3)
-    assert (group := world.group) is not None
+    group = world.group
+    assert group is not None
     group.nodes["stranger"], token = SwarmNode(id="stranger"), group.token
     world.strangers.add("stranger")
     remove(world, 3)
@@ -224,6 +227,7 @@ async def test_recovery_keeps_the_swarm_and_a_returning_majority_gives_way(tmp_p
     assert not await world.recover()
     await world.run(30)
     assert (world.managers, world.recorded) == ([survivor], before)
+    assert [each.id for each in world.hosts if status_of(each).is_control] == [survivor]
     for number in lost:
         world.power(number, True)
     await world.run(150)
@@ -245,8 +249,22 @@ async def test_without_a_manager_only_a_person_gets_a_new_swarm(tmp_path: Path) 
     assert world.recorded != before
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_engine_in_memory_is_named() -> None:
+async def test_api_recovers_only_as_planned(tmp_path: Path, autojump_clock: MockClock) -> None:
+    world = await formed(tmp_path, 2)
+    (lost,), client = world.managers, Client(world.replica, is_local=True)
+    client.api._node = replace(client.api._node, orchestrator=world)
+    plan_url, url = (f"/v1/projects/1a5?action={name}" for name in ("planswarmrecovery", "recoverswarm"))
+    assert (await client.post(plan_url)).status == 409
+    world.power(lost, False)
+    plan = (await client.post(plan_url)).body
+    assert (plan["hostId"], plan["empty"], plan["silent"]) == (f"1h{3 - lost}", True, [f"h{lost}"])
+    assert (await client.post(url, {"hostId": plan["hostId"]})).status == 409
+    assert world.recorded
+    assert (await client.post(url, {"hostId": plan["hostId"], "empty": True})).status == 202
+    assert not world.recorded
+
+
+async def test_engine_in_memory_is_named(autojump_clock: MockClock) -> None:
     with pytest.raises(EngineError, match="--engine memory"):
         await DockerSwarm(MemoryEngine(lambda: 0).connect).local()
 
@@ -258,7 +276,8 @@ def test_port_and_pool_avoid_what_hosts_and_the_overlay_use() -> None:
 
 
 def check_settled(world: SwarmWorld) -> None:
-    assert (group := world.group) is not None, "no swarm with a majority"
+    group = world.group
+    assert group is not None, "no swarm with a majority"
     assert all(world.dockers[each.id].group is group for each in world.hosts), "more than one swarm"
     assert {status_of(each).phase for each in world.hosts} == {"ready"}
     listed = sorted(each.labels[HOST_LABEL] for each in group.nodes.values() if each.labels)
