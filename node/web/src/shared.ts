@@ -10,6 +10,7 @@ import "./parts/form.tsx";
 import "./parts/inputs.tsx";
 import "./parts/loaded.ts";
 import "./parts/login.tsx";
+import "./parts/page.tsx";
 import "./parts/password.tsx";
 import "./parts/row-menu.tsx";
 import "./parts/tabs.tsx";

@@ -5,6 +5,7 @@ import { ApiError } from "../api/client.ts";
 import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
+import { Message } from "./message.tsx";
 
 export const actionWords = speak(
   {
@@ -23,9 +24,10 @@ export function Problem({ error }: { error: Error | null }) {
   const api = error instanceof ApiError ? error : null;
   return (
     <div class="problem" role="alert">
-      <p>{error.message}</p>
+      <p>
+        <Message text={error.message} />
+      </p>
       {api?.mayHaveHappened && <p>{actionWords.mayHaveHappened}</p>}
-      {api && api.code !== api.message && <code class="soft">{api.code}</code>}
     </div>
   );
 }

@@ -269,9 +269,7 @@ function ContainerMenu({ container, onAsk }: { container: ListedContainer; onAsk
         items={items}
         onOpen={load}
         instead={whole ? containerWords.nothing : common.loading}
-      >
-        ⋯
-      </Menu>
+      />
       <Problem error={error} />
     </>
   );

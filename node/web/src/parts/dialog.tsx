@@ -1,10 +1,12 @@
 /** A window above the page.  Esc closes it, and the focus returns to where it was: the browser sees to both. */
+import { X } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { actionWords, Problem, useAction } from "./action.tsx";
+import { Icon } from "./icon.tsx";
 
 interface DialogProps {
   readonly title: string;
@@ -46,8 +48,8 @@ export function Dialog({ title, onClose, children, isWide = false, isHeld = fals
       <header class="line">
         <h2>{title}</h2>
         {!isHeld && (
-          <button type="button" class="link push" aria-label={common.close} onClick={onClose}>
-            ✕
+          <button type="button" class="button is-small is-icon push" aria-label={common.close} onClick={onClose}>
+            <Icon of={X} />
           </button>
         )}
       </header>

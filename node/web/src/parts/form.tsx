@@ -1,8 +1,11 @@
 /** Inputs with their labels, hints and errors. */
+import { Check, Copy } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
 import { common } from "../words/common.ts";
+import { Icon } from "./icon.tsx";
+import { Message } from "./message.tsx";
 
 export interface FieldProps {
   readonly label: string;
@@ -42,7 +45,7 @@ export function Field({ label, name, error = null, hint, isFlag = false, isGroup
       {isFlag && title}
       {isDescribed && (
         <small id={`${id}-hint`} class={isWrong ? "bad" : "soft"}>
-          {isWrong ? error.message : hint}
+          {isWrong ? <Message text={error.message} /> : hint}
         </small>
       )}
     </div>
@@ -117,6 +120,7 @@ export function Copyable({ text, label = common.copy }: { text: string; label?: 
     <div class="copyable">
       <pre tabIndex={0}>{text}</pre>
       <button type="button" class="button is-small" aria-label={label} onClick={() => void copy()}>
+        <Icon of={isCopied ? Check : Copy} />
         {isCopied ? common.copied : common.copy}
       </button>
     </div>

@@ -1,4 +1,5 @@
 /** The frame of every page: the menus, the environment, and the lines that warn. */
+import { Menu as Bars, ChevronDown, CircleHelp, Languages, Search } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { remove } from "../api/client.ts";
@@ -6,6 +7,7 @@ import { forgetAll, homeOf, inEnvironment, me, orchestration, projects, schemas,
 import { go, place } from "../router.ts";
 import { labelOf, type MenuEntry, type Section, sections } from "../routes.ts";
 import { language, setLanguage, speak } from "../words/index.ts";
+import { Icon } from "./icon.tsx";
 import { Menu } from "./menu.tsx";
 import { openPalette, Palette } from "./palette.tsx";
 import { ChangePassword } from "./password.tsx";
@@ -81,11 +83,12 @@ export function Frame({ children }: { children: ComponentChildren }) {
           <Environments />
           <Sections shown={shown} open={open} />
           <div class="push">
-            <button type="button" class="bar-button" title="Ctrl K" onClick={openPalette}>
-              {words.find}
+            <button type="button" class="bar-button" title="Ctrl K" aria-label={words.find} onClick={openPalette}>
+              <Icon of={Search} />
+              <span class="bar-word">{words.find}</span>
             </button>
             <a class="bar-button" href={inEnvironment("help")} aria-label={words.help} title={words.help}>
-              ?
+              <Icon of={CircleHelp} />
             </a>
             <Account />
             <View />
@@ -128,10 +131,11 @@ function Sections({ shown, open }: { shown: readonly Section[]; open: Section | 
       <button
         type="button"
         class="bar-button unfold"
+        aria-label={words.menu}
         aria-expanded={isUnfolded}
         onClick={() => setUnfolded(!isUnfolded)}
       >
-        {words.menu}
+        <Icon of={Bars} />
       </button>
       <nav class={`bar-main ${isUnfolded ? "is-unfolded" : ""}`} aria-label={words.main}>
         {shown.map((section) => {
@@ -171,7 +175,8 @@ function Environments() {
   }));
   return (
     <Menu label={`${words.environment}: ${name}`} items={items} class="bar-button">
-      {name} <span aria-hidden="true">▾</span>
+      <span class="clip">{name}</span>
+      <Icon of={ChevronDown} />
     </Menu>
   );
 }
@@ -195,7 +200,8 @@ function Account() {
   return (
     <>
       <Menu label={`${words.account}: ${known.user}`} items={items} class="bar-button">
-        {known.user} <span aria-hidden="true">▾</span>
+        <span class="clip">{known.user}</span>
+        <Icon of={ChevronDown} />
       </Menu>
       {isChanging && <ChangePassword accountId={known.accountId} onClose={() => setChanging(false)} />}
     </>
@@ -222,7 +228,7 @@ function View() {
   }));
   return (
     <Menu label={words.view} items={[...languages, ...themes]} class="bar-button">
-      {language.value === "zh" ? "文" : "Aa"}
+      <Icon of={Languages} />
     </Menu>
   );
 }

@@ -1,9 +1,11 @@
 /** Inputs for more than a line of text: choices, lists, names with values, and groups that fold. */
+import { X } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useState } from "preact/hooks";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { Field, type FieldProps } from "./form.tsx";
+import { Icon } from "./icon.tsx";
 
 const words = speak(
   {
@@ -107,7 +109,7 @@ export function Several({
               aria-label={words.remove(labelOf(each))}
               onClick={() => onChange(value.filter((other) => other !== each))}
             >
-              {labelOf(each)} ✕
+              {labelOf(each)} <Icon of={X} />
             </button>
           ))}
           <select {...attributes} value="" onChange={(event) => onChange([...value, event.currentTarget.value])}>
@@ -206,7 +208,7 @@ export function Remove({
   if (isHidden) return <span class="cross" />;
   return (
     <button type="button" class="link cross" aria-label={words.remove(name)} onClick={onRemove}>
-      ✕
+      <Icon of={X} />
     </button>
   );
 }

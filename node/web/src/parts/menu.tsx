@@ -2,11 +2,13 @@
  * A button that opens a list of actions and links.  Arrows move in it; Esc and a click elsewhere close it.
  * What the cluster refuses is said below the button.
  */
+import { Ellipsis } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
 import { actionWords, Problem, useAction } from "./action.tsx";
+import { Icon } from "./icon.tsx";
 
 export interface MenuItem {
   readonly label: string;
@@ -23,7 +25,8 @@ export interface MenuItem {
 interface Props {
   readonly label: string;
   readonly items: readonly (MenuItem | null | false | undefined)[];
-  readonly children: ComponentChildren;
+  /** Without them, the button has three dots. */
+  readonly children?: ComponentChildren;
   readonly class?: string;
   /** For items that are asked for when the menu opens. */
   readonly onOpen?: () => void;
@@ -67,7 +70,7 @@ export function Menu({ label, items, children, class: name = "button is-small", 
     <div class="menu" ref={frame} onKeyDown={onKey}>
       <button
         type="button"
-        class={name}
+        class={children ? name : `${name} is-icon`}
         aria-haspopup="menu"
         aria-expanded={isOpen}
         aria-label={label}
@@ -77,7 +80,7 @@ export function Menu({ label, items, children, class: name = "button is-small", 
           setOpen(!isOpen);
         }}
       >
-        {isAsked ? common.asked : children}
+        {isAsked ? common.asked : (children ?? <Icon of={Ellipsis} />)}
       </button>
       <Problem error={error} />
       {isOpen && (

@@ -43,7 +43,7 @@ export function RowMenu({ name, items, children }: Props) {
   return (
     <>
       <Menu label={`${common.more}: ${name}`} items={shown} {...(children && { class: "link" })}>
-        {isAsked ? common.asked : (children ?? "⋯")}
+        {isAsked ? common.asked : children}
       </Menu>
       <Problem error={error} />
     </>

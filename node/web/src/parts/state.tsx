@@ -1,7 +1,8 @@
 /** How a thing is, in a word and a shape: colours are not needed. */
 import type { ListName, Lists } from "../api/store.ts";
 import type { Service } from "../api/types.ts";
-import { localTimes, speak } from "../words/index.ts";
+import { speak } from "../words/index.ts";
+import { Message, plainMessage } from "./message.tsx";
 
 export type Tone = "good" | "busy" | "bad" | "off";
 
@@ -187,12 +188,17 @@ export function wordOf(row: Stateful): string {
 
 /** Show a row's state; what the cluster says of it is for those who point at it, or with `says` for all. */
 export function State({ row, says = false }: { row: Stateful; says?: boolean }) {
-  const message = row.transitioningMessage ? localTimes(row.transitioningMessage, Date.now()) : "";
+  const message = row.transitioningMessage;
   return (
-    <span class={`state is-${toneOf(row)}`} title={says ? "" : message}>
+    <span class={`state is-${toneOf(row)}`} title={says ? "" : plainMessage(message)}>
       <i class="post" aria-hidden="true" />
       <span>{wordOf(row)}</span>
-      {says && message && <span class="state-says"> {message}</span>}
+      {says && message && (
+        <span class="state-says">
+          {" "}
+          <Message text={message} />
+        </span>
+      )}
     </span>
   );
 }

@@ -20,7 +20,7 @@ export interface Column<T> {
   readonly class?: string;
 }
 
-interface Props<T> {
+export interface TableProps<T> {
   readonly label: string;
   readonly rows: readonly T[];
   readonly columns: readonly Column<T>[];
@@ -77,7 +77,7 @@ function useOrder<T>(rows: readonly T[], columns: readonly Column<T>[], sort: st
   return sort.startsWith("-") ? sorted.reverse() : sorted;
 }
 
-export function Table<T>(props: Props<T>) {
+export function Table<T>(props: TableProps<T>) {
   const { columns, keyOf, textOf, name = "" } = props;
   const filter = queryOf(`${name}filter`);
   const first = columns.find((column) => column.by)?.id ?? "";
@@ -141,7 +141,7 @@ export function Table<T>(props: Props<T>) {
 }
 
 /** The rows that can be seen.  Scrolling draws only this again: to sort and to filter 10,000 rows takes a while. */
-function Body<T>({ rows, columns, keyOf }: Pick<Props<T>, "rows" | "columns" | "keyOf">) {
+function Body<T>({ rows, columns, keyOf }: Pick<TableProps<T>, "rows" | "columns" | "keyOf">) {
   const body = useRef<HTMLTableSectionElement>(null);
   const [from, to, height] = useVisible(body, rows.length);
   return (

@@ -1,4 +1,5 @@
 /** A list of volumes, of an environment or of a host, with their sizes and users; they are backed up, moved and deleted here. */
+import { HardDrive } from "lucide";
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
 import { nameOf as hostNameOf, isAway } from "../api/hosts.ts";
@@ -9,6 +10,7 @@ import { count, formatBytes, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { useLoaded } from "./loaded.ts";
+import { Empty } from "./page.tsx";
 import { type RowItem, RowMenu } from "./row-menu.tsx";
 import { State, type Stateful, wordOf } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
@@ -223,12 +225,7 @@ export function Volumes({ hostId }: { hostId?: string }) {
             </button>
           )
         }
-        empty={
-          <div class="empty">
-            <h2>{words.none}</h2>
-            <p>{words.noneWhy}</p>
-          </div>
-        }
+        empty={<Empty icon={HardDrive} title={words.none} says={words.noneWhy} />}
       />
       <VolumeTasks hostId={hostId} version={open} />
       {asked && open.what === "move" && <MoveVolume {...asked} all={all.map((row) => row.volume)} />}

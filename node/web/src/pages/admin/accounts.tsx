@@ -1,4 +1,5 @@
 /** Who has a login: people of this cluster, and its administrators. */
+import { Users } from "lucide";
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
 import { changedFields } from "../../api/edits.ts";
@@ -9,11 +10,11 @@ import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { Flag } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { ListPage } from "../../parts/page.tsx";
 import { ChangePassword, NewPassword } from "../../parts/password.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
 import { State } from "../../parts/state.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 
@@ -103,41 +104,27 @@ type Question =
 
 export default function Accounts() {
   const [asked, setAsked] = useState<Question | null>(null);
-  useTitle(words.title);
   const known = store.value;
   if (!known) return null;
   const close = () => setAsked(null);
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {mayCreate("account") && (
-          <button type="button" class="button is-main push" onClick={() => setAsked({ verb: "add" })}>
-            {words.add}
-          </button>
-        )}
-      </div>
-      <Problem error={known.problem("accounts")} />
-      <Table
-        label={words.title}
-        rows={people()}
-        isLoaded={known.isLoaded("accounts") && known.isLoaded("passwords")}
-        columns={columns(setAsked)}
-        keyOf={(row) => row.account.id}
-        textOf={(row) => `${row.name}\n${row.account.name}\n${row.account.id}`}
-        empty={
-          <div class="empty">
-            <h2>{words.none}</h2>
-            <p>{words.noneWhy}</p>
-          </div>
-        }
-      />
+    <ListPage
+      words={words}
+      icon={Users}
+      add={mayCreate("account") && { label: words.add, to: () => setAsked({ verb: "add" }) }}
+      error={known.problem("accounts")}
+      rows={people()}
+      isLoaded={known.isLoaded("accounts") && known.isLoaded("passwords")}
+      columns={columns(setAsked)}
+      keyOf={(row) => row.account.id}
+      textOf={(row) => `${row.name}\n${row.account.name}\n${row.account.id}`}
+    >
       {asked?.verb === "add" && <AddAccount onClose={close} />}
       {asked?.verb === "edit" && <EditAccount person={asked.person} onClose={close} />}
       {asked?.verb === "password" && <SetPassword person={asked.person} onClose={close} />}
       {asked?.verb === "reset" && <ResetFactor person={asked.person} onClose={close} />}
       {asked?.verb === "delete" && <DeleteAccount person={asked.person} onClose={close} />}
-    </>
+    </ListPage>
   );
 }
 

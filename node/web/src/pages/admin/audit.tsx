@@ -1,13 +1,14 @@
 /** Who changed what, from where, and with what result: the newest first. */
+import { ScrollText } from "lucide";
 import { useState } from "preact/hooks";
 import type { AuditLog } from "../../api/types.ts";
 import { clock } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Dialog } from "../../parts/dialog.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
-import { type Column, Table } from "../../parts/table.tsx";
+import { ListPage } from "../../parts/page.tsx";
+import type { Column } from "../../parts/table.tsx";
 import { When } from "../../parts/timeline.tsx";
-import { useTitle } from "../../parts/title.ts";
 import { queryOf } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -54,32 +55,27 @@ const FIELDS = "created,createdTS,description,eventType,resourceType,resourceId,
 
 export default function Audit() {
   const [shown, setShown] = useState<AuditLog | null>(null);
-  useTitle(words.title);
   const isFiltered = queryOf("filter") !== "";
   const path = `/v1/auditlogs?sort=id&order=desc&limit=${isFiltered ? ALL : FEW}&fields=${FIELDS}`;
   const { value, error } = useLoaded<{ data: AuditLog[] }>(path, [clock.value]);
   const rows = value?.data ?? [];
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-      </div>
-      <Problem error={error} />
-      <Table
-        label={words.title}
-        rows={rows}
-        // While more is being asked for, the filter must keep the focus.
-        isLoaded={value !== null || error !== null || isFiltered}
-        columns={columns(setShown)}
-        keyOf={(row) => row.id}
-        textOf={(row) =>
-          `${row.description}\n${row.eventType}\n${whatOf(row)}\n${row.resourceType} ${row.resourceId}\n${row.clientIp}\n${row.responseCode}`
-        }
-        tools={rows.length === FEW && !isFiltered && <span class="soft">{words.newest(FEW)}</span>}
-        empty={<p class="empty">{words.none}</p>}
-      />
+    <ListPage
+      words={words}
+      icon={ScrollText}
+      error={error}
+      rows={rows}
+      // While more is being asked for, the filter must keep the focus.
+      isLoaded={value !== null || error !== null || isFiltered}
+      columns={columns(setShown)}
+      keyOf={(row) => row.id}
+      textOf={(row) =>
+        `${row.description}\n${row.eventType}\n${whatOf(row)}\n${row.resourceType} ${row.resourceId}\n${row.clientIp}\n${row.responseCode}`
+      }
+      tools={rows.length === FEW && !isFiltered && <span class="soft">{words.newest(FEW)}</span>}
+    >
       {shown && <Details id={shown.id} onClose={() => setShown(null)} />}
-    </>
+    </ListPage>
   );
 }
 

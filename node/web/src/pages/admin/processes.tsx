@@ -1,12 +1,12 @@
 /** What the cluster is doing now, and why something has not finished. */
+import { Activity } from "lucide";
 import { nameOf } from "../../api/hosts.ts";
 import type { ProcessInstance } from "../../api/types.ts";
 import { clock, inEnvironment, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
-import { type Column, Table } from "../../parts/table.tsx";
+import { ListPage } from "../../parts/page.tsx";
+import type { Column } from "../../parts/table.tsx";
 import { When } from "../../parts/timeline.tsx";
-import { useTitle } from "../../parts/title.ts";
 import { speak } from "../../words/index.ts";
 import { servicePath } from "../services/service-menu.tsx";
 
@@ -73,27 +73,16 @@ const columns = (): readonly Column<ProcessInstance>[] => [
 
 export default function Processes() {
   const { value, error } = useLoaded<{ data: ProcessInstance[] }>("/v1/processinstances?limit=1000", [clock.value]);
-  useTitle(words.title);
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-      </div>
-      <Problem error={error} />
-      <Table
-        label={words.title}
-        rows={value?.data ?? []}
-        isLoaded={value !== null || error !== null}
-        columns={columns()}
-        keyOf={(row) => row.id}
-        textOf={(row) => `${row.processName}\n${row.resourceType} ${row.resourceId}\n${row.exitReason}`}
-        empty={
-          <div class="empty">
-            <h2>{words.none}</h2>
-            <p>{words.noneWhy}</p>
-          </div>
-        }
-      />
-    </>
+    <ListPage
+      words={words}
+      icon={Activity}
+      error={error}
+      rows={value?.data ?? []}
+      isLoaded={value !== null || error !== null}
+      columns={columns()}
+      keyOf={(row) => row.id}
+      textOf={(row) => `${row.processName}\n${row.resourceType} ${row.resourceId}\n${row.exitReason}`}
+    />
   );
 }

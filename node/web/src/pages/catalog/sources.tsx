@@ -1,15 +1,16 @@
 /** The git repositories that the catalog reads, for administrators. */
+import { GitBranch } from "lucide";
 import { useState } from "preact/hooks";
 import { post, remove } from "../../api/client.ts";
 import type { CatalogSource, KnownCatalogSource } from "../../api/types.ts";
 import { clock, inEnvironment } from "../../context.ts";
-import { ActionButton, Problem } from "../../parts/action.tsx";
+import { ActionButton } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { useLoaded, useTurn } from "../../parts/loaded.ts";
+import { ListPage } from "../../parts/page.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { formatAgo, speak } from "../../words/index.ts";
 
@@ -61,7 +62,6 @@ const words = speak(
 const SOURCES = "/v1/catalogsources";
 
 export default function Sources() {
-  useTitle(words.title);
   const [asked, setAsked] = useState<CatalogSource | "add" | null>(null);
   const [changes, setChanges] = useState(0);
   const { value, error } = useLoaded<{ data: CatalogSource[] }>(`${SOURCES}?removed_null=true`, [
@@ -71,29 +71,17 @@ export default function Sources() {
   const change = (done: Promise<unknown>) => done.finally(() => setChanges((known) => known + 1));
   const close = () => setAsked(null);
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {value && (
-          <button type="button" class="button is-main push" onClick={() => setAsked("add")}>
-            {words.add}
-          </button>
-        )}
-        <p class="soft crumb">{words.says}</p>
-      </div>
-      <Problem error={error} />
-      {value && (
-        <>
-          <Table
-            label={words.title}
-            rows={value.data}
-            columns={columns(change, setAsked)}
-            keyOf={(row) => row.id}
-            empty={<p class="empty">{words.none}</p>}
-          />
-          <KnownSources added={value.data} add={(body) => change(post(SOURCES, body))} />
-        </>
-      )}
+    <ListPage
+      words={words}
+      icon={GitBranch}
+      add={value && { label: words.add, to: () => setAsked("add") }}
+      error={error}
+      rows={value?.data ?? []}
+      isLoaded={value !== null || error !== null}
+      columns={columns(change, setAsked)}
+      keyOf={(row) => row.id}
+    >
+      {value && <KnownSources added={value.data} add={(body) => change(post(SOURCES, body))} />}
       {asked === "add" && <AddSource add={(body) => change(post(SOURCES, body))} onClose={close} />}
       {asked && asked !== "add" && (
         <Ask
@@ -106,7 +94,7 @@ export default function Sources() {
           <p>{words.deleteSays}</p>
         </Ask>
       )}
-    </>
+    </ListPage>
   );
 }
 

@@ -162,9 +162,7 @@ function Head({ container }: { container: Container }) {
               mayCreate("container") && { label: `${words.clone}…`, act: () => setWindow("clone") },
               { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
             ]}
-          >
-            ⋯
-          </Menu>
+          />
         </div>
       </div>
       <Problem error={error} />

@@ -1,7 +1,8 @@
 /** All containers of the environment. */
+import { Box } from "lucide";
 import { inEnvironment, mayCreate, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { ContainerTable } from "../../parts/containers.tsx";
+import { Empty, Page } from "../../parts/page.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 
@@ -24,28 +25,18 @@ export default function Containers() {
   const known = store.value;
   if (!known) return null;
   const empty = (
-    <div class="empty">
-      <h2>{words.none}</h2>
-      <p>{words.noneWhy}</p>
+    <Empty icon={Box} title={words.none} says={words.noneWhy}>
       {mayCreate("service") && (
-        <a class="button is-main" href={inEnvironment("apps/add-service")}>
+        <a class="button" href={inEnvironment("apps/add-service")}>
           {words.addService}
         </a>
       )}
-    </div>
+    </Empty>
   );
+  const add = mayCreate("container") && { label: words.addContainer, to: inEnvironment("infra/containers/add") };
   return (
-    <>
-      <div class="page-head">
-        <h1>{common.containers}</h1>
-        {mayCreate("container") && (
-          <a class="button push" href={inEnvironment("infra/containers/add")}>
-            {words.addContainer}
-          </a>
-        )}
-      </div>
-      <Problem error={known.problem("containers")} />
+    <Page title={common.containers} add={add} error={known.problem("containers")}>
       <ContainerTable rows={known.rows("containers")} empty={empty} />
-    </>
+    </Page>
   );
 }

@@ -1,15 +1,15 @@
 /** All environments: each has its own hosts, stacks and members. */
+import { Boxes } from "lucide";
 import { useState } from "preact/hooks";
 import { remove } from "../../api/client.ts";
 import type { Project, Schema } from "../../api/types.ts";
 import { homeOf, openAny, projects, readProjects, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { ListPage } from "../../parts/page.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
 import { State } from "../../parts/state.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { choiceWords, ORCHESTRATIONS } from "./choice.tsx";
@@ -57,28 +57,19 @@ export default function Environments() {
   // Administrators see those of others, too.
   const { value, error } = useLoaded<{ data: Project[] }>("/v1/projects?all=true&limit=-1", [projects.value]);
   const schema = useLoaded<Schema>("/v1/schemas/project").value;
-  useTitle(words.title);
   const rows = value?.data.filter((row) => row.state !== "removed" && row.state !== "purged") ?? [];
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {schema?.collectionMethods.includes("POST") && (
-          <a class="button is-main push" href="/settings/env/add">
-            {words.add}
-          </a>
-        )}
-      </div>
-      <Problem error={error} />
-      <Table
-        label={words.title}
-        rows={rows}
-        isLoaded={value !== null || error !== null}
-        columns={columns(setDoomed)}
-        keyOf={(row) => row.id}
-        textOf={(row) => `${row.name}\n${row.description}\n${row.id}`}
-        empty={<p class="empty">{words.none}</p>}
-      />
+    <ListPage
+      words={words}
+      icon={Boxes}
+      add={schema?.collectionMethods.includes("POST") && { label: words.add, to: "/settings/env/add" }}
+      error={error}
+      rows={rows}
+      isLoaded={value !== null || error !== null}
+      columns={columns(setDoomed)}
+      keyOf={(row) => row.id}
+      textOf={(row) => `${row.name}\n${row.description}\n${row.id}`}
+    >
       {doomed && (
         <Ask
           title={words.deleteTitle(doomed.name ?? doomed.id)}
@@ -91,7 +82,7 @@ export default function Environments() {
           <p>{words.deleteSays}</p>
         </Ask>
       )}
-    </>
+    </ListPage>
   );
 }
 

@@ -87,9 +87,7 @@ export default function HostPage({ params }: PageProps) {
         <h1>{nameOf(host)}</h1>
         <State row={standingOf(host)} says />
         <div class="push">
-          <Menu label={`${common.more}: ${nameOf(host)}`} items={items(host)}>
-            ⋯
-          </Menu>
+          <Menu label={`${common.more}: ${nameOf(host)}`} items={items(host)} />
         </div>
       </div>
       {dialog}

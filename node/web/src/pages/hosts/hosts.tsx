@@ -1,4 +1,5 @@
 /** All hosts of the environment: how they are, what they have, and which containers are where. */
+import { Server } from "lucide";
 import { useMemo, useState } from "preact/hooks";
 import {
   disksOf,
@@ -14,17 +15,16 @@ import {
 import type { Lists } from "../../api/store.ts";
 import type { Host } from "../../api/types.ts";
 import { clock, inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { Fence } from "../../parts/fence.tsx";
 import { EndDrain, useHostActions } from "../../parts/host-actions.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { MachinesWithoutHost } from "../../parts/machines.tsx";
 import { Menu } from "../../parts/menu.tsx";
 import { Meter } from "../../parts/meter.tsx";
+import { ListPage } from "../../parts/page.tsx";
 import { Rebalance } from "../../parts/rebalance.tsx";
 import { State } from "../../parts/state.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { count, formatBytes, formatNumber, localTimes, speak } from "../../words/index.ts";
 
@@ -70,7 +70,6 @@ const words = speak(
 const PROGRESS = ["waiting", "moving", "staying", "stopped"] as const;
 
 export default function Hosts() {
-  useTitle(words.title);
   const known = store.value;
   const load = useLoad();
   const [items, dialog] = useHostActions();
@@ -99,51 +98,35 @@ export default function Hosts() {
       id: "tools",
       head: "",
       class: "tools",
-      cell: (host) => (
-        <Menu label={`${common.more}: ${nameOf(host)}`} items={items(host)}>
-          ⋯
-        </Menu>
-      ),
+      cell: (host) => <Menu label={`${common.more}: ${nameOf(host)}`} items={items(host)} />,
     },
   ];
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        <div class="push">
-          {hosts.length > 1 && mayCreate("service") && (
+    <div class="hosts">
+      <ListPage
+        words={words}
+        icon={Server}
+        add={mayCreate("registrationToken") && { label: words.addHost, to: inEnvironment("infra/hosts/add") }}
+        actions={
+          hosts.length > 1 &&
+          mayCreate("service") && (
             <button type="button" class="button" onClick={() => setBalancing(true)}>
               {words.rebalance}…
             </button>
-          )}
-          {mayCreate("registrationToken") && (
-            <a class="button is-main" href={inEnvironment("infra/hosts/add")}>
-              {words.addHost}
-            </a>
-          )}
-        </div>
-      </div>
-      <Problem error={known.problem("hosts")} />
-      {dialog}
-      {isBalancing && <Rebalance onClose={() => setBalancing(false)} />}
-      <MachinesWithoutHost />
-      <div class="hosts">
-        <Table
-          label={words.title}
-          rows={hosts}
-          columns={columns}
-          keyOf={(host) => host.id}
-          textOf={textOf}
-          isLoaded={known.isLoaded("hosts")}
-          empty={
-            <div class="empty">
-              <h2>{words.none}</h2>
-              <p>{words.noneWhy}</p>
-            </div>
-          }
-        />
-      </div>
-    </>
+          )
+        }
+        above={<MachinesWithoutHost />}
+        error={known.problem("hosts")}
+        rows={hosts}
+        columns={columns}
+        keyOf={(host) => host.id}
+        textOf={textOf}
+        isLoaded={known.isLoaded("hosts")}
+      >
+        {dialog}
+        {isBalancing && <Rebalance onClose={() => setBalancing(false)} />}
+      </ListPage>
+    </div>
   );
 }
 

@@ -1,15 +1,15 @@
 /** TLS certificates for services: until when they are valid, and for which names. */
+import { ShieldCheck } from "lucide";
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
 import type { Certificate } from "../../api/types.ts";
 import { clock, listUrl, mayCreate, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { ChooseFile } from "../../parts/choose-file.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Field, TextField } from "../../parts/form.tsx";
+import { ListPage } from "../../parts/page.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { formatAgo, formatTime, speak } from "../../words/index.ts";
 
@@ -54,35 +54,21 @@ type Question = { readonly verb: "add" } | { readonly verb: "replace" | "delete"
 
 export default function Certificates() {
   const [asked, setAsked] = useState<Question | null>(null);
-  useTitle(words.title);
   const known = store.value;
   if (!known) return null;
   const close = () => setAsked(null);
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {mayCreate("certificate") && (
-          <button type="button" class="button is-main push" onClick={() => setAsked({ verb: "add" })}>
-            {words.add}
-          </button>
-        )}
-      </div>
-      <Problem error={known.problem("certificates")} />
-      <Table
-        label={words.title}
-        rows={known.rows("certificates")}
-        isLoaded={known.isLoaded("certificates")}
-        columns={columns(setAsked)}
-        keyOf={(row) => row.id}
-        textOf={(row) => `${row.name}\n${namesOf(row)}\n${row.issuer}`}
-        empty={
-          <div class="empty">
-            <h2>{words.none}</h2>
-            <p>{words.noneWhy}</p>
-          </div>
-        }
-      />
+    <ListPage
+      words={words}
+      icon={ShieldCheck}
+      add={mayCreate("certificate") && { label: words.add, to: () => setAsked({ verb: "add" }) }}
+      error={known.problem("certificates")}
+      rows={known.rows("certificates")}
+      isLoaded={known.isLoaded("certificates")}
+      columns={columns(setAsked)}
+      keyOf={(row) => row.id}
+      textOf={(row) => `${row.name}\n${namesOf(row)}\n${row.issuer}`}
+    >
       {asked?.verb === "add" && <Edit onClose={close} />}
       {asked?.verb === "replace" && <Edit row={asked.row} onClose={close} />}
       {asked?.verb === "delete" && (
@@ -94,7 +80,7 @@ export default function Certificates() {
           act={() => remove(asked.row.links["self"] ?? "")}
         />
       )}
-    </>
+    </ListPage>
   );
 }
 

@@ -1,15 +1,16 @@
 /** Registries of private images, and the logins for them.  Passwords never come back from the cluster. */
+import { ChevronDown, Warehouse } from "lucide";
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
 import type { Registry, RegistryCredential } from "../../api/types.ts";
 import { listUrl, mayCreate, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
+import { Icon } from "../../parts/icon.tsx";
+import { ListPage } from "../../parts/page.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
 import { State, stateWord } from "../../parts/state.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 
@@ -60,35 +61,21 @@ type Question =
 
 export default function Registries() {
   const [asked, setAsked] = useState<Question | null>(null);
-  useTitle(words.title);
   const known = store.value;
   if (!known) return null;
   const close = () => setAsked(null);
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {mayCreate("registry") && (
-          <button type="button" class="button is-main push" onClick={() => setAsked({ verb: "add" })}>
-            {words.add}
-          </button>
-        )}
-      </div>
-      <Problem error={known.problem("registries")} />
-      <Table
-        label={words.title}
-        rows={known.rows("registries")}
-        isLoaded={known.isLoaded("registries") && known.isLoaded("registrycredentials")}
-        columns={columns(setAsked)}
-        keyOf={(row) => row.id}
-        textOf={(row) => `${row.serverAddress}\n${row.name}`}
-        empty={
-          <div class="empty">
-            <h2>{words.none}</h2>
-            <p>{words.noneWhy}</p>
-          </div>
-        }
-      />
+    <ListPage
+      words={words}
+      icon={Warehouse}
+      add={mayCreate("registry") && { label: words.add, to: () => setAsked({ verb: "add" }) }}
+      error={known.problem("registries")}
+      rows={known.rows("registries")}
+      isLoaded={known.isLoaded("registries") && known.isLoaded("registrycredentials")}
+      columns={columns(setAsked)}
+      keyOf={(row) => row.id}
+      textOf={(row) => `${row.serverAddress}\n${row.name}`}
+    >
       {(asked?.verb === "add" || asked?.verb === "login") && <Login question={asked} onClose={close} />}
       {asked?.verb === "delete" && (
         <Ask
@@ -101,7 +88,7 @@ export default function Registries() {
           <p>{words.deleteSays}</p>
         </Ask>
       )}
-    </>
+    </ListPage>
   );
 }
 
@@ -180,7 +167,7 @@ function LoginMenu({ registry, login, onAsk }: LoginMenuProps) {
           · {words.noPassword}
         </span>
       )}{" "}
-      <span aria-hidden="true">▾</span>
+      <Icon of={ChevronDown} />
     </>
   );
   if (!("update" in login.actions)) return shown;

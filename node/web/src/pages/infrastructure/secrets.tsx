@@ -1,16 +1,16 @@
 /** Secrets that containers get as files, and the services that use them.  A value is never shown, nor kept as a draft. */
+import { KeyRound } from "lucide";
 import { useState } from "preact/hooks";
 import { post, put, remove } from "../../api/client.ts";
 import type { Secret, Service } from "../../api/types.ts";
 import { listUrl, mayCreate, store } from "../../context.ts";
-import { Problem } from "../../parts/action.tsx";
 import { ChooseFile } from "../../parts/choose-file.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Field, TextField } from "../../parts/form.tsx";
 import { Remove } from "../../parts/inputs.tsx";
+import { ListPage } from "../../parts/page.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
-import { type Column, Table } from "../../parts/table.tsx";
-import { useTitle } from "../../parts/title.ts";
+import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { count, speak } from "../../words/index.ts";
 import { servicePath } from "../services/service-menu.tsx";
@@ -57,35 +57,21 @@ type Question = { readonly verb: "add" } | { readonly verb: "edit" | "delete"; r
 
 export default function Secrets() {
   const [asked, setAsked] = useState<Question | null>(null);
-  useTitle(words.title);
   const known = store.value;
   if (!known) return null;
   const close = () => setAsked(null);
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {mayCreate("secret") && (
-          <button type="button" class="button is-main push" onClick={() => setAsked({ verb: "add" })}>
-            {words.add}
-          </button>
-        )}
-      </div>
-      <Problem error={known.problem("secrets")} />
-      <Table
-        label={words.title}
-        rows={known.rows("secrets")}
-        isLoaded={known.isLoaded("secrets")}
-        columns={columns(setAsked)}
-        keyOf={(row) => row.id}
-        textOf={(row) => `${row.name}\n${row.description ?? ""}`}
-        empty={
-          <div class="empty">
-            <h2>{words.none}</h2>
-            <p>{words.noneWhy}</p>
-          </div>
-        }
-      />
+    <ListPage
+      words={words}
+      icon={KeyRound}
+      add={mayCreate("secret") && { label: words.add, to: () => setAsked({ verb: "add" }) }}
+      error={known.problem("secrets")}
+      rows={known.rows("secrets")}
+      isLoaded={known.isLoaded("secrets")}
+      columns={columns(setAsked)}
+      keyOf={(row) => row.id}
+      textOf={(row) => `${row.name}\n${row.description ?? ""}`}
+    >
       {asked?.verb === "add" && <Edit onClose={close} />}
       {asked?.verb === "edit" && <Edit row={asked.row} onClose={close} />}
       {asked?.verb === "delete" && (
@@ -97,7 +83,7 @@ export default function Secrets() {
           act={() => remove(asked.row.links["self"] ?? "")}
         />
       )}
-    </>
+    </ListPage>
   );
 }
 

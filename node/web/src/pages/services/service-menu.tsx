@@ -104,9 +104,7 @@ export function ServiceMenu({ service, isShort = false }: { service: Service; is
           actions["deactivate"] ? { label: `${common.stop}…`, act: () => setWindow("stop") } : null,
           actions["remove"] ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,
         ]}
-      >
-        ⋯
-      </Menu>
+      />
       {window === "copy" && (
         <CopyAs self={service.links["self"] ?? ""} commands={commandsFor(service)} onClose={close} />
       )}

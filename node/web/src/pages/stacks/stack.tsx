@@ -152,9 +152,7 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
               : null,
             remove ? { label: `${common.delete}…`, act: () => setWindow("delete"), isBad: true } : null,
           ]}
-        >
-          ⋯
-        </Menu>
+        />
       </div>
       {stack.description && <p class="soft crumb">{stack.description}</p>}
       {window === "copy" && (

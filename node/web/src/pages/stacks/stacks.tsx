@@ -160,9 +160,7 @@ function Head() {
             {words.addService}
           </a>
         )}
-        <Menu label={words.addOther} class="button" items={otherKinds()}>
-          ⋯
-        </Menu>
+        <Menu label={words.addOther} class="button" items={otherKinds()} />
       </div>
     </div>
   );
@@ -295,9 +293,7 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
           mayStop ? { label: `${common.stop}…`, act: () => onAsk("stop") } : null,
           remove ? { label: `${common.delete}…`, act: () => onAsk("delete"), isBad: true } : null,
         ]}
-      >
-        ⋯
-      </Menu>
+      />
     </div>
   );
 }
