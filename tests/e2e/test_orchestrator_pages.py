@@ -84,7 +84,7 @@ def logged_in(cluster: Cluster, folder: Path) -> Iterator[tuple[Page, Page]]:
         pages = one.new_page(), other.new_page()
         for page, login in zip(pages, ("member", "readonly"), strict=True):
             page.goto(f"http://{cluster.lab.address('h1')}:8080/")
-            page.get_by_label("Login", exact=True).fill(login)
+            page.get_by_label("Username", exact=True).fill(login)
             page.get_by_label("Password").fill(f"pw of {login}")
             page.keyboard.press("Enter")
             expect(page.get_by_text("Hosts ready: 1 of 1")).to_be_visible(timeout=START_MS)

@@ -14,7 +14,7 @@ def test_registry_is_added_with_a_login(page: Page, cluster: LightCluster) -> No
     page.get_by_role("button", name="Add registry").click()
     form = page.get_by_role("dialog")
     form.get_by_label("Address").fill("registry.test:5000")
-    form.get_by_label("Login").fill("ci")
+    form.get_by_label("Username").fill("ci")
     form.get_by_label("Password").fill("a good password")
     form.get_by_role("button", name="Add").click()
     row = page.get_by_role("row", name="registry.test:5000")
@@ -113,7 +113,7 @@ def test_cluster_page_tells_who_leads_and_checks_the_hosts(page: Page, cluster: 
     page.goto(address_of(cluster.nodes[0], "/admin/cluster"))
     expect(page.get_by_role("row", name="h1")).to_contain_text("leader")
     expect(page.get_by_role("row", name="h2")).to_contain_text("alive")
-    page.get_by_role("button", name="Check now").click()
+    page.get_by_role("button", name="Run checks").click()
     expect(page.get_by_text("checks passed")).to_be_visible()
 
 

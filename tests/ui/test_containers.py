@@ -39,7 +39,7 @@ def test_stand_alone_container_is_added_by_a_form(page: Page, cluster: LightClus
     expect(page.get_by_label("Name", exact=True)).to_have_value("redis")
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("heading", name="redis")).to_be_visible()
-    expect(page.get_by_text("stand-alone")).to_be_visible()
+    expect(page.get_by_text("standalone")).to_be_visible()
     page.get_by_role("button", name="More: redis").click()
     page.get_by_role("menuitem", name="Delete").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
@@ -77,7 +77,7 @@ def test_failed_container_tells_why_and_is_started_again(page: Page, cluster: Li
     body = {"name": "broken", "imageUuid": "docker:busybox", "command": command, "environment": {"KEY": "hunter2"}}
     made = node.ask("POST", CONTAINERS, body).body
     page.goto(address_of(cluster.nodes[1], f"{PAGE}/{made['id']}"))
-    last = page.get_by_role("region", name="Its last lines")
+    last = page.get_by_role("region", name="Recent logs")
     expect(last).to_contain_text("exit code 3")
     expect(last).to_contain_text("<b>no</b> config")
     page.get_by_role("tab", name="Variables").click()

@@ -55,9 +55,9 @@ def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -
         expect(page.get_by_text(f"must reach {first.url}.")).to_contain_text("UDP 8090 and 51820")
         page.get_by_label("Name 1").fill("owner")
         page.get_by_label("Value 1").fill("the shop")
-        expect(page.get_by_text("The line is valid until")).to_contain_text("as many hosts as you like")
+        expect(page.get_by_text("The command is valid until")).to_contain_text("as many hosts as you like")
         page.get_by_role("button", name="one host").click()
-        expect(page.get_by_text("The line is valid until")).to_contain_text("for 1 host.")
+        expect(page.get_by_text("The command is valid until")).to_contain_text("for 1 host.")
         expect(page.get_by_text("sha256sum")).to_contain_text("| sudo env CATTLE_HOST_LABELS='owner=the shop' sh -s")
         contained = shlex.split(page.get_by_text("sudo docker run").inner_text())
         words = ["join", first.url, "--token", contained[-1]]
@@ -179,6 +179,6 @@ def test_map_shows_what_runs_where_and_on_which_port(page: Page, cluster: LightC
 
 def test_host_is_examined_from_its_page(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], f"{HOSTS}/1h2?tab=doctor"))
-    page.get_by_role("button", name="Examine this host").click()
+    page.get_by_role("button", name="Run checks").click()
     expect(page.get_by_text("h1 has looked at it from outside.")).to_be_visible()
     expect(page.get_by_role("listitem").filter(has_text="clock")).to_be_visible()

@@ -63,9 +63,9 @@ def test_long_log_is_followed_searched_and_taken_along(page: Page, cluster: Ligh
     page.get_by_role("button", name="Newest lines").click()
     expect(log.get_by_text("oops")).to_be_in_viewport()
 
-    page.get_by_label("Which output").select_option("Without errors")
+    page.get_by_label("Stream").select_option("stdout only")
     expect(log.locator(".log-line").last).to_contain_text(HOSTILE)
-    page.get_by_label("Which output").select_option("Errors only")
+    page.get_by_label("Stream").select_option("stderr only")
     expect(log.locator(".log-line")).to_have_text(["oops"])
     with page.expect_download() as download:
         page.get_by_role("link", name="Download").click()

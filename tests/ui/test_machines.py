@@ -24,7 +24,7 @@ def test_machines_are_created_and_destroyed(page: Page, tmp_path: Path) -> None:
         first = cluster.found()
         page.goto(address_of(first, "/env/1a5/infra/hosts/add"))
         page.get_by_role("link", name="Any other cloud").click()
-        page.get_by_role("button", name="Make the user data").click()
+        page.get_by_role("button", name="Generate user data").click()
         expect(page.get_by_text("#cloud-config")).to_be_visible()
 
         page.get_by_role("link", name="Amazon EC2").click()

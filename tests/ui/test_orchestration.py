@@ -44,7 +44,7 @@ def test_start_shows_what_a_host_lacks(page: Page, tmp_path: Path) -> None:
         page.get_by_role("button", name="Save", exact=True).click()
         page.get_by_role("link", name="Swarm").click()
         host = page.get_by_role("region", name="Hosts ready: 0 of 1").get_by_role("listitem")
-        expect(host).to_contain_text(re.compile(r"h1.*needs you.*memory"))
+        expect(host).to_contain_text(re.compile(r"h1.*needs attention.*memory"))
         expect(page.get_by_role("tablist")).to_have_count(0)
         page.set_viewport_size({"width": 360, "height": 740})
         assert page.evaluate("document.documentElement.scrollWidth") == 360

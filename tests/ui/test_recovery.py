@@ -35,7 +35,7 @@ def test_backup_of_the_state_is_downloaded_and_its_passphrase_opens_it(
     form = page.get_by_role("dialog")
     form.get_by_label("Passphrase", exact=True).fill(PASSPHRASE)
     expect(form.get_by_role("button", name="Create backup")).to_be_disabled()
-    form.get_by_label("Passphrase again").fill(PASSPHRASE)
+    form.get_by_label("Confirm passphrase").fill(PASSPHRASE)
     with page.expect_download() as download:
         form.get_by_role("button", name="Create backup").click()
     assert re.fullmatch(r"corral-.*-manual\.backup", download.value.suggested_filename)

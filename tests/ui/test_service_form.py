@@ -107,11 +107,11 @@ def test_error_is_shown_at_its_field_in_a_group_that_opens(page: Page, cluster: 
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
     page.get_by_label("Image").fill("nginx")
     page.get_by_role("button", name="Security and limits").click()
-    page.get_by_label("Memory at most").fill("lots")
+    page.get_by_label("Memory limit").fill("lots")
     page.get_by_role("button", name="Security and limits").click()
     page.get_by_role("button", name="Create").click()
-    expect(page.get_by_label("Memory at most")).to_be_focused()
-    expect(page.get_by_label("Memory at most")).to_have_accessible_description(re.compile("whole number"))
+    expect(page.get_by_label("Memory limit")).to_be_focused()
+    expect(page.get_by_label("Memory limit")).to_have_accessible_description(re.compile("whole number"))
 
 
 def test_refused_service_leaves_no_stack_and_each_mistake_is_shown_where_it_is(

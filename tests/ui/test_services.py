@@ -74,14 +74,14 @@ def test_one_container_more_goes_to_the_other_host(page: Page, shop: Shop) -> No
     held: list[Route] = []
     page.route(f"**/services/{service}", lambda route: held.append(route), times=1)
     page.get_by_role("button", name="One more container").click()
-    expect(page.get_by_text("asked")).to_be_visible()
+    expect(page.get_by_text("Working")).to_be_visible()
     expect(page.get_by_role("textbox", name="Scale")).to_have_value("1")
     wait_for_event(page, lambda: held, "the change is on its way")
     held[0].continue_()
     expect(rows_of(page).filter(has_text="running")).to_have_count(2)
     expect(rows_of(page).filter(has_text="h1")).to_have_count(1)
     expect(rows_of(page).filter(has_text="h2")).to_have_count(1)
-    expect(page.get_by_text("2 of 2 run")).to_be_visible()
+    expect(page.get_by_text("2/2 running")).to_be_visible()
 
 
 def test_scale_is_typed_and_follows_what_others_change_within_a_second(page: Page, shop: Shop) -> None:
@@ -136,10 +136,10 @@ def test_rollback_starts_the_same_containers_again(page: Page, shop: Shop) -> No
 def test_earlier_version_runs_again(page: Page, shop: Shop) -> None:
     service = shop.add_service("web")
     page.goto(shop.page_of(service, "versions"))
-    expect(rows_of(page, "Versions").filter(has_text="runs now")).to_have_count(1)
+    expect(rows_of(page, "Versions").filter(has_text="current")).to_have_count(1)
     shop.upgrade(service, "nginx:1.9")
     page.get_by_role("button", name="Finish").click()
-    page.get_by_role("button", name="Go back to it").click()
+    page.get_by_role("button", name="Restore").click()
     dialog = page.get_by_role("dialog")
     expect(dialog.get_by_role("table")).to_contain_text("nginx:1.8")
     dialog.get_by_role("button", name="Upgrade").click()
@@ -151,13 +151,13 @@ def test_page_says_why_no_host_fits_until_one_does(page: Page, shop: Shop) -> No
     wait_state(shop.nodes[0], f"services/{first}", "active")
     second = shop.add_service("second", ports=[f"{PORT}:80"])
     page.goto(shop.page_of(second))
-    page.get_by_role("link", name="Why not, host by host").click()
+    page.get_by_role("link", name="See why, host by host").click()
     expect(page.get_by_text("One more container has no place: no host fits")).to_be_visible()
-    hosts = rows_of(page, "What speaks for and against each host")
+    hosts = rows_of(page, "Candidate hosts")
     for name in ("h1", "h2"):
         expect(hosts.filter(has_text=name).filter(has_text=f"port {PORT}/tcp taken")).to_have_count(1)
     shop.nodes[0].ask("PUT", f"{PROJECT}/services/{first}", {"scale": 1})
-    expect(page.get_by_text("1 of 1 run")).to_be_visible()
+    expect(page.get_by_text("1/1 running")).to_be_visible()
     expect(page.get_by_role("link", name=f":{PORT} ↗")).to_have_attribute("rel", "noopener noreferrer")
 
 
@@ -166,8 +166,8 @@ def test_last_lines_of_a_container_that_ends_again_and_again_are_shown(page: Pag
     page.goto(shop.page_of(service))
     expect(page.get_by_role("region", name="What is wrong")).to_contain_text("no such file")
     expect(page.get_by_text("web_1: exited with code 3")).to_be_visible()
-    expect(rows_of(page)).to_contain_text("starts again")
-    expect(page.get_by_role("link", name="Why not")).to_have_count(0)
+    expect(rows_of(page)).to_contain_text("restarting")
+    expect(page.get_by_role("link", name="See why")).to_have_count(0)
 
 
 def test_long_names_keep_the_end_that_tells_containers_apart(page: Page, shop: Shop) -> None:
@@ -286,7 +286,7 @@ def test_service_is_found_scaled_and_finished_by_keyboard(page: Page, shop: Shop
     page.keyboard.press("Enter")
     more = page.get_by_role("button", name="One more container")
     expect(page.get_by_role("heading", name="typed", exact=True)).to_be_visible()
-    expect(page.get_by_text("1 of 1 run")).to_be_visible()
+    expect(page.get_by_text("1/1 running")).to_be_visible()
     tab_to(more)
     for scale in (2, 3):
         expect(more).to_be_enabled()

@@ -68,7 +68,7 @@ def test_stack_is_added_from_files_once_their_error_is_corrected(page: Page, clu
     expect(page.get_by_role("button", name="Start all")).to_be_visible()
     expect(page.get_by_role("group").filter(has_text="without effect")).to_contain_text("build")
     node.ask("DELETE", f"/v1/projects/1a5/environments/{page.url.rpartition('/')[2]}")
-    expect(page.get_by_text("There is no such stack")).to_be_visible()
+    expect(page.get_by_text("Stack not found")).to_be_visible()
 
 
 def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, cluster: LightCluster) -> None:
@@ -94,7 +94,7 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     expect(page.get_by_role("region", name="Services").get_by_role("row", name="web")).to_contain_text("nginx:1.9")
     expect(page.get_by_role("button", name="Finish")).to_be_visible()
     node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
-    expect(page.get_by_text("There is no such stack")).to_be_visible()
+    expect(page.get_by_text("Stack not found")).to_be_visible()
 
 
 def test_upgrade_that_leaves_data_behind_names_it_and_asks(page: Page, cluster: LightCluster) -> None:
@@ -132,7 +132,7 @@ def test_environment_leads_to_its_first_host_and_says_when_it_is_deleted(page: P
     page.goto(address_of(node, f"/env/{made['id']}"))
     expect(page.get_by_text("This environment has no hosts yet")).to_be_visible()
     page.get_by_role("link", name="Add host").click()
-    expect(page.get_by_text("Paste this line on the new host")).to_be_visible()
+    expect(page.get_by_text("Run this command on the new host")).to_be_visible()
     node.ask("DELETE", f"/v1/projects/{made['id']}")
     expect(page.get_by_role("heading", name="This environment cannot be opened")).to_be_visible()
     expect(page.get_by_text("has not answered")).to_have_count(0)
@@ -148,7 +148,7 @@ def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -
     page.goto(address_of(node, "/env/1a5/apps/stacks"))
     for name in ("one", "three"):
         page.get_by_role("checkbox", name=f"Choose {name}").check()
-    page.get_by_role("toolbar", name="2 stacks chosen").get_by_role("button", name="Delete").click()
+    page.get_by_role("toolbar", name="2 stacks selected").get_by_role("button", name="Delete").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("checkbox")).to_have_count(1)
     expect(page.get_by_role("link", name="two")).to_be_visible()

@@ -27,13 +27,13 @@ interface Shown {
 
 const words = speak(
   {
-    noPage: "There is no page at this address",
+    noPage: "Page not found",
     home: "Go to the stacks",
     refused: "This environment cannot be opened",
     refusedWhy: "It is deleted or deactivated, or you are not a member.",
     another: "Go to another one",
     noEnvironment: "You are a member of no environment yet. Ask an administrator to add you to one.",
-    otherRelease: "This part of the page could not be had: the host may run another release now. Load the page again.",
+    otherRelease: "This page could not be loaded: the host may have been upgraded. Reload it.",
   },
   {
     noPage: "此地址没有页面",

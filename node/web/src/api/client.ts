@@ -149,7 +149,12 @@ function errorOf(response: Response, content: unknown): ApiError {
     fieldName?: string;
   };
   const wait = Number(response.headers.get("Retry-After")) || null;
-  const detail = said.detail || said.message || response.statusText || `HTTP ${response.status}`;
+  // Without a detail, the message is the code again: `NotFound` is to be read as words.
+  const message =
+    said.message === said.code
+      ? said.message?.replace(/(?<=[a-z])[A-Z]/g, (it) => ` ${it.toLowerCase()}`)
+      : said.message;
+  const detail = said.detail || message || response.statusText || `HTTP ${response.status}`;
   // The code of Kubernetes is the status again.
   const code = typeof said.code === "number" ? said.reason : said.code;
   return new ApiError(response.status, code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);

@@ -1,7 +1,7 @@
 /** Reads the API's JSON.  Its advice says `node …`; pages say `corral …`, which every host has, also beside Node.js. */
 
 /** The fields whose text is the cluster's own, and never sent back. */
-const WORDED = /^(message|transitioningMessage|detail|try|why|reason|exitReason|alarms|warnings)$/;
+const WORDED = /^(message|transitioningMessage|detail|try|why|reason|exitReason|alarms|warnings|advice|what|problem)$/;
 
 const renamed = (value: unknown): unknown =>
   typeof value === "string" ? value.replace(/`node (?=[a-z][a-z-]*[ `])/g, "`corral ") : value;

@@ -12,7 +12,7 @@ const words = speak(
     containers: "Containers of the service",
     add: "Add sidekick",
     remove: "Remove this sidekick",
-    name: "Name of the sidekick",
+    name: "Sidekick name",
     sidekick: "A sidekick runs beside each container of the service, on the same host.",
   },
   {

@@ -9,8 +9,8 @@ import { Message } from "./message.tsx";
 
 export const actionWords = speak(
   {
-    mayHaveHappened: "It may have happened all the same: look before you try again.",
-    noChanges: "The cluster takes no changes now",
+    mayHaveHappened: "It may have happened anyway: check before you try again.",
+    noChanges: "The cluster is read-only right now",
   },
   {
     mayHaveHappened: "操作可能已经生效，请先确认再重试。",

@@ -11,7 +11,7 @@ const words = speak(
     disk: "Disk",
     memory: "Memory",
     network: "Network",
-    processors: "Processors",
+    processors: "CPUs",
     read: "read",
     received: "received",
     sent: "sent",

@@ -19,11 +19,11 @@ export type ListedContainer = Lists["containers"];
 
 export const containerWords = speak(
   {
-    alone: "stand-alone",
-    deleteSays: "What it wrote outside of volumes is lost.",
+    alone: "standalone",
+    deleteSays: "Data that is not in a volume is lost.",
     deleteOfService: "Its service replaces it with a new one.",
     deleteTitle: (name: string) => `Delete the container ${name}?`,
-    nothing: "Nothing can be done now",
+    nothing: "No actions available",
     restart: "Restart",
     shell: "Shell",
     kill: "Kill",

@@ -1,4 +1,5 @@
 /** A window above the page.  Esc closes it, and the focus returns to where it was: the browser sees to both. */
+
 import { X } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -7,6 +8,7 @@ import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { actionWords, Problem, useAction } from "./action.tsx";
 import { Icon } from "./icon.tsx";
+import { plainMessage } from "./message.tsx";
 
 interface DialogProps {
   readonly title: string;
@@ -128,7 +130,7 @@ export function Ask({
           <button
             class={`button ${isBad ? "is-bad" : "is-main"}`}
             disabled={!isReady}
-            title={isReadOnly.value ? actionWords.noChanges : (why ?? "")}
+            title={isReadOnly.value ? actionWords.noChanges : plainMessage(why)}
           >
             {isAsked ? common.asked : verb}
           </button>

@@ -6,6 +6,7 @@ import type { Cluster, Host } from "../api/types.ts";
 import { store } from "../context.ts";
 import { speak } from "../words/index.ts";
 import { Problem, useAction } from "./action.tsx";
+import { Message } from "./message.tsx";
 import { stateWord } from "./state.tsx";
 
 export interface Finding {
@@ -21,9 +22,9 @@ interface Report {
 
 const words = speak(
   {
-    examine: "Examine this host",
-    again: "Examine again",
-    examining: "Examining… this takes some seconds",
+    examine: "Run checks",
+    again: "Run again",
+    examining: "Running checks…",
     nothing: (by: string) => `${by} has nothing to say of it.`,
     own: "These are its own findings.",
     by: (by: string) => `${by} has looked at it from outside. Open this page on the host itself to see what it finds.`,
@@ -85,11 +86,11 @@ export function Findings({ findings }: { findings: readonly Finding[] }) {
           <i class="post" role="img" aria-label={stateWord(finding.level)} />
           <b>{finding.check}</b>
           <span>
-            {finding.detail}
+            <Message text={finding.detail} />
             {finding.level !== "ok" && finding.try && (
               <>
                 <br />
-                {words.advice} {finding.try}
+                {words.advice} <Message text={finding.try} />
               </>
             )}
           </span>

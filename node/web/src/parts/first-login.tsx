@@ -12,12 +12,12 @@ const words = speak(
   {
     accessKey: "Access key",
     secretKey: "Secret key",
-    login: "Login",
+    login: "Username",
     fullName: "Name",
     password: "Password",
-    again: "Password again",
-    differ: "The passwords differ",
-    wrongKey: "This is not the key of an administrator: copy both parts as “corral start” printed them.",
+    again: "Confirm password",
+    differ: "The passwords do not match",
+    wrongKey: "This is not the key of an administrator: copy both parts as `corral start` printed them.",
   },
   {
     accessKey: "Access key",
@@ -27,7 +27,7 @@ const words = speak(
     password: "密码",
     again: "再次输入密码",
     differ: "两次输入的密码不一致",
-    wrongKey: "这不是管理员的密钥：请完整复制 “corral start” 显示的两个值。",
+    wrongKey: "这不是管理员的密钥：请完整复制 `corral start` 显示的两个值。",
   },
 );
 

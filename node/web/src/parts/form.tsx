@@ -32,6 +32,7 @@ export function Field({ label, name, error = null, hint, isFlag = false, isGroup
   const id = useId();
   const isWrong = name !== undefined && error instanceof ApiError && error.field === name;
   const isDescribed = isWrong || hint !== undefined;
+  const said = isWrong ? error.message : hint;
   const title = isGroup ? <span id={`${id}-label`}>{label}</span> : <label for={id}>{label}</label>;
   return (
     <div class={`field ${isFlag ? "is-flag" : ""} ${isWrong ? "is-wrong" : ""}`}>
@@ -45,7 +46,7 @@ export function Field({ label, name, error = null, hint, isFlag = false, isGroup
       {isFlag && title}
       {isDescribed && (
         <small id={`${id}-hint`} class={isWrong ? "bad" : "soft"}>
-          {isWrong ? <Message text={error.message} /> : hint}
+          {typeof said === "string" ? <Message text={said} /> : said}
         </small>
       )}
     </div>

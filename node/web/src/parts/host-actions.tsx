@@ -25,7 +25,7 @@ const words = speak(
     drainTitle: (name: string) => `Drain ${name}?`,
     drainSays:
       "Containers of services move to other hosts: each new one runs before the old one stops. Nothing new is placed here until you end the drain.",
-    drainStays: "Containers with data on this host, those of global services and stand-alone ones stay.",
+    drainStays: "Containers with data on this host, those of global services and standalone ones stay.",
     deadline: "Stop what is left after … minutes",
     deadlineHint: "Empty: never. What is stopped starts again when the drain ends.",
     endDrain: "End the drain",
@@ -39,7 +39,7 @@ const words = speak(
     deleteEmpty: "It has no containers.",
     deleteServices: (n: number) =>
       `${count(n, "container")} of services will be gone. Services that need new ones start them on other hosts.`,
-    deleteAlone: (n: number) => `${count(n, "stand-alone container")} will be gone, with all data.`,
+    deleteAlone: (n: number) => `${count(n, "standalone container")} will be gone, with all data.`,
     deleteAway: "It does not answer: if it comes back, it has to join again.",
   },
   {

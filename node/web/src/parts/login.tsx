@@ -10,15 +10,16 @@ import { FirstLogin } from "./first-login.tsx";
 import { TextField } from "./form.tsx";
 import { Mark } from "./frame.tsx";
 import { Flag } from "./inputs.tsx";
+import { Message } from "./message.tsx";
 
 const words = speak(
   {
     title: "Log in",
     ended: "Your session has ended. Log in again to go on where you were.",
     noLogin:
-      "There is no login yet. Make the first one, for an administrator: with the access key and the secret key that “corral start” printed, or with “corral access-control enable” on a host. In a container: docker exec corral cat /run/corral/welcome",
-    first: "Make the first login",
-    login: "Login",
+      "Create the first account with the access key and the secret key that `corral start` printed, or run `corral access-control enable` on a host. In a container, `docker exec corral cat /run/corral/welcome` shows the keys.",
+    first: "Create admin account",
+    login: "Username",
     password: "Password",
     plain: "This page came without encryption: others on the network can read the password.",
     wait: (seconds: number) => `Wait ${seconds} s`,
@@ -35,8 +36,8 @@ const words = speak(
     title: "登录",
     ended: "会话已结束。重新登录后可继续之前的操作。",
     noLogin:
-      "还没有任何账号。用 “corral start” 显示的 access key 和 secret key 创建第一个管理员账号，或在主机上运行 “corral access-control enable”。若以容器运行：docker exec corral cat /run/corral/welcome",
-    first: "创建第一个账号",
+      "还没有任何账号。用 `corral start` 显示的 access key 和 secret key 创建第一个管理员账号，或在主机上运行 `corral access-control enable`。若以容器运行，`docker exec corral cat /run/corral/welcome` 会显示密钥。",
+    first: "创建管理员账号",
     login: "用户名",
     password: "密码",
     plain: "此页面未加密：网络上的其他人可以读取密码。",
@@ -74,7 +75,9 @@ export function Login() {
         </h1>
         {hasNoLogin ? (
           <>
-            <p>{words.noLogin}</p>
+            <p>
+              <Message text={words.noLogin} />
+            </p>
             <FirstLogin verb={words.first} needsKey />
           </>
         ) : (

@@ -1,8 +1,13 @@
-/** What the cluster says, as people read it: with their times, and code as code. */
-import { localTimes } from "../words/index.ts";
+/** What the cluster says, as people read it: in their language if it is a common reason, with their times, and code as code. */
+
+import { language, localTimes } from "../words/index.ts";
+import { inChinese } from "../words/reasons.ts";
 
 /** Every second piece stood between backticks. */
-const piecesOf = (text: string): string[] => localTimes(text, Date.now()).split(/`([^`]+)`/);
+function piecesOf(text: string): string[] {
+  const said = language.value === "zh" ? inChinese(text) : text;
+  return localTimes(said, Date.now()).split(/`([^`]+)`/);
+}
 
 export function Message({ text }: { text: string | null | undefined }) {
   return <>{piecesOf(text ?? "").map((piece, at) => (at % 2 ? <code class="inline">{piece}</code> : piece))}</>;

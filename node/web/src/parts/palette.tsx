@@ -13,7 +13,7 @@ const words = speak(
   {
     find: "Go to",
     placeholder: "Name, address or id",
-    nothing: "Nothing has this in its name.",
+    nothing: "No results.",
     page: "Page",
     keys: "Keys",
     palette: "go to anything",

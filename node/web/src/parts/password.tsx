@@ -13,10 +13,10 @@ import { useLoaded } from "./loaded.ts";
 const words = speak(
   {
     title: "Change password",
-    now: "Password now",
+    now: "Current password",
     next: "New password",
-    again: "New password again",
-    differ: "The new passwords differ",
+    again: "Confirm new password",
+    differ: "The new passwords do not match",
     ends: "This ends your sessions in other browsers.",
   },
   {

@@ -6,6 +6,7 @@ import { common } from "../words/common.ts";
 import { count, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask, Dialog } from "./dialog.tsx";
+import { Message } from "./message.tsx";
 
 interface Move {
   readonly containerId: string;
@@ -74,7 +75,7 @@ export function Rebalance({ onClose }: { onClose: () => void }) {
               <td data-head={words.from}>{store.value?.row("hosts", move.hostId)?.name}</td>
               <td data-head={words.to}>{move.toHost}</td>
               <td data-head={words.why} class="soft">
-                {move.why}
+                <Message text={move.why} />
               </td>
             </tr>
           ))}

@@ -11,7 +11,7 @@ import { actionWords, Problem, useAction } from "./action.tsx";
 const words = speak(
   {
     more: "One more container",
-    less: "One container less",
+    less: "One container fewer",
     last: "This is the last one: type 0, or stop the service",
     digits: (typed: string) => `“${typed}” is no number of containers: nothing was changed.`,
   },

@@ -42,7 +42,7 @@ const SPARE = 12;
 
 const words = speak(
   {
-    noMatch: (text: string) => `Nothing here contains “${text}”.`,
+    noMatch: (text: string) => `No results for “${text}”.`,
     showAll: "Show all",
     sortBy: (name: string) => `Sort by ${name}`,
   },

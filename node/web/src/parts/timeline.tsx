@@ -1,9 +1,11 @@
 /** What happened to a thing, who or what caused it, and what came of it: the newest first. */
+
 import type { HistoryEvent } from "../api/types.ts";
 import { clock, listUrl } from "../context.ts";
 import { count, formatAgo, formatHour, formatNumber, formatTime, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { useLoaded } from "./loaded.ts";
+import { Message } from "./message.tsx";
 import { State } from "./state.tsx";
 import { type Column, Table } from "./table.tsx";
 
@@ -17,7 +19,7 @@ const words = speak(
     cluster: "the cluster",
     times: (times: number, since: string) => `${count(times, "time")} since ${since}`,
     after: (seconds: string) => `after ${seconds}`,
-    none: "Nothing has happened yet.",
+    none: "No events yet.",
   },
   {
     title: "时间线",
@@ -77,7 +79,7 @@ function What({ row }: { row: HistoryEvent }) {
   const isRepeated = (row.times ?? 1) > 1;
   return (
     <>
-      {row.description}
+      <Message text={row.description} />
       {isRepeated && <span class="soft"> · {words.times(row.times ?? 1, formatHour(row.firstTimeTS ?? 0))}</span>}
     </>
   );

@@ -1,4 +1,5 @@
 /** Moves a volume to another host: shows first what moves with it, what stops, and what would be deleted there. */
+
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
 import { nameOf } from "../api/hosts.ts";
@@ -11,6 +12,7 @@ import { Ask } from "./dialog.tsx";
 import { Facts } from "./facts.tsx";
 import { Choice } from "./inputs.tsx";
 import { useLoaded } from "./loaded.ts";
+import { Message } from "./message.tsx";
 
 const words = speak(
   {
@@ -79,7 +81,11 @@ export function MoveVolume({ volume, name, all, onClose }: Props) {
     <Ask title={words.title(name)} verb={words.verb} onClose={onClose} act={act} why={why} {...danger} isWide>
       <Choice label={common.host} value={hostId} onChange={setHostId} options={options} />
       <Problem error={error} />
-      {why && !error && <p class={value ? "problem" : "soft"}>{why}</p>}
+      {why && !error && (
+        <p class={value ? "problem" : "soft"}>
+          <Message text={why} />
+        </p>
+      )}
       {plan && !why && (
         <>
           <Facts

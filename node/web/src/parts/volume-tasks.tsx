@@ -1,4 +1,5 @@
 /** Backups, restores and moves of volumes: those under way with their progress, and how the latest have ended. */
+
 import { useEffect, useState } from "preact/hooks";
 import { post } from "../api/client.ts";
 import { nameOf } from "../api/hosts.ts";
@@ -8,6 +9,7 @@ import { common } from "../words/common.ts";
 import { formatAgo, formatBytes, speak } from "../words/index.ts";
 import { ActionButton, Problem } from "./action.tsx";
 import { useLoaded } from "./loaded.ts";
+import { Message } from "./message.tsx";
 import { type Column, Table } from "./table.tsx";
 import { listVolumes } from "./volume-move.tsx";
 
@@ -20,10 +22,10 @@ const words = speak(
     move: (names: string, from: string, to: string) => `Move of ${names} from ${from} to ${to}`,
     details: "Details",
     sent: (size: string) => `${size} sent`,
-    waiting: "waits",
-    running: "runs",
-    copying: "copies",
-    stopping: "copies the rest",
+    waiting: "waiting",
+    running: "running",
+    copying: "copying",
+    stopping: "copying the rest",
     done: "done",
     failed: "failed",
   },
@@ -102,7 +104,7 @@ const columns = (): readonly Column<Line>[] => [
       </span>
     ),
   },
-  { id: "details", head: words.details, cell: (row) => row.says },
+  { id: "details", head: words.details, cell: (row) => <Message text={row.says} /> },
   {
     id: "tools",
     head: "",

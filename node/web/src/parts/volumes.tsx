@@ -20,7 +20,7 @@ import { VolumeTasks } from "./volume-tasks.tsx";
 
 const words = speak(
   {
-    anonymous: "without a name",
+    anonymous: "anonymous",
     backUp: "Back up now",
     snapshots: "Snapshots",
     move: "Move to host",
@@ -28,12 +28,12 @@ const words = speak(
     outdated: "outdated copy",
     deleteTitle: (n: number) => `Delete ${count(n, "volume")}?`,
     deleteSays: "Nothing uses this data. It cannot be brought back.",
-    folder: "folder of the host",
+    folder: "bind mount",
     folderStays: "its files stay; the cluster only forgets where they are",
     forRollback: "for a rollback",
     kind: "Kind",
     none: "No volumes yet",
-    noneWhy: "Containers that name volumes make them.",
+    noneWhy: "A volume is created when a container first mounts it.",
     prune: "Delete unused",
     readOnly: "read-only",
     size: "Size",

@@ -8,6 +8,7 @@ import { Ask } from "../../parts/dialog.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
 import { Flag, Fold } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { formatAgo, formatBytes, formatTime, speak } from "../../words/index.ts";
 import { SettingForm } from "./settings.tsx";
 
@@ -22,7 +23,7 @@ const words = speak(
     says: "One encrypted file with the state and all keys of the cluster. The data in volumes is not in it.",
     passphrase: "Passphrase",
     passphraseSays: "Nothing else opens the file.",
-    again: "Passphrase again",
+    again: "Confirm passphrase",
     differ: "Type the same passphrase twice",
     plain: "Over plain HTTP others could read a passphrase. Open this page with https, or give a public key.",
     incomplete: "Save it although it is incomplete",
@@ -32,7 +33,7 @@ const words = speak(
     to: "Destination",
     toSays: "A folder that all hosts have, or restic:1a5 for the repository of that environment. Empty: no schedule.",
     recipient: "Public key",
-    recipientSays: "“node backup keygen FILE” prints it. Keep that file away from the cluster.",
+    recipientSays: "`corral backup keygen FILE` prints it. Keep that file away from the cluster.",
     every: "Interval",
     everySays: "Such as 30m, 6h or 1d.",
     keep: "Backups to keep",
@@ -58,7 +59,7 @@ const words = speak(
     to: "保存位置",
     toSays: "所有主机都有的目录，或用 restic:1a5 表示该环境的仓库。留空则不定时备份。",
     recipient: "公钥",
-    recipientSays: "由“node backup keygen FILE”输出。请将该文件保存在集群之外。",
+    recipientSays: "由`corral backup keygen FILE`输出。请将该文件保存在集群之外。",
     every: "间隔",
     everySays: "例如 30m、6h 或 1d。",
     keep: "保留份数",
@@ -88,7 +89,9 @@ export function StateBackups({ cluster, reload }: { cluster: Cluster; reload: ()
         </p>
       )}
       {latest?.problem && (
-        <p class="problem">{`${words.tried(ago(latest.createdTS), latest.hostName)} ${latest.problem}`}</p>
+        <p class="problem">
+          <Message text={`${words.tried(ago(latest.createdTS), latest.hostName)} ${latest.problem}`} />
+        </p>
       )}
       <Fold title={words.schedule}>
         <Schedule reload={reload} />

@@ -1,6 +1,8 @@
 /** What an administrator has to know of the CA, and how far the rotations of the cluster's keys are. */
+
 import { useEffect } from "preact/hooks";
 import type { Cluster } from "../../api/types.ts";
+import { Message } from "../../parts/message.tsx";
 import { speak } from "../../words/index.ts";
 
 const words = speak(
@@ -37,7 +39,7 @@ export function Rotations({ cluster, reload }: { cluster: Cluster; reload: () =>
       <h2>{words.title}</h2>
       {advice.map((each) => (
         <p key={each} class={authority?.progress ? "" : "problem"} role="status">
-          {each}
+          <Message text={each} />
         </p>
       ))}
       {step && (

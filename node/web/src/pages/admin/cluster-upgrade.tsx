@@ -3,6 +3,7 @@ import { useEffect, useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import type { Cluster, ClusterUpgrade, HostUpgrade } from "../../api/types.ts";
 import { Ask } from "../../parts/dialog.tsx";
+import { Message } from "../../parts/message.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -17,12 +18,12 @@ const words = speak(
     "rolling-back": "Hosts go back to their previous release, one at a time.",
     "rolled-back": "The upgrade was rolled back.",
     stopped: (why: string) => `The upgrade has stopped. ${why}`,
-    waiting: "prepares",
-    ready: "waits for its turn",
-    restarting: "restarts",
+    waiting: "preparing",
+    ready: "queued",
+    restarting: "restarting",
     done: "done",
     failed: "failed",
-    manual: "left to you",
+    manual: "manual",
     skipped: "left out",
     finishupgrade: "Finish upgrade",
     rollback: "Roll back",
@@ -114,14 +115,14 @@ export function UpgradeProgress({ upgrade, actions, reload }: Props) {
           ))}
       </header>
       <p class={state === "failed" ? "is-bad" : "soft"} role="status">
-        {state === "failed" ? words.stopped(upgrade.message ?? "") : words[state]}
+        <Message text={state === "failed" ? words.stopped(upgrade.message ?? "") : words[state]} />
       </p>
       <Table label={title} rows={upgrade.hosts} columns={columns()} keyOf={(row) => row.hostId} />
       {upgrade.hosts
         .filter((row) => row.message && row.status !== "failed")
         .map((row) => (
           <p key={row.hostId} class="soft">
-            {row.hostName}: {row.message}
+            {row.hostName}: <Message text={row.message} />
           </p>
         ))}
       {asked && (

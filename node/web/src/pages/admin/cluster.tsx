@@ -1,4 +1,5 @@
 /** How the cluster itself is: who leads, who votes, who lags behind, and what each host can say about its health. */
+
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import type { Cluster, ClusterMember, DoctorReport } from "../../api/types.ts";
@@ -7,6 +8,7 @@ import { Problem, useAction } from "../../parts/action.tsx";
 import { type Finding, Findings } from "../../parts/doctor.tsx";
 import { copyText } from "../../parts/form.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { formatSpan } from "../../parts/timeline.tsx";
@@ -25,16 +27,16 @@ const words = speak(
     learner: "learner",
     unknown: "not a member yet",
     alive: "alive",
-    suspect: "does not answer",
+    suspect: "unreachable",
     dead: "down",
     left: "left",
     role: "Role",
     version: "Version",
-    lag: "Lags behind",
+    lag: "Lag",
     lagSays: "Changes that it may still lack",
     heard: (span: string) => `heard ${span} ago`,
     onlyLeader: (name: string) => `Only the leader ${name} knows who lags behind.`,
-    lead: "Let it lead",
+    lead: "Make leader",
     needs: (voters: number, may: number) =>
       may === 0
         ? `${voters} hosts vote: none of them may fail, or the cluster takes no changes.`
@@ -49,7 +51,7 @@ const words = speak(
     one: "One host votes: while it is down, the cluster takes no changes. With three hosts, one may fail.",
     doctor: "Doctor",
     doctorSays: (host: string) => `${host} checks itself and its connections to the other hosts.`,
-    check: "Check now",
+    check: "Run checks",
     checking: "checking…",
     fine: "Everything is fine.",
     passed: (count: number) => `${count} checks passed`,
@@ -121,7 +123,9 @@ export default function ClusterPage() {
       {cluster.alarms.length > 0 && (
         <ul class="problem" aria-label={words.alarms}>
           {cluster.alarms.map((alarm) => (
-            <li key={alarm}>{alarm}</li>
+            <li key={alarm}>
+              <Message text={alarm} />
+            </li>
           ))}
         </ul>
       )}

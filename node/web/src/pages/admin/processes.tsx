@@ -4,6 +4,7 @@ import { nameOf } from "../../api/hosts.ts";
 import type { ProcessInstance } from "../../api/types.ts";
 import { clock, inEnvironment, store } from "../../context.ts";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
 import type { Column } from "../../parts/table.tsx";
 import { When } from "../../parts/timeline.tsx";
@@ -14,12 +15,12 @@ const words = speak(
   {
     title: "Processes",
     what: "What",
-    which: "Which",
+    which: "Resource",
     since: "Since",
-    why: "Why it has not finished",
-    waits: "has not begun",
-    none: "Nothing is going on",
-    noneWhy: "Whatever the cluster has been asked for is done.",
+    why: "Waiting for",
+    waits: "queued",
+    none: "No running processes",
+    noneWhy: "All requested changes are complete.",
   },
   {
     title: "进程",
@@ -67,7 +68,12 @@ const columns = (): readonly Column<ProcessInstance>[] => [
   {
     id: "why",
     head: words.why,
-    cell: (row) => row.exitReason ?? (row.phase === "REQUESTED" ? <span class="soft">{words.waits}</span> : null),
+    cell: (row) =>
+      row.exitReason ? (
+        <Message text={row.exitReason} />
+      ) : (
+        row.phase === "REQUESTED" && <span class="soft">{words.waits}</span>
+      ),
   },
 ];
 

@@ -28,7 +28,7 @@ const words = speak(
     how: (name: string) =>
       `The settings take effect only once you have logged in through ${name} with them. That account becomes an administrator.`,
     replaces: (name: string) => `${name} is then turned off, and its people lose their access.`,
-    login: "Your login",
+    login: "Your username",
     password: "Your password",
     site: "Site access",
     who: "Who may log in",

@@ -21,14 +21,14 @@ const words = speak(
     "host.dockersocketSays": "Owners of environments may use Docker on their hosts, which makes them root there.",
     true: "allowed",
     false: "not allowed",
-    "host.move.delay.seconds": "Wait for a dead host, in seconds",
+    "host.move.delay.seconds": "Failover delay, in seconds",
     "host.move.delay.secondsSays":
       "Then its containers start on other hosts. A service that has lost half or more of its containers does not wait.",
-    "password.min.length": "Shortest password, in characters",
+    "password.min.length": "Minimum password length",
     "password.min.lengthSays": "For new passwords. Below 8, a password may also be the login.",
-    "quota.environment.mib": "Size of an environment, in MiB",
+    "quota.environment.mib": "Environment quota, in MiB",
     "quota.environment.mibSays": "How much of the cluster's state one environment may use.",
-    "lb.image": "Image of load balancers",
+    "lb.image": "Load balancer image",
     "lb.imageSays": "HAProxy 2.6 or later, for new balancers. Those that exist keep theirs until they are upgraded.",
     "acme.directory": "ACME server for the certificates of domains",
     "acme.directorySays":

@@ -3,6 +3,7 @@ import { matching, TEMPLATES, type Template } from "../../api/catalog.ts";
 import { orchestration, schemas } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { useLoaded, useTurn } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
@@ -20,7 +21,7 @@ const words = speak(
     other: "More…",
     source: "Source",
     allSources: "All sources",
-    noMatch: "No template fits",
+    noMatch: "No matching templates",
     showAll: "Show all",
     missing: (source: string, why: string) => `The templates of ${source} are missing: ${why}`,
     more: "Hundreds of other applications are one click away.",
@@ -66,7 +67,7 @@ export default function Catalog() {
         <Problem error={error} />
         {Object.entries(value?.problems ?? {}).map(([name, why]) => (
           <p key={name} class="note">
-            {words.missing(name, why)}
+            <Message text={words.missing(name, why)} />
           </p>
         ))}
         {value && <Categories templates={found} chosen={category} />}

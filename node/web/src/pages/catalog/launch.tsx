@@ -21,7 +21,7 @@ const words = speak(
     launch: "Launch",
     upgrade: "Upgrade",
     upgradeTitle: (name: string) => `Upgrade ${name}`,
-    name: "Name of the stack",
+    name: "Stack name",
     needs: (label: string) => `Still needed: ${label}`,
     unsigned: (token: string, key: string) => `${token} is signed with ${key}: change both, or neither`,
     busy: "Wait until the last upgrade is finished or rolled back",

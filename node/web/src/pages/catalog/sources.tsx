@@ -18,7 +18,7 @@ const words = speak(
   {
     title: "Sources",
     says: "The catalog has a built-in library, and the templates of these git repositories. They are checked every five minutes.",
-    none: "No sources yet: nothing is fetched until you add one.",
+    none: "No sources yet",
     add: "Add source",
     addKnown: (name: string) => `Add ${name}`,
     known: "Public catalogs",
@@ -29,7 +29,7 @@ const words = speak(
     refresh: "Refresh",
     branch: "Branch",
     branchHint: "Leave it empty for that of the repository.",
-    username: "User name",
+    username: "Username",
     password: "Password or access token",
     passwordHint: "For a private repository. It is sealed, and never shown again.",
     waits: "The repository is fetched first, which can take two minutes.",

@@ -24,6 +24,7 @@ import { Facts, Pairs } from "../../parts/facts.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Logs } from "../../parts/logs.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Message } from "../../parts/message.tsx";
 import { Power } from "../../parts/power.tsx";
 import { State, stateWord, toneOf } from "../../parts/state.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
@@ -44,13 +45,13 @@ const words = speak(
     gone: "This container is gone.",
     goneWhy: "Its service may have replaced it.",
     health: "Health",
-    lastWords: "Its last lines",
+    lastWords: "Recent logs",
     memory: "Memory limit",
     moves: "Moves to",
     overview: "Overview",
-    processors: "Processors",
+    processors: "CPUs",
     restarts: "Starts",
-    saidNothing: "It has written nothing.",
+    saidNothing: "No output.",
     started: "Started",
     usage: "Usage",
     variables: "Variables",
@@ -189,7 +190,9 @@ function LastWords({ container }: { container: Container }) {
   const lines = (value ?? []).filter((frame) => frame.line !== undefined);
   return (
     <section class="card last-words" aria-label={words.lastWords}>
-      <b>{container.exitReason ?? container.transitioningMessage}</b>
+      <b>
+        <Message text={container.exitReason ?? container.transitioningMessage} />
+      </b>
       {lines.length > 0 && <pre>{lines.map((frame) => plainOf(frame.line ?? "")).join("\n")}</pre>}
       {value && lines.length === 0 && <p class="soft">{words.saidNothing}</p>}
       <Problem error={error} />

@@ -9,7 +9,7 @@ import { speak } from "../../words/index.ts";
 const words = speak(
   {
     none: "No containers yet",
-    noneWhy: "Services make them: begin with one.",
+    noneWhy: "Add a service to run containers on your hosts.",
     addContainer: "Add container",
     addService: "Add service",
   },

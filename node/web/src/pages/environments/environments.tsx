@@ -21,7 +21,7 @@ const words = speak(
     open: "Open",
     isOpen: "open",
     isDefault: "default",
-    defaultSays: "Hosts and stacks come here if no environment is named",
+    defaultSays: "Used when no environment is named",
     none: "No environments yet",
     deleteTitle: (name: string) => `Delete the environment ${name}?`,
     deleteSays: "Its stacks, services and containers go with it. Hosts have to be removed first.",

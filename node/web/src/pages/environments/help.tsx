@@ -15,7 +15,7 @@ const words = speak(
     hostWhy: "One line to paste on any Linux machine with Docker. Containers start on all hosts, and reach each other.",
     service: "Add a service",
     serviceWhy: "Say which image to run and how many containers of it. The cluster finds the hosts.",
-    words: "Words",
+    words: "Glossary",
     environment: "Environment",
     environmentIs:
       "Hosts with the stacks that run on them, and the people who may use them: one for development, one for customers.",

@@ -1,4 +1,5 @@
 /** One line to paste on a new host, or a machine in a cloud; the page says when it has joined. */
+
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, post } from "../../api/client.ts";
 import { clusterNow } from "../../api/clock.ts";
@@ -10,6 +11,7 @@ import { ActionButton, Problem } from "../../parts/action.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
 import { type Pairs, PairsField } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { State } from "../../parts/state.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { queryOf } from "../../router.ts";
@@ -25,25 +27,25 @@ const words = speak(
     cloudSays: "Corral creates the machine",
     other: "Any other cloud",
     otherSays: "User data for cloud-init",
-    choices: "Where the host is",
+    choices: "Provider",
     needs: (url: string) => `The new host needs Docker, Python 3.11 or newer and nftables, and must reach ${url}.`,
     ports: (overlay: number) =>
-      `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. “corral join” has options for other ones.`,
+      `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. \`corral join\` has options for other ones.`,
     address: "Address for the other hosts",
     addressHint: "Only if the machine has several",
-    paste: "Paste this line on the new host",
+    paste: "Run this command on the new host",
     orJoin: "Where Corral is installed, this does the same:",
     orImage: (image: string) =>
       `Or as a container, on a host that has the image ${image} or can pull it (setting host.image):`,
     copyImage: "Copy the line for docker run",
     copyLine: "Copy the line",
     copyJoin: "Copy the line for corral join",
-    valid: (until: string, hosts: string) => `The line is valid until ${until}, for ${hosts}.`,
-    validAlways: (hosts: string) => `The line is valid for ever, for ${hosts}.`,
+    valid: (until: string, hosts: string) => `The command is valid until ${until}, for ${hosts}.`,
+    validAlways: (hosts: string) => `The command does not expire, and is valid for ${hosts}.`,
     anyHosts: "as many hosts as you like",
     someHosts: (n: number) => count(n, "host"),
     once: "one host",
-    another: "Make one for:",
+    another: "Create one valid for:",
     hour: "an hour",
     day: "a day",
     week: "a week",
@@ -65,7 +67,7 @@ const words = speak(
     choices: "主机在哪里",
     needs: (url: string) => `新主机需要 Docker、Python 3.11 或更高版本和 nftables，并且必须能访问 ${url}。`,
     ports: (overlay: number) =>
-      `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。“corral join” 的选项可以指定其他端口。`,
+      `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。\`corral join\` 的选项可以指定其他端口。`,
     address: "供其他主机使用的地址",
     addressHint: "仅当机器有多个地址时需要",
     paste: "在新主机上粘贴这行命令",
@@ -223,7 +225,7 @@ function Line({ token, onToken, reload }: LineProps) {
       </section>
       <section class="stack">
         <p class="soft">
-          {words.needs(url)} {overlayPort && words.ports(overlayPort)}
+          {words.needs(url)} {overlayPort && <Message text={words.ports(overlayPort)} />}
         </p>
         <PairsField label={common.labels} value={labels} onChange={setLabels} />
         <TextField label={words.address} hint={words.addressHint} value={address} onChange={setAddress} isMono />

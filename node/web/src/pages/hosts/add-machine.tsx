@@ -38,7 +38,7 @@ const words = speak(
     made: (names: string) => `Already asked for: ${names}`,
     other:
       "Give this text to the provider as the user data of new machines with Ubuntu 24.04, Debian 12 or newer. You open the ports (TCP 8090, UDP 8090 and the overlay's), and you delete the machines.",
-    show: "Make the user data",
+    show: "Generate user data",
     valid: (until: string, n: number) => `It is valid until ${until}, for ${count(n, "host")}.`,
   },
   {

@@ -21,6 +21,7 @@ import { ContainerTable } from "../../parts/containers.tsx";
 import { Doctor } from "../../parts/doctor.tsx";
 import { EndDrain, useHostActions } from "../../parts/host-actions.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Message } from "../../parts/message.tsx";
 import { State } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
@@ -48,8 +49,8 @@ const words = speak(
     noPorts: "No container publishes a port here.",
     parts: "Parts of this page",
     port: "Port",
-    processor: "Processor",
-    subnet: "Containers’ network",
+    processor: "CPU",
+    subnet: "Container network",
     system: "System",
   },
   {
@@ -184,7 +185,11 @@ const DrainedLine = ({ container }: { container: DrainedContainer }) => (
     <a href={inEnvironment(`infra/containers/${container.id}`)}>{container.name}</a>
     <span>
       {words[container.progress]}
-      {container.why && <span class="soft">: {container.why}</span>}
+      {container.why && (
+        <span class="soft">
+          : <Message text={container.why} />
+        </span>
+      )}
     </span>
   </li>
 );

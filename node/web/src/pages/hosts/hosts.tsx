@@ -20,27 +20,28 @@ import { EndDrain, useHostActions } from "../../parts/host-actions.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { MachinesWithoutHost } from "../../parts/machines.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Message } from "../../parts/message.tsx";
 import { Meter } from "../../parts/meter.tsx";
 import { ListPage } from "../../parts/page.tsx";
 import { Rebalance } from "../../parts/rebalance.tsx";
 import { State } from "../../parts/state.tsx";
 import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
-import { count, formatBytes, formatNumber, localTimes, speak } from "../../words/index.ts";
+import { count, formatBytes, formatNumber, speak } from "../../words/index.ts";
 
 const words = speak(
   {
     title: "Hosts",
     addHost: "Add host",
-    cpus: "Processors",
+    cpus: "CPUs",
     disk: "Disk",
     memory: "Memory",
     none: "No hosts yet",
-    noneWhy: "A host is a machine with Docker. It joins with one line that you paste there.",
+    noneWhy: "A host is a machine with Docker. It joins with one command.",
     rebalance: "Rebalance",
     reservedCpus: (n: number) => `${formatNumber(n)} reserved by containers`,
     reservedMemory: (bytes: number) => `${formatBytes(bytes)} reserved by containers`,
-    standAlone: "stand-alone",
+    standAlone: "standalone",
     system: "System",
     moving: (n: number) => `${count(n, "container")} moving`,
     waiting: (n: number) => `${n} waiting for a place`,
@@ -178,7 +179,9 @@ function Standing({ host }: { host: Host }) {
     <div class="two-lines">
       <State row={standing} />
       {standing.transitioningMessage && (
-        <small class="bad">{localTimes(standing.transitioningMessage, Date.now())}</small>
+        <small class="bad">
+          <Message text={standing.transitioningMessage} />
+        </small>
       )}
       {said.length > 0 && <small class="soft">{said.join(", ")}</small>}
       <EndDrain host={host} />

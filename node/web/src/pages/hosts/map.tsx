@@ -6,12 +6,13 @@ import type { Host } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
 import { Fence } from "../../parts/fence.tsx";
 import { ServiceGraph } from "../../parts/graph.tsx";
+import { Message } from "../../parts/message.tsx";
 import { State } from "../../parts/state.tsx";
 import { Tabs } from "../../parts/tabs.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
-import { localTimes, speak } from "../../words/index.ts";
+import { speak } from "../../words/index.ts";
 
 const words = speak(
   {
@@ -21,7 +22,7 @@ const words = speak(
     empty: "no containers",
     nowhere: "Without a host",
     nowhereWhy: "These wait for a host that can have them.",
-    noMatch: "Nothing here has that name.",
+    noMatch: "No results.",
   },
   {
     title: "地图",
@@ -133,7 +134,11 @@ function Box({ host }: { host: Host }) {
         </h2>
         <State row={standing} />
       </header>
-      {standing.transitioningMessage && <p class="bad">{localTimes(standing.transitioningMessage, Date.now())}</p>}
+      {standing.transitioningMessage && (
+        <p class="bad">
+          <Message text={standing.transitioningMessage} />
+        </p>
+      )}
       {groups.length === 0 ? <p class="soft">{words.empty}</p> : <Groups groups={groups} host={host} />}
     </section>
   );

@@ -7,6 +7,7 @@ import { clock, listUrl, mayCreate, store } from "../../context.ts";
 import { ChooseFile } from "../../parts/choose-file.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Field, TextField } from "../../parts/form.tsx";
+import { Message } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
 import type { Column } from "../../parts/table.tsx";
@@ -112,7 +113,9 @@ const columns = (onAsk: (question: Question) => void): readonly Column<Certifica
         <Expiry row={row} />
         {row.transitioningMessage && (
           <p class="soft">
-            <small>{row.transitioningMessage}</small>
+            <small>
+              <Message text={row.transitioningMessage} />
+            </small>
           </p>
         )}
       </>

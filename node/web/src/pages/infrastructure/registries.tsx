@@ -7,6 +7,7 @@ import { listUrl, mayCreate, store } from "../../context.ts";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { Icon } from "../../parts/icon.tsx";
+import { plainMessage } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
 import { State, stateWord } from "../../parts/state.tsx";
@@ -24,7 +25,7 @@ const words = speak(
     noLogin: "none: images are pulled without a password",
     address: "Address",
     addressHint: "As in the names of its images: registry.example.org:5000, or docker.io",
-    login: "Login",
+    login: "Username",
     email: "Email",
     password: "Password",
     keep: "Leave it empty to keep the one there is",
@@ -162,7 +163,7 @@ function LoginMenu({ registry, login, onAsk }: LoginMenuProps) {
       {name}
       {login.state !== "active" && ` (${stateWord(login.state)})`}
       {login.transitioningMessage && (
-        <span class="bad" title={login.transitioningMessage}>
+        <span class="bad" title={plainMessage(login.transitioningMessage)}>
           {" "}
           · {words.noPassword}
         </span>

@@ -8,6 +8,7 @@ import { ChooseFile } from "../../parts/choose-file.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Field, TextField } from "../../parts/form.tsx";
 import { Remove } from "../../parts/inputs.tsx";
+import { Message } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
 import { RowMenu } from "../../parts/row-menu.tsx";
 import type { Column } from "../../parts/table.tsx";
@@ -114,7 +115,14 @@ const columns = (onAsk: (question: Question) => void): readonly Column<Secret>[]
   {
     id: "description",
     head: common.description,
-    cell: (row) => (row.transitioningMessage ? <span class="bad">{row.transitioningMessage}</span> : row.description),
+    cell: (row) =>
+      row.transitioningMessage ? (
+        <span class="bad">
+          <Message text={row.transitioningMessage} />
+        </span>
+      ) : (
+        row.description
+      ),
   },
   { id: "version", head: words.version, by: (row) => row.version, cell: (row) => row.version },
   { id: "services", head: common.services, cell: (row) => <Users row={row} /> },

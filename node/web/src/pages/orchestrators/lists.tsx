@@ -1,4 +1,5 @@
 /** What the lists of Kubernetes and Swarm share. */
+
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { ApiError } from "../../api/client.ts";
@@ -6,6 +7,7 @@ import type { Look } from "../../api/kubernetes.ts";
 import { clock, inEnvironment } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
+import { Message } from "../../parts/message.tsx";
 import { type RowItem, RowMenu } from "../../parts/row-menu.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { queryOf } from "../../router.ts";
@@ -45,7 +47,9 @@ export function Trouble({ error, isStale = false }: { error: Error | null; isSta
   return (
     <div class="note" role="alert">
       <p>{words.refused}</p>
-      <small>{error.message}</small>
+      <small>
+        <Message text={error.message} />
+      </small>
     </div>
   );
 }

@@ -22,7 +22,7 @@ const words = speak(
     progress: (ready: number, all: number) => `Hosts ready: ${ready} of ${all}`,
     starting: "starting",
     ready: "ready",
-    problem: "needs you",
+    problem: "needs attention",
     kubernetes: "control plane",
     swarm: "manager",
     worker: "worker",

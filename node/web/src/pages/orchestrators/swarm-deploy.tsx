@@ -23,7 +23,7 @@ export const deployWords = speak(
     add: "Add stack",
     again: "Redeploy",
     deploy: "Deploy",
-    needsName: "A name is needed",
+    needsName: "Enter a name",
     says: "Swarm gets the services of the file, and starts their tasks. A stack can have root on the hosts.",
     replaces: "Services that the file changes are updated. Those that it no longer has are removed; volumes stay.",
     notKept: "The cluster does not keep the file. This tab remembers it until it is closed.",

@@ -15,9 +15,9 @@ import { servicePath } from "./service-menu.tsx";
 const words = speak(
   {
     title: "Add alias",
-    targets: "Stands for",
+    targets: "Target services",
     targetsHint: "It answers with the addresses of the containers of all these services.",
-    needsName: "A name is needed",
+    needsName: "Enter a name",
     needsTarget: "Choose a service",
     says: (name: string, stack: string) => (
       <>

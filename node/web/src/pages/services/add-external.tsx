@@ -15,8 +15,8 @@ import { servicePath } from "./service-menu.tsx";
 const words = speak(
   {
     title: "Add external service",
-    needsName: "A name is needed",
-    needsTarget: "An address or a host name is needed",
+    needsName: "Enter a name",
+    needsTarget: "Enter an address or a hostname",
     says: (name: string, stack: string, targets: string) =>
       `In the stack ${stack}, the name ${name} leads to ${targets}.`,
     uses: "It has no containers. Links, aliases and load balancers lead to it as to any other service.",

@@ -34,8 +34,8 @@ const words = speak(
     links: "Links",
     linksTitle: "Description, links and addresses",
     linksHint: "Services of the environment find each other by name without links: these are further names.",
-    needsScale: "The scale is a whole number",
-    needsName: "A name is needed",
+    needsScale: "The scale must be a whole number",
+    needsName: "Enter a name",
   },
   {
     title: "添加服务",

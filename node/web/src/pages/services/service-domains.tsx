@@ -4,10 +4,11 @@ import { isBuiltIn, mayHaveDomains } from "../../api/services.ts";
 import type { Domain, Service } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
+import { Message } from "../../parts/message.tsx";
 import { State } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
-import { formatTime, localTimes, speak } from "../../words/index.ts";
+import { formatTime, speak } from "../../words/index.ts";
 import { ServiceLink } from "./service-links.tsx";
 
 const words = speak(
@@ -108,7 +109,11 @@ function CertificateState({ row }: { row: Domain }) {
           </a>
         )}
       </p>
-      {failure && <p class="bad">{localTimes(failure, Date.now())}</p>}
+      {failure && (
+        <p class="bad">
+          <Message text={failure} />
+        </p>
+      )}
       {failure && renew && (
         <ActionButton kind="link" act={() => post(renew)}>
           {words.again}

@@ -14,10 +14,10 @@ import { speak } from "../../words/index.ts";
 
 const words = speak(
   {
-    uses: "It finds these services by other names too",
-    usedBy: "These services find it by other names too",
+    uses: "Links to",
+    usedBy: "Linked from",
     none: "No links. Services find each other by their names without any.",
-    as: "Under the name",
+    as: "Alias",
     add: "Add link",
     target: "Add service",
     addTarget: "Lead the name to one more service",

@@ -3,6 +3,7 @@ import type { Service, ServicePlacement } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -27,21 +28,21 @@ interface Candidate {
 
 const words = speak(
   {
-    title: "Why here, why not",
+    title: "Placement",
     next: "Where one more container would go:",
     nowhere: "One more container has no place:",
-    each: "What speaks for and against each host",
-    against: "Can it have one more?",
+    each: "Candidate hosts",
+    against: "Eligible",
     yes: "yes",
     first: "yes, it is the best",
     zone: "Zone",
     ofService: "Of this service",
     all: "All containers",
     image: "Image",
-    isThere: "is there",
+    isThere: "present",
     toPull: "must be pulled",
     placed: "Why each container is on its host",
-    why: "Why there",
+    why: "Reason",
     none: "None of its containers has a host.",
     some: (shown: number, total: number) => `The first ${shown} of ${total}.`,
   },
@@ -84,7 +85,7 @@ export function Placement({ service }: { service: Service }) {
         {value.nextHostId ? words.next : words.nowhere}{" "}
         <b>{value.nextHostId && store.value?.row("hosts", value.nextHostId)?.name}</b>
         {value.nextHostId && ", "}
-        {value.why}
+        <Message text={value.why} />
       </p>
       <h2 class="section">{words.each}</h2>
       <Table
@@ -137,5 +138,5 @@ const placedColumns = (): readonly Column<PlacedContainer>[] => [
     cell: (row) => <a href={inEnvironment(`infra/containers/${row.id}`)}>{row.name}</a>,
   },
   { id: "host", head: common.host, cell: (row) => <HostLink id={row.hostId} /> },
-  { id: "why", head: words.why, cell: (row) => row.why },
+  { id: "why", head: words.why, cell: (row) => <Message text={row.why} /> },
 ];

@@ -10,7 +10,7 @@ import { speak } from "../../words/index.ts";
 
 const words = speak(
   {
-    why: "Why not, host by host",
+    why: "See why, host by host",
     lastLines: (name: string) => `The last lines of ${name}:`,
     timeline: "What happened",
     problem: "What is wrong",

@@ -10,7 +10,7 @@ import { HostLink } from "./service-containers.tsx";
 const words = speak(
   {
     open: "Open",
-    inside: "Port of the container",
+    inside: "Container port",
     container: "Container",
     noPorts: "It publishes no ports. Other containers reach it by its name all the same.",
     noLabels: "It has no labels.",

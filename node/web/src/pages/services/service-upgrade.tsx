@@ -7,6 +7,7 @@ import { inEnvironment, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
 import { Diff } from "../../parts/diff.tsx";
 import { Fence } from "../../parts/fence.tsx";
+import { Message } from "../../parts/message.tsx";
 import { stateWord } from "../../parts/state.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -60,7 +61,11 @@ export function UpgradeInProgress({ service }: { service: Service }) {
       <header>
         <h2>{service.state === "upgraded" ? words.done : stateWord(service.state)}</h2>
         {strategy ? <Images service={service} /> : <Successor service={service} />}
-        {service.transitioningMessage && <span class="soft">{service.transitioningMessage}</span>}
+        {service.transitioningMessage && (
+          <span class="soft">
+            <Message text={service.transitioningMessage} />
+          </span>
+        )}
       </header>
       {strategy && (
         <div class="turn-swap">

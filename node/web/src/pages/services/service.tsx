@@ -41,7 +41,7 @@ import { Versions, versionsTitle } from "./service-versions.tsx";
 
 const words = speak(
   {
-    gone: "There is no such service",
+    gone: "Service not found",
     goneWhy: "It may have been deleted.",
     toStacks: "Go to the stacks",
     alias: "An alias: its name leads to other services",
@@ -52,7 +52,7 @@ const words = speak(
     selectorContainer: "Leads to containers with",
     healthCheck: "Health check",
     onEachHost: "one on each host",
-    running: (running: number, scale: number) => `${running} of ${scale} run`,
+    running: (running: number, scale: number) => `${running}/${scale} running`,
     open: "Open",
     none: "no open ports",
     links: "Links",

@@ -37,7 +37,7 @@ const words = speak(
     balancer:
       "A balancer runs an image with “haproxy” in its name, or else that of the setting lb.image. Its hosts set the command and the health check.",
     how: "How",
-    batchSize: "Containers at a time",
+    batchSize: "Batch size",
     interval: "Seconds between batches",
     startFirst: "Start each new container before the old one stops",
     stopsFirst:

@@ -15,12 +15,12 @@ import { Plan, usePlan, useSending } from "./stack-plan.tsx";
 const words = speak(
   {
     title: "Add stack",
-    needsName: "A name is needed",
-    says: "An empty stack is made. Its services find each other by their names alone.",
+    needsName: "Enter a name",
+    says: "An empty stack is created. Its services find each other by name.",
     start: "Start services",
-    starts: "The stack is made with the services of the files, and they start.",
-    waits: "The stack is made with the services of the files. They stay stopped until you start them.",
-    checked: "If a file has an error, nothing is made.",
+    starts: "The stack is created, and its services start.",
+    waits: "The stack is created. Its services stay stopped until you start them.",
+    checked: "If a file has an error, nothing is created.",
     service: "A stack is also made with the first service that names it.",
   },
   {

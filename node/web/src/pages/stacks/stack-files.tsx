@@ -11,7 +11,7 @@ export const fileWords = speak(
     rancherHint: "Optional: health checks, and the scales of new services, as Rancher writes them.",
     variables: "Variables",
     values: "Values for $NAME in the files",
-    needsFile: "A docker-compose.yml is needed",
+    needsFile: "Add a docker-compose.yml",
   },
   {
     rancherHint: "可选：Rancher 格式的健康检查，以及新服务的容器数量。",

@@ -10,6 +10,7 @@ import { CopyAs, copyAsTitle, quote } from "../../parts/copy-as.tsx";
 import { ServiceGraph } from "../../parts/graph.tsx";
 import { Logs } from "../../parts/logs.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Message } from "../../parts/message.tsx";
 import { Power } from "../../parts/power.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State, wordOf } from "../../parts/state.tsx";
@@ -32,7 +33,7 @@ import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 const words = speak(
   {
     stacks: "Stacks",
-    gone: "There is no such stack",
+    gone: "Stack not found",
     goneWhy: "It may have been deleted.",
     toStacks: "Go to the stacks",
     none: "No services yet",
@@ -179,7 +180,9 @@ function Warnings({ texts }: { texts: readonly string[] }) {
       <summary>{words.warnings(texts.length)}</summary>
       <ul>
         {texts.map((text, at) => (
-          <li key={at}>{text}</li>
+          <li key={at}>
+            <Message text={text} />
+          </li>
         ))}
       </ul>
     </details>

@@ -14,7 +14,7 @@ const words = speak(
   {
     title: "Upgrade from files",
     verb: "Upgrade",
-    gone: "There is no such stack",
+    gone: "Stack not found",
     busy: "Wait until the last upgrade is finished or rolled back",
     says: "Services that differ from the files are upgraded, and new ones are added.",
     kept: "The old containers are kept until you finish the upgrade. If a file has an error, nothing changes.",

@@ -1,0 +1,94 @@
+/**
+ * The commonest reasons of the cluster in Chinese.  A message is translated clause by clause; one that is not here stays English.
+ * `{}` stands for a name, a number or a command, and `{…}` for the rest of the clause, which is translated in turn.
+ */
+const REASONS: Readonly<Record<string, string>> = {
+  "In Progress": "进行中",
+  "Pulling image": "正在拉取镜像",
+  "pulling {}": "正在拉取 $1",
+  "exited with code {}": "已退出，退出码 $1",
+  "out of memory": "内存不足",
+  "it keeps ending": "它反复退出",
+  "so it waits {} s": "等待 $1 秒后重试",
+  unhealthy: "不健康",
+  "{} cannot be pulled": "无法拉取 $1",
+  "manifest for {} not found": "找不到镜像 $1",
+  "authentication required": "需要登录",
+  "port is already allocated": "端口已被占用",
+  "{} of {} replaced": "已替换 $1/$2",
+  "and {} more": "另有 $1 个",
+  // Hosts.
+  "no answer": "无响应",
+  "no answer since {}": "自 $1 起无响应",
+  "{} does not answer": "$1 无响应",
+  "Docker on {} does not answer": "$1 上的 Docker 无响应",
+  "its daemon does not answer since {}": "守护进程自 $1 起无响应",
+  "its containers go on": "其容器仍在运行",
+  "the last known state is running": "最后已知状态为运行中",
+  // Placement.
+  "no host fits": "没有合适的主机",
+  "the environment has no hosts": "此环境没有主机",
+  "{} prints the command that joins one": "$1 会输出添加主机的命令",
+  "{} of {} host|hosts is|are|has|have {…}": "$2 台主机中有 $1 台$3",
+  "{} is|are|has|have {…}": "$1 $2",
+  down: "宕机",
+  inactive: "已停用",
+  "port {} taken": "端口 $1 已被占用",
+  "without the label {}": "没有标签 $1",
+  "without a working Docker": "Docker 不可用",
+  "with a nearly full disk": "磁盘将满",
+  "without the volume {}": "没有卷 $1",
+  "add a host": "添加主机",
+  "free the port": "释放端口",
+  "activate it": "启用它",
+  "bring it back": "恢复它",
+  "reserve less": "减少预留",
+  "remove containers": "删除容器",
+  "change the service's rules": "修改服务的调度规则",
+  "change a host's labels with {}": "用 $1 修改主机标签",
+  "no other host fits": "没有其他合适的主机",
+  "see {}": "参见 $1",
+  // Refusals.
+  "the login or the password is wrong": "用户名或密码错误",
+  "too many wrong passwords": "密码错误次数过多",
+  "try again in {} s": "请在 $1 秒后重试",
+  // The timeline.
+  "created {}": "创建了 $1",
+  "started {}": "启动了 $1",
+  "stopped {}": "停止了 $1",
+  "restarted {}": "重启了 $1",
+  "removed {}": "删除了 $1",
+  "changed {}": "修改了 $1",
+  "upgraded {}": "升级了 $1",
+  "{} joined": "$1 已加入",
+  "{} was down": "$1 曾宕机",
+};
+
+export const ENGLISH: readonly string[] = Object.keys(REASONS);
+
+const HOLES: Readonly<Record<string, string>> = { "{}": "(`[^`]+`|\\S+)", "{…}": "(.+)" };
+const PATTERNS = Object.entries(REASONS).map(([english, chinese]) => {
+  const words = english.split(" ").map((word) => HOLES[word] ?? `(?:${word})`);
+  return { pattern: new RegExp(`^${words.join(" ")}$`, "i"), chinese, hasRest: english.endsWith("{…}") };
+});
+const JOINTS: Readonly<Record<string, string>> = { "; ": "；", ": ": "：", ", ": "，", " or ": "或" };
+/** Longer ones are the output of programs. */
+const LONGEST = 2000;
+
+function clause(text: string): string | null {
+  for (const { pattern, chinese, hasRest } of PATTERNS) {
+    const values = pattern.exec(text)?.slice(1);
+    const last = values && (hasRest ? clause(values.pop() ?? "") : "");
+    if (values && last !== null && last !== undefined)
+      return chinese.replace(/\$(\d)/g, (_, at) => values[at - 1] ?? last);
+  }
+  return null;
+}
+
+export function inChinese(text: string): string {
+  if (text.length > LONGEST) return text;
+  const pieces = text.split(/(; |: |, | or | \(|\)[:;,] |\)$)/);
+  const known = pieces.map((piece, at) => (at % 2 ? null : clause(piece)));
+  const joint = (piece: string, at: number) => (known[at - 1] && known[at + 1] ? JOINTS[piece] : null);
+  return clause(text) ?? pieces.map((piece, at) => known[at] ?? joint(piece, at) ?? piece).join("");
+}
